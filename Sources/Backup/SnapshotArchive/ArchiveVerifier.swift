@@ -99,7 +99,8 @@ private struct Verification {
     private mutating func addUnexpected(_ file: String, name: String) {
         let isPartial = name.hasPrefix(ArchiveLayout.partialPrefix)
         let reason =
-            isPartial ? "left by a creation that did not end" : "not a part of the recovery point"
+            isPartial
+            ? "left over from an interrupted `snapshot create`" : "not a part of the recovery point"
         if StrayFiles.isHarmless(name) || hasManifestFile && (isPartial || purpose == .restore) {
             report.warn(file: file, "\(reason); ignored")
         } else {

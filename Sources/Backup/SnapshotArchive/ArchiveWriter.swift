@@ -91,7 +91,7 @@ package final class ArchiveWriter {
         }
         state = .closed
         guard Manifest.isKeyspaceName(name) else {
-            throw .statement(keyspace: printable(name), reason: "not a keyspace's name")
+            throw .statement(keyspace: printable(name), reason: "not a valid keyspace name")
         }
         guard !keyspaces.contains(where: { $0.name == name }) else {
             throw .statement(keyspace: name, reason: "sent twice")

@@ -152,14 +152,14 @@ extension Manifest {
         for value in stated {
             let keyspace = try Self.keyspace(value)
             guard !keyspaces.contains(where: { $0.name == keyspace.name }) else {
-                throw .malformed("keyspace \(keyspace.name) is there twice")
+                throw .malformed("keyspace \(keyspace.name) is listed twice")
             }
             keyspaces.append(keyspace)
         }
         let statedTotals = try Self.totals(try fields.value("totals"))
         try fields.end()
         guard statedTotals == totals else {
-            throw .malformed("the totals are not those of the keyspaces")
+            throw .malformed("the totals do not match the keyspaces")
         }
     }
 
@@ -176,7 +176,7 @@ extension Manifest {
     private static func keyspace(_ value: JSONText) throws(ManifestProblem) -> Keyspace {
         var fields = try ManifestFields(value, "keyspace")
         let name = try fields.string("name")
-        guard isKeyspaceName(name) else { throw .malformed("a keyspace's name is not one") }
+        guard isKeyspaceName(name) else { throw .malformed("a keyspace's name is invalid") }
         fields.place = "keyspace \(name)"
         let revisionMax = UInt64(Int64.max)
         let revision = try fields.integer("revision", max: revisionMax)

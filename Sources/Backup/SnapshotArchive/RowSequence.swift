@@ -24,12 +24,12 @@ package enum RowProblem: Error, Equatable, Sendable, CustomStringConvertible {
         case .outOfOrder(let row): "row \(row) is out of order"
         case .repeated(let row): "row \(row) repeats the one before it"
         case .aboveCut(let row, let modRevision, let cut):
-            "row \(row) is of revision \(modRevision), above the cut at \(cut)"
+            "row \(row) has revision \(modRevision), above the recovery point's revision \(cut)"
         case .tooLarge(let row, let bytes):
             "row \(row) has \(bytes) bytes, the limit is \(ArchiveLimits.packUncompressedBytesMax)"
         case .count(let stated, let found): "\(stated) rows stated, \(found) found"
         case .keyBounds(let row):
-            "row \(row) has another key than the manifest states for its pack"
+            "the key of row \(row) does not match the manifest's entry for its pack"
         }
     }
 }

@@ -36,7 +36,7 @@ package enum Zstandard {
                 }
                 let stated = ZSTD_getFrameContentSize(source.baseAddress, source.count)
                 if stated != UInt64(size) {
-                    return FrameProblem(reason: "the frame states another size than the header")
+                    return FrameProblem(reason: "the frame's size does not match the header")
                 }
                 let count = ZSTD_decompress(
                     buffer.baseAddress, size, source.baseAddress, source.count)

@@ -15,8 +15,9 @@ struct ConflictRetries {
         guard ContinuousClock.now < deadline else {
             throw SpineError(
                 code: .unavailable,
-                message: "what the transaction reads was changed by others \(conflicts) times: "
-                    + "nothing is written")
+                message:
+                    "the transaction conflicted with other writers \(conflicts) times; nothing was "
+                    + "written. Retry later")
         }
     }
 }

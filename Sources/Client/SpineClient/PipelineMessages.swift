@@ -73,7 +73,7 @@ enum PipelineMessages {
             let error = try? Spine_V1_OperationError(
                 serializedBytes: Array(bytes.readableBytesView)),
             let code = RPCStatusCode(rawValue: Int(error.code)), code != .ok
-        else { return RPCStatus(.unknown, "an error that is not known here") }
+        else { return RPCStatus(.unknown, "the server returned an unknown error code") }
         return RPCStatus(code, error.message, detail: error.detail.isEmpty ? nil : error.detail)
     }
 

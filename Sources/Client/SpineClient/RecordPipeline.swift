@@ -163,7 +163,7 @@ final class RecordPipeline: RPCDuplexHandler {
                     outcome = .failure(RPCClientError(status: status, wasSent: true))
                 // One bit makes a get of a write on its way: its answer would look like the write's.
                 case .success?, nil:
-                    let status = RPCStatus(.unknown, "an answer to something else")
+                    let status = RPCStatus(.unknown, "the response does not match the request")
                     outcome = .failure(RPCClientError(status: status, wasSent: true))
                 }
                 answered.append((operation, outcome))
@@ -178,7 +178,7 @@ final class RecordPipeline: RPCDuplexHandler {
         let error =
             error
             ?? RPCClientError(
-                status: RPCStatus(.unavailable, "the server has ended"), wasSent: true)
+                status: RPCStatus(.unavailable, "the server closed it"), wasSent: true)
         let (waiting, sent, hasAnswered) = state.withLock { state in
             state.isOpen = false
             state.call = nil

@@ -30,7 +30,7 @@ struct ResumingStream<Response: SwiftProtobuf.Message> {
     mutating func next(_ request: some SwiftProtobuf.Message) async throws(SpineError) -> Response {
         while true {
             let opening = stream == nil ? try client.encode(request) : nil
-            var failure = SpineError(code: .unavailable, message: "the stream was ended")
+            var failure = SpineError(code: .unavailable, message: "the server closed the stream")
             var message: ByteBuffer?
             do throws(RPCClientError) {
                 if let opening {

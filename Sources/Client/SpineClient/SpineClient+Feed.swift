@@ -140,7 +140,8 @@ extension SpineChange {
             isExpunge = deletion.expunged
         case nil:
             throw SpineError(
-                code: .protocolViolation, message: "a change of a kind that is not known here")
+                code: .protocolViolation,
+                message: "the server sent an unknown kind of change; upgrade this client")
         }
     }
 

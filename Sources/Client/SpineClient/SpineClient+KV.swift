@@ -199,7 +199,8 @@ extension TransactionResult {
                 results.append(.transaction(try TransactionResult(txn, revision: revision)))
             case nil:
                 throw SpineError(
-                    code: .protocolViolation, message: "an operation was answered with nothing")
+                    code: .protocolViolation,
+                    message: "the server returned an empty result for an operation")
             }
         }
     }

@@ -28,7 +28,7 @@ extension SpineClient {
         guard before.count == writes.count else {
             throw SpineError(
                 code: result.succeeded ? .outcomeUnknown : .protocolViolation,
-                message: "the answer to a transaction lacks a result")
+                message: "the transaction's response lacks a result")
         }
         guard result.succeeded else { return .conflict(try conflict(writes, before)) }
         let receipts = zip(writes, before).map { write, old in
@@ -70,11 +70,13 @@ extension SpineClient {
             }
         }
         throw SpineError(
-            code: .protocolViolation, message: "a transaction failed whose conditions all hold")
+            code: .protocolViolation,
+            message: "the server reported a failed transaction, although all its conditions hold")
     }
 
     private static let plainServer = SpineError(
         code: .refused,
-        message: "terms and content types need a server with spine.v1.Records, and this one has "
-            + "etcd's calls alone: nothing was written")
+        message:
+            "terms and content types need spine.v1.Records, but this server has only etcd's API; "
+            + "nothing was written")
 }

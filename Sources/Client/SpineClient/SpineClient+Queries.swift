@@ -78,7 +78,7 @@ extension SpineClient {
                 case nil:
                     throw SpineError(
                         code: .protocolViolation,
-                        message: "a version of a kind that is not known here")
+                        message: "the server sent an unknown kind of version; upgrade this client")
                 }
             }
             return SpineHistoryPage(
@@ -189,7 +189,9 @@ extension SpineFreshness {
             guard milliseconds > 0 else {
                 throw SpineError(
                     code: .invalidArgument,
-                    message: "a bound below a millisecond: ask .linearizable")
+                    message:
+                        "the staleness bound must be at least 1 ms; use .linearizable for no staleness"
+                )
             }
             return (false, milliseconds)
         }

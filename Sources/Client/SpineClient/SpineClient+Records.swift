@@ -64,8 +64,8 @@ extension Spine_V1_Record {
         guard asked == nil || asked == key else {
             throw SpineError(
                 code: .damaged,
-                message: "the answer holds another record than was asked for: the request was "
-                    + "changed on its way")
+                message: "the response holds a different key than was requested: the request was "
+                    + "corrupted in transit")
         }
         guard hasChecksum else { return }
         var sum = RecordChecksum(key: key, value: value, contentType: contentType.utf8)
@@ -73,8 +73,9 @@ extension Spine_V1_Record {
         guard sum.value == checksum else {
             throw SpineError(
                 code: .damaged,
-                message: "the record of revision \(modRevision) is not what its writer gave: it "
-                    + "was changed on its way, or where it is kept")
+                message:
+                    "the record at revision \(modRevision) does not match its checksum: it was "
+                    + "corrupted in transit or in storage")
         }
     }
 }

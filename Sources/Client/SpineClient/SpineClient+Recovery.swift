@@ -122,7 +122,7 @@ extension SpineClient {
         }
         if isWhole { return nil }
         return SpineError(
-            code: .protocolViolation, message: "the recovery point's stream ended before its end",
+            code: .protocolViolation, message: "the recovery point's stream ended early; try again",
             endpoint: connection.endpoint.description)
     }
 
@@ -176,7 +176,7 @@ extension SpineClient {
         case nil:
             throw SpineError(
                 code: .protocolViolation,
-                message: "the stream holds a part that this version does not know")
+                message: "the server sent an unknown part of a recovery point; upgrade this client")
         }
     }
 

@@ -98,7 +98,8 @@ extension SpineRetention {
         case .revisions(let count): self = .revisions(count)
         case nil:
             throw SpineError(
-                code: .protocolViolation, message: "a retention of a kind that is not known here")
+                code: .protocolViolation,
+                message: "the server sent an unknown retention policy; upgrade this client")
         }
     }
 }

@@ -41,7 +41,7 @@ extension SpineClient {
             throw SpineError(
                 code: .refused,
                 message:
-                    "no reachable endpoint knows cluster levels: upgrade one member first, and name it as an endpoint"
+                    "no reachable endpoint supports cluster levels: upgrade one member first, and name it as an endpoint"
             )
         }
         return UpgradeStatus(

@@ -129,7 +129,7 @@ public final class SpineClient: Sendable {
         }
         guard !keyspace.isEmpty, keyspace.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
             throw SpineError(
-                code: .invalidArgument, message: "keyspace names are printable ASCII")
+                code: .invalidArgument, message: "a keyspace name must be printable ASCII")
         }
         connections = servers.map { endpoint, rpc in
             let login = Login(settings.credentials)
@@ -283,7 +283,7 @@ public final class SpineClient: Sendable {
         let headers = observed.headers(metadata)
         let isNear = beginning == .nearest && nearest.withLock { $0.isToBeAsked(at: .now) }
         let first = isNear ? 0 : preferred.load(ordering: .relaxed)
-        var last = SpineError(code: .unavailable, message: "no endpoint answered")
+        var last = SpineError(code: .unavailable, message: "no endpoint responded")
         var offset = 0
         // What it took an endpoint to say that it cannot now: nil, nobody said so in this round.
         var refusedAfter: Duration?
@@ -493,7 +493,8 @@ extension SwiftProtobuf.Message {
             self = try Self(serializedBytes: Array(bytes.readableBytesView))
         } catch {
             throw SpineError(
-                code: .protocolViolation, message: "the answer is not a \(Self.protoMessageName)")
+                code: .protocolViolation,
+                message: "the response is not a valid \(Self.protoMessageName)")
         }
     }
 }

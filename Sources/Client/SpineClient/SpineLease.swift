@@ -181,7 +181,8 @@ extension SpineClient {
         }
         guard let message else {
             throw SpineError(
-                code: .unavailable, message: "the server has said nothing of the lease")
+                code: .unavailable, message: "the server sent no response to the lease's keep-alive"
+            )
         }
         let response: Etcdserverpb_LeaseKeepAliveResponse = try decode(message)
         return response.ttl

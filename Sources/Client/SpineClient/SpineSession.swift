@@ -135,7 +135,7 @@ public actor SpineSession {
     }
 
     private static let closed = SpineError(
-        code: .invalidArgument, message: "the session was closed: open another")
+        code: .invalidArgument, message: "the session is closed; open a new one")
 
     // MARK: Tokens
 
@@ -147,7 +147,7 @@ public actor SpineSession {
         var wait = Duration.milliseconds(1)
         while true {
             if isClosed { throw Self.closed }
-            if deadline <= .now { throw attempts.givenUp("no answer in time") }
+            if deadline <= .now { throw attempts.givenUp("no response before the timeout") }
             if seat == nil {
                 do throws(SpineError) { try await begin() } catch {
                     guard error.code == .unavailable else { throw error }
@@ -183,7 +183,7 @@ public actor SpineSession {
         if pause > .zero { try? await Task.sleep(for: pause) }
         if Task.isCancelled { throw attempts.givenUp("the task was cancelled") }
         if client.isClosed { throw attempts.givenUp("the client is closed") }
-        if deadline <= .now { throw attempts.givenUp("no answer in time") }
+        if deadline <= .now { throw attempts.givenUp("no response before the timeout") }
     }
 
     // MARK: The session at the server

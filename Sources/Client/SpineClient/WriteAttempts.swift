@@ -32,7 +32,7 @@ struct WriteAttempts {
                 return .failed(
                     SpineError(
                         code: .outcomeUnknown,
-                        message: "outcome unknown: the answer is no WriteResponse",
+                        message: "outcome unknown: the response is not a valid WriteResponse",
                         endpoint: answer.endpoint.description))
             }
             return .answered(SpineWriteOutcome(response))

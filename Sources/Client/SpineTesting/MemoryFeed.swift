@@ -37,7 +37,9 @@ extension MemoryShard {
     }
 
     private func begin(_ message: ByteBuffer, _ stream: MemoryStream) throws(EtcdError) {
-        guard feeds[stream.id] == nil else { throw .malformed("a feed has one request") }
+        guard feeds[stream.id] == nil else {
+            throw .malformed("a feed accepts only one request; open another stream")
+        }
         let wire = try Spine_V1_FeedRequest(decoding: message)
         let read = try ChangeRead(wire, newest: store.watchableRevision)
         let interval = UInt64(try wire.progressInterval()) * 1_000_000_000

@@ -52,7 +52,7 @@ package struct RecordBatch: Hashable, Sendable {
             if write.key.isEmpty { return .emptyKey }
             guard keys.insert(write.key).inserted else { return .duplicateKey }
         }
-        return writes.isEmpty ? .malformed("a batch of no writes") : nil
+        return writes.isEmpty ? .malformed("a batch must have at least one write") : nil
     }
 }
 

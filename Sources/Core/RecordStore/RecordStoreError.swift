@@ -48,15 +48,15 @@ extension RecordStoreError: CustomStringConvertible {
         switch self {
         case .storage(let error): "\(error)"
         case .corruptRow(let table, .unsupportedVersion(let version)):
-            "table \(table) has format version \(version), which this version of spined does not read: "
-                + "start the one that wrote it"
+            "table \(table) has format version \(version), which this spined cannot read; run "
+                + "the release that wrote it"
         case .corruptRow(let table, let failure):
             "a row of table \(table) is damaged" + (failure.map { ": \($0)" } ?? "")
         case .inconsistent(let what): what
-        case .distrusted: "this replica's state is not to be trusted"
+        case .distrusted: "this replica's state is damaged or differs from the other replicas'"
         case .unsupportedSemantics(let level, let index):
-            "entry \(index) asks for semantics level \(level.rawValue), which this version of spined "
-                + "does not have: upgrade it"
+            "entry \(index) needs semantics level \(level.rawValue), which this spined does "
+                + "not support; upgrade it"
         case .keyspaceMismatch(let group, let stored, let asked):
             "group \(group) holds keyspace \(stored), not \(asked)"
         }

@@ -36,7 +36,7 @@ package enum LogError: Error, Hashable, Sendable, CustomStringConvertible {
         case .unavailable(let group, let index, let first, let last):
             "group \(group) has no entry \(index) in its log, which holds \(first)...\(last)"
         case .tooLarge(let bytes, let limit):
-            "\(bytes) bytes are more than the log takes at once (\(limit))"
+            "a write of \(bytes) bytes exceeds the log's limit of \(limit)"
         }
     }
 }

@@ -29,10 +29,10 @@ struct RocksDBFailure {
         switch code {
         case rocksdb_shim_corruption:
             .corruption(
-                "\(directory) cannot be trusted: keep this node stopped and the other members running (\(message))"
+                "\(directory) is corrupt: keep this node stopped and the other members running (\(message))"
             )
         case rocksdb_shim_io_error where isNoSpace:
-            .noSpace("no space for \(directory): make room and start again (\(message))")
+            .noSpace("no space for \(directory): free disk space and restart (\(message))")
         default:
             .inputOutput("\(directory): \(message)")
         }
@@ -41,7 +41,9 @@ struct RocksDBFailure {
     func whileOpening(_ directory: String, _ found: rocksdb_shim_found) -> StorageError {
         switch code {
         case rocksdb_shim_corruption where found == rocksdb_shim_found_nothing:
-            .corruption("\(directory) holds no store, and there should be one: restore the files")
+            .corruption(
+                "the RocksDB database in \(directory) is missing: check that its volume is mounted, or restore the files"
+            )
         case rocksdb_shim_io_error where isLock:
             .locked("\(directory) is open in another process: stop it first (\(message))")
         case rocksdb_shim_io_error
@@ -51,7 +53,7 @@ struct RocksDBFailure {
                 "files of \(directory) are missing: keep this node stopped and the other members running (\(message))"
             )
         case rocksdb_shim_invalid_argument, rocksdb_shim_not_supported:
-            .incompatible("\(directory) is not a store that this program reads (\(message))")
+            .incompatible("\(directory) is not a database that this release can read (\(message))")
         default:
             inUse(directory)
         }

@@ -89,7 +89,8 @@ final class CertificateStore: Sendable {
             }
         }
         if let complaint {
-            logger.error("the new certificate cannot be used, the one before goes on: \(complaint)")
+            logger.error(
+                "failed to load the new certificate, keeping the previous one: \(complaint)")
         } else if case .success = next {
             logger.notice(
                 "certificate replaced", metadata: ["certificate": "\(files.certificate)"])

@@ -4,14 +4,17 @@ import NIOSSL
 package enum HandshakeFailure {
     /// What BoringSSL calls it, and what that means for whoever dialled.
     private static let meanings: [(name: String, meaning: String)] = [
-        ("CERTIFICATE_VERIFY_FAILED", "the server's certificate is not of an authority given"),
-        ("WRONG_VERSION_NUMBER", "the server does not speak TLS on this port"),
-        ("HTTP_REQUEST", "the server does not speak TLS on this port"),
-        ("CERTIFICATE_REQUIRED", "the server wants a client certificate"),
+        (
+            "CERTIFICATE_VERIFY_FAILED",
+            "the server's certificate is not signed by a trusted certificate authority"
+        ),
+        ("WRONG_VERSION_NUMBER", "the server does not use TLS on this port"),
+        ("HTTP_REQUEST", "the server does not use TLS on this port"),
+        ("CERTIFICATE_REQUIRED", "the server requires a client certificate"),
         ("UNKNOWN_CA", "the server does not trust the client certificate's authority"),
-        ("BAD_CERTIFICATE", "the server refuses the client certificate, or wants one"),
-        ("CERTIFICATE_EXPIRED", "the server says that the client certificate has expired"),
-        ("UNSUPPORTED_PROTOCOL", "the server speaks no version of TLS from 1.2 on"),
+        ("BAD_CERTIFICATE", "the server rejected the client certificate, or requires one"),
+        ("CERTIFICATE_EXPIRED", "the server reports that the client certificate has expired"),
+        ("UNSUPPORTED_PROTOCOL", "the server supports neither TLS 1.2 nor TLS 1.3"),
     ]
 
     /// Whether the handshake failed, so that the server has read no request.

@@ -62,7 +62,7 @@ package struct EtcdError: Error, Hashable, Sendable {
     /// Ends a stream of operations: those that were taken have been answered, and the others are as if they had
     /// never been sent.
     package static let takesNoMore = EtcdError(
-        unavailable, "\(notAppliedText) this member stops, and takes no more: ask another")
+        unavailable, "\(notAppliedText) this member is shutting down; retry at another member")
 
     /// Unavailable, so that clients ask another member.
     package static let untrusted = EtcdError(
@@ -121,7 +121,7 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static func answerTooLarge(limit: Int) -> EtcdError {
         EtcdError(
             resourceExhausted,
-            "\(answerTooLargeText) \(limit) bytes: ask with a limit, page by page")
+            "\(answerTooLargeText) \(limit) bytes; set a limit and read in pages")
     }
 
     /// What the message begins with. The code alone would tell a client to try again.
@@ -131,7 +131,7 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static func changeTooLarge(limit: Int) -> EtcdError {
         EtcdError(
             invalidArgument,
-            "etcdserver: request is too large: it would change rows of more than \(limit) bytes at "
+            "etcdserver: request is too large: it would change more than \(limit) bytes at "
                 + "once; change smaller ranges")
     }
 
@@ -139,16 +139,16 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static func rangesTooLarge(limit: Int) -> EtcdError {
         EtcdError(
             invalidArgument,
-            "etcdserver: request is too large: the ranges of a transaction that writes may have \(limit) "
-                + "keys together; read larger ones by themselves")
+            "etcdserver: request is too large: a transaction that writes may read at most "
+                + "\(limit) keys; read larger ranges in a separate request")
     }
 
     /// A session's token that was perhaps applied, and will not be from now on.
     package static func outcomeUnknown(_ why: String) -> EtcdError {
         EtcdError(
             aborted,
-            "\(outcomeUnknownText) \(why). The request may have been applied, and will not be from "
-                + "now on: read what it was to write, and decide anew")
+            "\(outcomeUnknownText) \(why). The request may have been applied, but cannot be "
+                + "applied later; read its keys before you retry")
     }
 
     /// What the message begins with: others use the code, too.
@@ -159,27 +159,27 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static func changedOnItsWay(write place: Int) -> EtcdError {
         EtcdError(
             dataLoss,
-            "\(notAppliedText) write \(place) is not what its checksum says: it was changed on its way here, "
-                + "or summed up wrongly. Send it again")
+            "\(notAppliedText) write \(place) does not match its checksum: it was corrupted in "
+                + "transit, or the checksum is wrong. Send it again")
     }
 
     package static func sessionEnded(_ session: Int64) -> EtcdError {
-        EtcdError(notFound, "spine: session \(session) has ended: open another")
+        EtcdError(notFound, "spine: session \(session) has ended; open a new one")
     }
 
     /// Done in part, and to be finished by the cluster itself.
     package static func unfinished(_ what: String) -> EtcdError {
-        EtcdError(unavailable, "spine: not everywhere yet: \(what)")
+        EtcdError(unavailable, "spine: not yet applied in every keyspace: \(what)")
     }
 
     package static let tooMuchNested = limit(
-        "not applied: the request holds too many messages within others: send fewer at once")
+        "not applied: the request has too many nested messages; split it into smaller requests")
 
     /// Ends a stream, of which it says nothing else.
     package static let streamMessageTooMuch = EtcdError(
         unavailable,
-        "spine: the stream has ended: a message holds too many operations, or messages within others: "
-            + "send fewer at once")
+        "spine: the stream has ended: a message has too many operations or nested messages; "
+            + "send smaller messages")
 
     package static func limit(_ what: String) -> EtcdError {
         EtcdError(resourceExhausted, "spine: \(what)")
@@ -210,27 +210,29 @@ package struct EtcdError: Error, Hashable, Sendable {
         case .answerTooLarge(let limit): self = .answerTooLarge(limit: limit)
         case .tooManyChanges(let since, let limit):
             self = .outOfReach(
-                "more than \(limit) changes have been made since revision \(since), too many to look "
-                    + "through: begin the query again, at a newer revision")
+                "the query is too far in the past: more than \(limit) changes have been made "
+                    + "since revision \(since); restart it at a newer revision")
         case .changeTooLarge(let limit): self = .changeTooLarge(limit: limit)
         case .sessionNotFound(let id):
-            self = .outcomeUnknown("session \(id.rawValue) has ended, or is of another keyspace")
+            self = .outcomeUnknown(
+                "session \(id.rawValue) has ended, or belongs to another keyspace")
         case .tokenForgotten(let sequence, let mark):
             self = .outcomeUnknown(
-                "sequence \(sequence) is not above answered_through \(mark), so its answer is "
-                    + "forgotten")
+                "sequence \(sequence) is not above answered_through \(mark), so its response "
+                    + "is no longer stored")
         case .tokenReused(let sequence):
             self = .malformed(
-                "sequence \(sequence) of this session was used for another request: take a new "
+                "sequence \(sequence) of this session was used for another request: use a new "
                     + "sequence for each request, and repeat a request unchanged")
         case .sessionFull(let answers, let bytes):
             self = .limit(
-                "not applied: the session keeps \(answers) answers or \(bytes) bytes of them, which "
-                    + "is the limit; raise answered_through to the answers you have")
+                "not applied: the session is at its limit of \(answers) stored responses or "
+                    + "\(bytes) bytes; raise answered_through to acknowledge the responses that you "
+                    + "have")
         case .tooManySessions(let limit):
             self = .limit(
-                "the keyspace has \(limit) sessions, which is the limit: share one between the tasks "
-                    + "of a process, close those not needed, or wait for some to end")
+                "the keyspace is at its limit of \(limit) sessions; share one session within a "
+                    + "process, close unused ones, or wait for some to expire")
         case .erasesHistory:
             self = .precondition(
                 "this would let clinical history go, for ever: the keyspace would keep less than it does "
@@ -242,18 +244,19 @@ package struct EtcdError: Error, Hashable, Sendable {
                     + "revisions")
         case .retentionInvalid:
             self = .malformed(
-                "an age is 1 to \(Retention.secondsMax) seconds, a number of revisions 1 to "
-                    + "\(Retention.revisionsMax)")
+                "the retention must be 1 to \(Retention.secondsMax) seconds, or 1 to "
+                    + "\(Retention.revisionsMax) revisions")
         case .holdInvalid:
             self = .malformed(
-                "a hold has a name of 1 to \(RetentionHold.nameBytesMax) characters of printable ASCII "
-                    + "without spaces, and lasts 1 to \(RetentionHold.secondsMax) seconds: renew it"
+                "a hold needs a name of 1 to \(RetentionHold.nameBytesMax) printable ASCII "
+                    + "characters without spaces, and a duration of 1 to \(RetentionHold.secondsMax) "
+                    + "seconds"
             )
         case .holdNotFound:
             self = EtcdError(
-                Self.notFound, "spine: there is no such hold: it was released, or has ended")
+                Self.notFound, "spine: there is no such hold; it may have expired or been released")
         case .tooManyHolds(let limit):
-            self = .limit("the keyspace has \(limit) holds, which is the limit: release one")
+            self = .limit("the keyspace is at its limit of \(limit) holds; release one first")
         case .noSpace: self = .noSpace
         case .corrupt: self = .corrupt
         case .closed: self = .closed

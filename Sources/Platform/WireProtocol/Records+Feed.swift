@@ -21,8 +21,9 @@ extension Spine_V1_FeedRequest {
     package func progressInterval() throws(EtcdError) -> Int64 {
         guard 0...RecordLimits.progressSecondsMax ~= progressSeconds else {
             throw .malformed(
-                "progress_seconds \(progressSeconds): 1 to \(RecordLimits.progressSecondsMax), or 0 "
-                    + "for \(RecordLimits.progressSecondsDefault)")
+                "progress_seconds \(progressSeconds) must be 1 to "
+                    + "\(RecordLimits.progressSecondsMax), or 0 for the default of "
+                    + "\(RecordLimits.progressSecondsDefault)")
         }
         return progressSeconds == 0 ? RecordLimits.progressSecondsDefault : progressSeconds
     }
@@ -63,7 +64,7 @@ extension EtcdError {
             return
         }
         self = .outOfReach(
-            "COMPACTED: changes from revision \(revision) on are gone up to \(floor): query for what "
-                + "there is now, and follow from its revision on")
+            "COMPACTED: changes from revision \(revision) up to \(floor) are no longer kept; "
+                + "query the current records, and follow from that query's revision")
     }
 }

@@ -8,13 +8,14 @@ extension RecordQuery {
     package init(_ wire: Spine_V1_QueryRequest, scope: Bytes) throws(EtcdError) {
         guard 1...RecordLimits.clausesMax ~= wire.clauses.count else {
             throw .malformed(
-                "a query has 1 to \(RecordLimits.clausesMax) clauses, not \(wire.clauses.count)")
+                "a query must have 1 to \(RecordLimits.clausesMax) clauses, not \(wire.clauses.count)"
+            )
         }
         var clauses: [Clause] = []
         for (place, clause) in wire.clauses.enumerated() {
             guard 1...RecordLimits.alternativesMax ~= clause.anyOf.count else {
                 throw .malformed(
-                    "clause \(place) has \(clause.anyOf.count) alternatives; it takes 1 to "
+                    "clause \(place) has \(clause.anyOf.count) alternatives; it must have 1 to "
                         + "\(RecordLimits.alternativesMax)")
             }
             var alternatives: [TermMatch] = []
@@ -31,8 +32,9 @@ extension RecordQuery {
             revision == nil || revision == page.revision
         else {
             throw .malformed(
-                "the continuation is not of this query: send what the page before gave, unchanged, "
-                    + "with the same clauses, revision and keyspace, or begin without one")
+                "the continuation does not belong to this query; send the previous page's "
+                    + "continuation with the same clauses, revision and keyspace, or start without "
+                    + "one")
         }
         revision = page.revision
         after = page.after
@@ -56,12 +58,12 @@ extension TermMatch {
         // One that is not known here would otherwise match anything, or nothing.
         case nil:
             throw .malformed(
-                "clause \(clause) has a match without values, or one newer than this node")
+                "clause \(clause) has a match that is empty, or that this release does not support")
         }
         guard !wire.name.isEmpty, texts.allSatisfy({ $0.count <= RecordLimits.termBytesMax }) else {
             throw .malformed(
-                "clause \(clause): a term's name has 1 to \(RecordLimits.termBytesMax) bytes, its "
-                    + "value up to as many")
+                "clause \(clause): a term's name must not be empty, and its name and value are "
+                    + "each limited to \(RecordLimits.termBytesMax) bytes")
         }
         self.init(name: Bytes(wire.name), values: values)
     }
@@ -73,7 +75,8 @@ extension RecordParts {
         case .unspecified, .everything: self = .everything
         case .keys: self = .keys
         case .terms: self = .terms
-        case .UNRECOGNIZED(let number): throw .malformed("parts \(number) are not known here")
+        case .UNRECOGNIZED(let number):
+            throw .malformed("parts \(number) is not a value that this release supports")
         }
     }
 }
@@ -82,7 +85,7 @@ extension Revision {
     /// A revision as requests name it; nil for 0, the newest.
     package init?(asked wire: Int64) throws(EtcdError) {
         guard wire >= 0 else {
-            throw .malformed("revision \(wire): ask for one above 0, or 0 for the newest")
+            throw .malformed("revision \(wire) must be positive, or 0 for the newest")
         }
         if wire == 0 { return nil }
         self.init(wire)
@@ -97,13 +100,13 @@ package struct PageSize: Hashable, Sendable {
     package init(_ limit: Int64, _ bytesMax: Int64) throws(EtcdError) {
         guard 0...Int64(RecordLimits.pageMax) ~= limit else {
             throw .malformed(
-                "limit \(limit): a page has up to \(RecordLimits.pageMax); 0 stands for "
+                "limit \(limit) must be 1 to \(RecordLimits.pageMax), or 0 for the default of "
                     + "\(RecordLimits.pageDefault)")
         }
         guard 0...Int64(RecordLimits.pageBytesMax) ~= bytesMax else {
             throw .malformed(
-                "bytes_max \(bytesMax): a page has up to \(RecordLimits.pageBytesMax) bytes; 0 stands "
-                    + "for \(RecordLimits.pageBytesDefault)")
+                "bytes_max \(bytesMax) must be 1 to \(RecordLimits.pageBytesMax), or 0 for the "
+                    + "default of \(RecordLimits.pageBytesDefault)")
         }
         count = limit == 0 ? RecordLimits.pageDefault : Int(limit)
         bytes = bytesMax == 0 ? RecordLimits.pageBytesDefault : Int(bytesMax)
@@ -127,11 +130,11 @@ extension EtcdError {
         switch refusal {
         case .compacted(let floor):
             self = .outOfReach(
-                "the revision has been compacted, and can no longer be read: begin again at the newest, "
-                    + "or at \(floor) or above")
+                "the revision has been compacted; read at the newest revision, or at \(floor) "
+                    + "or above")
         case .futureRevision(let current):
             self = .outOfReach(
-                "the revision has not been reached: the keyspace stands at \(current)")
+                "the revision is in the future: the keyspace is at revision \(current)")
         default: self.init(refusal)
         }
     }
@@ -141,7 +144,7 @@ extension ReadConsistency {
     package init(_ serializable: Bool, _ maxStaleness: Int64) throws(EtcdError) {
         guard 0...RecordLimits.stalenessSecondsMax * 1_000 ~= maxStaleness else {
             throw .malformed(
-                "max_staleness_milliseconds \(maxStaleness): up to a day, or 0 for a linearizable read"
+                "max_staleness_milliseconds \(maxStaleness) must be at most one day, or 0 for a linearizable read"
             )
         }
         switch (serializable, maxStaleness) {
@@ -150,7 +153,7 @@ extension ReadConsistency {
         case (false, let bound): self = .within(.milliseconds(bound))
         case (true, _):
             throw .malformed(
-                "serializable reads have no bound: set max_staleness_milliseconds alone")
+                "set either serializable or max_staleness_milliseconds, not both")
         }
     }
 }

@@ -7,10 +7,12 @@ extension RecordBatch {
     package init(_ wire: Spine_V1_WriteRequest, _ limits: RecordLimits) throws(EtcdError) {
         guard 1...RecordLimits.writesMax ~= wire.writes.count else {
             throw .malformed(
-                "a request has 1 to \(RecordLimits.writesMax) writes, not \(wire.writes.count)")
+                "a request must have 1 to \(RecordLimits.writesMax) writes, not \(wire.writes.count)"
+            )
         }
         guard wire.unknownFields.data.isEmpty else {
-            throw .malformed("a request with fields that this node does not know")
+            throw .malformed(
+                "the request has fields that this release does not support; upgrade the server")
         }
         var writes: [RecordWrite] = []
         writes.reserveCapacity(wire.writes.count)
@@ -51,21 +53,23 @@ extension Spine_V1_Write {
 
 extension RecordWrite {
     fileprivate init(_ wire: Spine_V1_Write, _ limits: RecordLimits) throws(WriteFault) {
-        if wire.hasUnknownFields { throw WriteFault("fields that this node does not know") }
+        if wire.hasUnknownFields {
+            throw WriteFault("it has fields that this release does not support; upgrade the server")
+        }
         let change: Change
         var checksum: UInt32?
         switch wire.change {
         case .put(let put):
             guard put.value.count <= limits.valueBytesMax else {
                 throw WriteFault(
-                    "a value of \(put.value.count) bytes; the limit is \(limits.valueBytesMax) "
-                        + "(--max-record-bytes)")
+                    "the value has \(put.value.count) bytes; the limit is "
+                        + "\(limits.valueBytesMax) (--max-record-bytes)")
             }
             guard put.contentType.utf8.count <= RecordLimits.contentTypeBytesMax,
                 put.contentType.utf8.allSatisfy({ 0x20...0x7E ~= $0 })
             else {
                 throw WriteFault(
-                    "content_type is printable ASCII, up to "
+                    "content_type must be printable ASCII, up to "
                         + "\(RecordLimits.contentTypeBytesMax) characters")
             }
             guard put.terms.count <= RecordLimits.termsMax else {
@@ -82,7 +86,7 @@ extension RecordWrite {
         }
         guard 1...RecordLimits.keyBytesMax ~= wire.key.count else {
             throw WriteFault(
-                "a key has 1 to \(RecordLimits.keyBytesMax) bytes, not \(wire.key.count)")
+                "a key must have 1 to \(RecordLimits.keyBytesMax) bytes, not \(wire.key.count)")
         }
         guard wire.conditions.count <= RecordLimits.conditionsMax else {
             throw WriteFault(
@@ -98,7 +102,7 @@ extension RecordWrite {
                 conditions.append(.termHeldByThisOnly(try IndexTerm(term)))
             // One that is not known here would otherwise hold always.
             case nil:
-                throw WriteFault("a condition that says nothing, or that is newer than this node")
+                throw WriteFault("a condition is empty, or this release does not support it")
             }
         }
         self.init(
@@ -112,7 +116,10 @@ extension IndexTerm {
             wire.value.count <= RecordLimits.termBytesMax
         else {
             throw WriteFault(
-                "a term's name has 1 to \(RecordLimits.termBytesMax) bytes, its value up to as many"
+                """
+                a term's name must not be empty, and its name and value are each limited to \
+                \(RecordLimits.termBytesMax) bytes
+                """
             )
         }
         self.init(name: Bytes(wire.name), value: Bytes(wire.value))

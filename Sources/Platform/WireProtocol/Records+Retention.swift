@@ -9,7 +9,8 @@ extension Retention {
         case .ageSeconds(let seconds): self = .age(seconds: seconds)
         case .revisions(let count): self = .revisions(count)
         // One that is not known here may keep more than any other.
-        case nil: throw .malformed("a policy that says nothing, or that is newer than this node")
+        case nil:
+            throw .malformed("the retention policy is empty, or this release does not support it")
         }
     }
 }

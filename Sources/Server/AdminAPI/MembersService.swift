@@ -105,7 +105,7 @@ package struct MembersService: StoreService {
                 )
             }
             return .autopilot(deadAfterSeconds: seconds == 0 ? nil : seconds)
-        case nil: throw .malformed("the request names no change that this member knows")
+        case nil: throw .malformed("the request names no change that this release supports")
         }
     }
 

@@ -59,9 +59,9 @@ extension RecoveryService {
             writer.finish(
                 RPCStatus(
                     .failedPrecondition,
-                    "spine: keyspace \(reader.keyspace.name) takes more than "
-                        + "\(etcdSnapshotBytesMax) bytes as a database of etcd, which is the limit: "
-                        + "use spinectl snapshot create"))
+                    "spine: an etcd snapshot of keyspace \(reader.keyspace.name) would exceed "
+                        + "the limit of \(etcdSnapshotBytesMax) bytes; use spinectl snapshot create"
+                ))
         } catch {
             finish(writer, after: error, of: reader)
         }

@@ -26,7 +26,7 @@ extension RecoveryService {
             MethodPath.Recovery.finishRestore: unary(Spine_V1_FinishRestoreRequest.self) {
                 request, call throws(EtcdError) in
                 guard let digest = LogicalDigest(bytes: Bytes(request.digest)) else {
-                    throw .malformed("the digest of a keyspace has 16 bytes")
+                    throw .malformed("a keyspace's digest must have 16 bytes")
                 }
                 let body = Command.Body.restoreFinish(
                     restoreID: request.restoreID, rowCount: request.rowCount, digest: digest)

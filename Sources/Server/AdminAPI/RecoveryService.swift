@@ -122,8 +122,8 @@ package struct RecoveryService: StoreService {
             return writer.finish(
                 RPCStatus(
                     .resourceExhausted,
-                    "spine: this node streams \(running.limit) recovery points "
-                        + "already; wait, or ask another node"))
+                    "spine: this node is at its limit of \(running.limit) recovery point "
+                        + "streams; retry later or at another node"))
         }
         Task {
             switch await prepare() {

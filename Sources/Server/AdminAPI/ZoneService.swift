@@ -39,8 +39,8 @@ package struct ZoneService: StoreService {
     ) throws(EtcdError) {
         guard let zones = UInt8(exactly: wire.zones), Int(zones) <= Membership.votersMax else {
             throw .malformed(
-                "a write in \(wire.zones) zones: ask for up to \(Membership.votersMax), or for 0 to have "
-                    + "the members' zones decide")
+                "cannot require \(wire.zones) zones: give at most \(Membership.votersMax), or "
+                    + "0 to derive the number from the members' zones")
         }
         answer(call) {
             await store.change(.requireZones(zones == 0 ? nil : zones), call.context(.system))

@@ -90,7 +90,7 @@ extension AuditReading {
             for part in try await copy.parts(of: object, &system) {
                 guard let found = try? AuditIndexObject.decode(part, named: object.version.key)
                 else {
-                    system.report(.altered, "\(object.version.key) is no valid index")
+                    system.report(.altered, "\(object.version.key) is not a valid index")
                     continue
                 }
                 guard system.trusts(found.signer, at: object.storedBy) else { continue }

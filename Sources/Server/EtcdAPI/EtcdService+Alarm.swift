@@ -16,7 +16,8 @@ extension EtcdService {
         case .deactivate:
             change(.clear(member: NodeID(wire.memberID), try Alarm.Kind(wire.alarm)), call)
         case .UNRECOGNIZED(let number):
-            throw .malformed("alarm action \(number): 0 gets, 1 activates, 2 deactivates")
+            throw .malformed(
+                "invalid alarm action \(number): use 0 (GET), 1 (ACTIVATE) or 2 (DEACTIVATE)")
         }
     }
 
@@ -39,7 +40,8 @@ extension EtcdService {
                 let names = keyspaces.map(\.name).joined(separator: ", ")
                 call.fail(
                     EtcdError.unfinished(
-                        "the cluster has the change, and keyspace \(names) follows once it can"))
+                        "the change is committed, and keyspace \(names) will apply it once it is available"
+                    ))
             }
         }
     }
@@ -67,7 +69,7 @@ extension Alarm.Kind {
 
     fileprivate init(_ wire: Etcdserverpb_AlarmType) throws(EtcdError) {
         guard let kind = Self.allCases.first(where: { $0.wire == wire }) else {
-            throw .malformed("alarm \(wire.rawValue): 1 is NOSPACE, 2 is CORRUPT")
+            throw .malformed("invalid alarm type \(wire.rawValue): use 1 (NOSPACE) or 2 (CORRUPT)")
         }
         self = kind
     }

@@ -113,7 +113,7 @@ extension HTTPStatusService {
         return false
     }
 
-    private static let catchesUp = "clients are served once it has caught up"
+    private static let catchesUp = "the member serves no clients until it has caught up"
     private static let shuttingDown = "the member is shutting down"
 
     /// Healthy: a linearizable read of every keyspace that serves clients succeeds, or with
@@ -183,7 +183,7 @@ extension HTTPStatusService {
         case .noLeader: "no leader"
         case .overloaded: "too many requests are waiting"
         case .stopping: "stopping"
-        case .readTimedOut, .outcomeUnknown: "no quorum answered in time"
+        case .readTimedOut, .outcomeUnknown: "no quorum responded in time"
         case .zonesMissing: "writes wait for a zone"
         case .storage: "this node's storage failed; see its log"
         case .untrusted: "this node's copy of a keyspace is damaged and being replaced"

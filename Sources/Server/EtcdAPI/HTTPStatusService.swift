@@ -34,7 +34,8 @@ package struct HTTPStatusService: Sendable {
             if let gateway, gateway.answer(request, respond) { return }
             guard request.method == "GET" || request.method == "HEAD" else {
                 var response = HTTP1Response(
-                    status: 405, contentType: "text/plain", "Method Not Allowed\n")
+                    status: 405, contentType: "text/plain",
+                    "Method Not Allowed: use GET or HEAD here; gRPC needs HTTP/2\n")
                 response.headers.append(("allow", "GET, HEAD"))
                 return respond(response)
             }
@@ -78,7 +79,7 @@ package struct HTTPStatusService: Sendable {
             return respond(
                 HTTP1Response(
                     status: 400, contentType: "text/plain",
-                    "ask for ?0 to ?\(store.idleGroups - 1)\n"))
+                    "the query must be a group number, from ?0 to ?\(store.idleGroups - 1)\n"))
         }
         store.confirmIdleGroup(number, context) { result in
             switch result {

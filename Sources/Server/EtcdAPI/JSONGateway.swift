@@ -61,7 +61,7 @@ package struct JSONGateway: Sendable {
                 Self.refusal(
                     RPCStatus(
                         .invalidArgument,
-                        "names of keyspaces are printable ASCII, of at most \(RPCMetadata.forwardedBytesMax) bytes"
+                        "a keyspace name must be printable ASCII, of at most \(RPCMetadata.forwardedBytesMax) bytes"
                     )))
             return true
         }
@@ -100,8 +100,8 @@ package struct JSONGateway: Sendable {
                 Self.refusal(
                     RPCStatus(
                         .resourceExhausted,
-                        "spine: \(RequestLimits.gatewayStreams) requests of this kind are open here "
-                            + "already: ask another member, or by gRPC")))
+                        "spine: this member is at its limit of \(RequestLimits.gatewayStreams) "
+                            + "open gateway streams; use another member, or gRPC")))
         }
         do throws(RPCClientError) {
             let rpc = try client.open(route.lane)
@@ -163,7 +163,10 @@ package struct JSONGateway: Sendable {
             do {
                 return json(.ok, try route.response(message))
             } catch {
-                return refusal(RPCStatus(.internalError, "the answer cannot be told in JSON"))
+                return refusal(
+                    RPCStatus(
+                        .internalError,
+                        "the response cannot be encoded as JSON; use gRPC for this request"))
             }
         }
     }
@@ -210,7 +213,9 @@ package struct JSONGateway: Sendable {
             return line
         } catch {
             throw (error as? RPCClientError)?.status
-                ?? RPCStatus(.internalError, "the answer cannot be told in JSON")
+                ?? RPCStatus(
+                    .internalError,
+                    "the response cannot be encoded as JSON; use gRPC for this request")
         }
     }
 

@@ -114,7 +114,7 @@ final class LeaseKeepAliveStream: RPCStreamHandler {
                 let bytes: [UInt8] = try response.serializedBytes()
                 answer(number, .success(ByteBuffer(bytes: bytes)))
             } catch {
-                answer(number, .failure(.malformed("the answer cannot be encoded")))
+                answer(number, .failure(.malformed("failed to encode the response")))
             }
         }
     }

@@ -89,8 +89,8 @@ package final class LocalClient: Sendable {
         guard let waiter = waiters.take() else {
             throw RPCStatus(
                 .resourceExhausted,
-                "spine: \(RequestLimits.lockWaiters) calls wait for locks and elections here already: "
-                    + "ask another member, or later")
+                "spine: this member is at its limit of \(RequestLimits.lockWaiters) calls "
+                    + "waiting for locks and elections; retry later or at another member")
         }
         return waiter
     }

@@ -249,6 +249,6 @@ struct WaitingLine: Sendable {
                 serializedBytes: Array(message.readableBytesView)
             ).ttl
         }
-        throw RPCStatus(.unavailable, "a keep-alive without an answer")
+        throw RPCStatus(.unavailable, "the lease's keep-alive got no response")
     }
 }

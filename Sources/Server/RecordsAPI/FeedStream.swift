@@ -83,7 +83,9 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
             (state.read, state.context) = (read, authorized)
             return true
         }
-        guard isFirst else { throw .malformed("a feed has one request") }
+        guard isFirst else {
+            throw .malformed("a feed accepts only one request; open another stream")
+        }
         guard store.add(observer: self, context) else { throw .stopped }
         // From here on it is ended when that changes.
         guard store.isTrusted(context.located) else { throw .untrusted }

@@ -318,7 +318,7 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
             let bytes: [UInt8] = try sent.response.serializedBytes()
             writer.write(ByteBuffer(bytes: bytes))
         } catch {
-            return end(.storage("an answer cannot be encoded"))
+            return end(.storage("failed to encode a response"))
         }
         state.withLock { state in
             state.open -= sent.response.results.count
@@ -399,8 +399,8 @@ private struct SortedOperations {
             do throws(EtcdError) {
                 guard place < RecordLimits.operationsMax else {
                     throw .limit(
-                        "not applied: a message has up to \(RecordLimits.operationsMax) operations: "
-                            + "send the others in the next")
+                        "not applied: a message may have at most \(RecordLimits.operationsMax) "
+                            + "operations; send the rest in another message")
                 }
                 switch operation.operation {
                 case .get(let wire): try add(wire, ticket, service.store, context)
@@ -409,7 +409,7 @@ private struct SortedOperations {
                     writes.append((ticket, try service.command(of: wire)))
                 case nil:
                     throw .malformed(
-                        "an operation that says nothing, or that is newer than this node")
+                        "an operation is empty, or this release does not support it")
                 }
             } catch {
                 refused.append((ticket, error))

@@ -108,8 +108,9 @@ extension RecordsService {
             let token = Bytes(wire.continuation)
             guard let place = VersionPosition(token: token, historyOf: key, scope: scope) else {
                 throw .malformed(
-                    "the continuation is not of this record's history: send what the page before gave, "
-                        + "unchanged, with the same key and keyspace, or begin without one")
+                    "the continuation does not belong to this record's history; send the "
+                        + "previous page's continuation with the same key and keyspace, or start "
+                        + "without one")
             }
             below = min(place, below ?? place)
         }

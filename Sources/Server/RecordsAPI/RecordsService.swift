@@ -95,8 +95,8 @@ package struct RecordsService: StoreService {
         let keyspace = try call.writableKeyspace()
         guard 0...RecordLimits.sessionSecondsMax ~= wire.seconds else {
             throw .malformed(
-                "a session of \(wire.seconds) seconds: ask for 1 to "
-                    + "\(RecordLimits.sessionSecondsMax), and keep it for as long as you need it")
+                "a session cannot last \(wire.seconds) seconds: request 1 to "
+                    + "\(RecordLimits.sessionSecondsMax), and renew it with keep-alives")
         }
         let wanted = wire.seconds == 0 ? RecordLimits.sessionSecondsDefault : wire.seconds
         begin(seconds: max(wanted, store.leaseSecondsMin), keyspace, call)
@@ -168,8 +168,8 @@ extension Spine_V1_WriteResponse {
             }
         case .failure(.tooLarge(let bytes, let limit)):
             throw .malformed(
-                "the request takes \(bytes) bytes of the log, and one entry holds \(limit): "
-                    + "send fewer writes at once")
+                "the request needs \(bytes) bytes in the log, and an entry is limited to "
+                    + "\(limit); send fewer writes at once")
         case .failure(let error): throw EtcdError(error)
         }
     }

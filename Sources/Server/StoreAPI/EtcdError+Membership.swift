@@ -69,7 +69,7 @@ extension EtcdError {
         case .notCaughtUp(let member): "member \(member) is not running or has not caught up"
         case .autopilotOvertaken: "the member has returned, or an operator has intervened"
         case .tooManyStandbys:
-            "the cluster has \(Membership.standbysMax) standbys, and may not have more"
+            "the cluster is at its limit of \(Membership.standbysMax) standbys; remove one first"
         }
     }
 
@@ -82,7 +82,7 @@ extension EtcdError {
     package static func zonesMissing(needed: Int) -> EtcdError {
         EtcdError(
             timedOut.code,
-            "\(timedOut.message): a write waits until it is in \(needed) zones, and members of fewer "
-                + "answer; see spinectl zones")
+            "\(timedOut.message): a write must reach \(needed) zones, but members in fewer "
+                + "zones respond; see spinectl zones")
     }
 }

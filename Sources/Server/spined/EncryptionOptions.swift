@@ -10,16 +10,19 @@ struct EncryptionOptions: ParsableArguments {
             "Encrypt the data directory with the key in this file: 32 bytes, raw, hexadecimal or base64. SIGHUP reads it again and rotates."
     )
     var encryptionKeyFile: String?
-    @Option(help: "The same with a shell command that prints the key, for a KMS.")
+    @Option(help: "A shell command that prints the encryption key, for example from a KMS.")
     var encryptionKeyCommand: String?
     @Option(
         help:
-            "The key that the directory had before, to rotate at a start. Read only if the current key does not open it."
+            """
+            A file with the previous encryption key, to rotate at startup. Read only if the \
+            current key does not open the directory.
+            """
     )
     var encryptionPreviousKeyFile: String?
-    @Option(help: "The same with a shell command that prints the previous key.")
+    @Option(help: "A shell command that prints the previous encryption key.")
     var encryptionPreviousKeyCommand: String?
-    @Option(help: "Seconds that reading a key may take.")
+    @Option(help: "Timeout in seconds for reading a key.")
     var encryptionKeyTimeout = KeySource.timeoutSecondsDefault
     @Option(help: "Limit on re-encrypting tables after a rotation or conversion.")
     var encryptionRewriteBytesPerSecond = EncryptionSettings.rewriteBytesPerSecondDefault

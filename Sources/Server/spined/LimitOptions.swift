@@ -8,23 +8,30 @@ import ResourceLimits
 struct LimitOptions: ParsableArguments {
     static let cgroupBytes = CgroupMemory.limitBytes()
 
-    @Option(help: "Operations that one transaction may have.")
+    @Option(help: "Maximum number of operations in a transaction.")
     var maxTxnOps = 128
-    @Option(help: "Bytes that one request to change keys may have.")
+    @Option(help: "Maximum size of a write request, in bytes.")
     var maxRequestBytes = 3 * 512 * 1024
     @Option(
         help:
-            "Bytes of state above which the alarm NOSPACE is raised and writes stop; 0 for no quota."
+            "Storage quota in bytes. Above it, the NOSPACE alarm is raised and writes are refused. 0 means no quota."
     )
     var quotaBackendBytes: Int64 = 0
     @Option(
         help:
-            "Bytes of a file that keeps space for the log and for deletions on a full disk; with a quarter more left the alarm NOSPACE is raised, until there is room. 0: neither."
+            """
+            Bytes of disk reserved for the log and for deletions when the disk is full. The \
+            NOSPACE alarm is raised while less than a quarter of this is free besides. 0 \
+            disables both.
+            """
     )
     var diskReserveBytes = 256 << 20
     @Option(
         help:
-            "Bytes of memory for records that were read and for those that are not yet in table files. The default is at most a quarter of the cgroup's memory limit."
+            """
+            Bytes of memory for RocksDB's block cache and write buffers. The default is at \
+            most a quarter of the cgroup's memory limit.
+            """
     )
     var cacheBytes = NodeConfiguration.cacheBytes(cgroupBytes: LimitOptions.cgroupBytes)
     @Option(
@@ -34,29 +41,40 @@ struct LimitOptions: ParsableArguments {
     var requestMemoryBytes = ProcessLimits.requestMemoryBytes(cgroupBytes: LimitOptions.cgroupBytes)
     @Flag(
         help:
-            "Read records past the kernel's page cache, so that --cache-bytes is all the memory that caches them."
+            "Read table files with direct I/O, bypassing the kernel's page cache, so that only --cache-bytes caches them."
     )
     var directReads = false
     @Option(
-        help: "\"periodic\": the retention is a time; \"revision\": a number of revisions.")
+        help:
+            "The unit of --auto-compaction-retention: \"periodic\" for a duration, or \"revision\" for a number of revisions."
+    )
     var autoCompactionMode = "periodic"
     @Option(
         help:
-            "How much of the past is kept, such as 72h or 1000; a number alone means hours with \"periodic\". 0 compacts nothing."
+            """
+            How much history automatic compaction keeps, such as 72h or 1000. With \
+            \"periodic\", a plain number means hours. 0 disables it.
+            """
     )
     var autoCompactionRetention = "0"
 
     @Option(
         help:
-            "How often everything on disk is read to look for damage, and compared with the other members', such as 24h; it takes longer where there is more than the rate allows."
+            """
+            Interval of the corruption check, which reads all data and compares it with the \
+            other members', such as 24h. Its rate limit can make a pass take longer.
+            """
     )
     var corruptCheckTime = "24h"
-    @Option(help: "Bytes that this reads in a second at most, on average; 0 reads nothing.")
+    @Option(
+        help:
+            "Average read rate limit of the corruption check, in bytes per second. 0 disables the check."
+    )
     var scrubBytesPerSecond = 16 << 20
 
     @Option(
         help:
-            "Keeps the cluster level from rising above this one, so that a rollback stays possible (see spinectl upgrade)."
+            "The highest cluster level to allow, so that a rollback stays possible (see spinectl upgrade)."
     )
     var maxClusterLevel = Int(ClusterLevel.latest.rawValue)
 
@@ -82,8 +100,8 @@ struct LimitOptions: ParsableArguments {
             interval >= NodeConfiguration.scrubIntervalMin
         else {
             throw ConfigurationError(
-                "--corrupt-check-time: \"\(corruptCheckTime)\" must be a duration such as 1h or 90m, "
-                    + "from 1s on")
+                "--corrupt-check-time: \"\(corruptCheckTime)\" must be a duration of at least "
+                    + "1s, such as 1h or 90m")
         }
         configuration.scrubInterval = interval
         configuration.autoCompaction = try AutoCompaction(

@@ -3,11 +3,11 @@ import NodeRuntime
 
 /// etcd's flags for TLS on the clients' and the FHIR port.
 struct ClientSecurityOptions: ParsableArguments {
-    @Option(help: "PEM file of the certificate shown to clients, with its intermediates.")
+    @Option(help: "PEM file of the server certificate for clients, with its intermediates.")
     var certFile = ""
-    @Option(help: "PEM file of that certificate's key.")
+    @Option(help: "PEM file of the certificate's private key.")
     var keyFile = ""
-    @Option(help: "PEM file of the authorities whose client certificates are trusted.")
+    @Option(help: "PEM file of the CAs that sign client certificates.")
     var trustedCaFile = ""
     @Flag(help: "Refuse clients without a trusted certificate.")
     var clientCertAuth = false
@@ -41,11 +41,11 @@ struct ClientSecurityOptions: ParsableArguments {
 
 /// The same between members; the certificate is shown by both sides.
 struct PeerSecurityOptions: ParsableArguments {
-    @Option(help: "PEM file of the certificate shown to other members, with its intermediates.")
+    @Option(help: "PEM file of this member's peer certificate, with its intermediates.")
     var peerCertFile = ""
-    @Option(help: "PEM file of that certificate's key.")
+    @Option(help: "PEM file of the certificate's private key.")
     var peerKeyFile = ""
-    @Option(help: "PEM file of the authorities whose member certificates are trusted.")
+    @Option(help: "PEM file of the CAs that sign peer certificates.")
     var peerTrustedCaFile = ""
     @Flag(help: "Refuse members without a trusted certificate.")
     var peerClientCertAuth = false

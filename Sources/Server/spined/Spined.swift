@@ -26,7 +26,7 @@ struct Spined: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "spined",
         abstract:
-            "One node of a Spine record store. Flags and ports are etcd's where the meaning is.",
+            "Run one node of a Spine record store. Flags and ports match etcd's wherever they mean the same.",
         version:
             "spined \(ProductVersion.number) (commit \(ProductVersion.commit)) (etcd API \(EtcdService.version))"
     )
@@ -36,7 +36,7 @@ struct Spined: AsyncParsableCommand {
     var configFile = ""
     @Option(help: "Human-readable name of this member.")
     var name = "default"
-    @Option(help: "Path to the data directory; NAME.spine when not given.")
+    @Option(help: "Path to the data directory. (default: NAME.spine)")
     var dataDir = ""
     @Option(
         help:
@@ -45,7 +45,10 @@ struct Spined: AsyncParsableCommand {
     var listenClientUrls = "http://localhost:2379"
     @Option(
         help:
-            "Comma-separated URLs to listen on for /metrics and what probes ask, beside the clients'; http:// is clear text also with --cert-file."
+            """
+            Comma-separated extra URLs to listen on for /metrics and health checks. An \
+            http:// URL is clear text even with --cert-file.
+            """
     )
     var listenMetricsUrls = ""
     @Option(
@@ -61,44 +64,57 @@ struct Spined: AsyncParsableCommand {
     )
     var initialAdvertisePeerUrls: String?
     @Option(
-        help: "All members at the first start: NAME=URL,NAME=URL; this node alone when not given.")
+        help:
+            "The members of the cluster at its first start, as NAME=URL,NAME=URL. (default: only this node)"
+    )
     var initialCluster = ""
     @Option(
         help:
-            "\"new\" founds a cluster, \"existing\" joins one that has added this member; a node with data ignores it."
+            "\"new\" creates a cluster, and \"existing\" joins one that has added this member. Ignored once the node has data."
     )
     var initialClusterState = "new"
-    @Option(help: "Part of the cluster's identity, so that two clusters never mix.")
+    @Option(
+        help: "A token that the cluster ID is derived from. Use a different one for each cluster.")
     var initialClusterToken = "etcd-cluster"
     @Option(help: "Milliseconds between a leader's heartbeats.")
     var heartbeatInterval = 100
-    @Option(help: "Milliseconds without a leader after which a member campaigns.")
+    @Option(help: "Milliseconds without a leader before a member starts an election.")
     var electionTimeout = 1000
     @Option(
         help:
-            "Leaders answer reads without asking a quorum, on your word that no member's clock goes wrong by more parts per million; where one does, reads may be stale. The same for all members. 0: a quorum is asked."
+            """
+            Enable leader leases, which serve reads without contacting a quorum, assuming at \
+            most this clock drift in parts per million. With more drift, reads may be stale. \
+            Use the same value on all members. 0 disables leader leases.
+            """
     )
     var leaderLeaseDriftPpm = 0
-    @Option(help: "The availability zone that this node stands in.")
+    @Option(help: "This node's availability zone.")
     var zone = ""
     @Option(
         help:
-            "A measuring aid: so many Raft groups without records beside the real ones, to see what idle groups cost. Given at the first start of all members, alike, or never."
+            """
+            For benchmarks: the number of extra, empty Raft groups, to measure the cost of \
+            idle groups. Give all members the same value from their first start.
+            """
     )
     var measureIdleGroups = 0
     @Option(
         help:
-            "How often a quiet watcher that asks for it is told how far it has come, such as 10m or 500ms."
+            "Interval of progress notifications to idle watchers that request them, such as 10m or 500ms."
     )
     var watchProgressNotifyInterval = "10m"
     @Option(
         help:
-            "The largest value of one record in spine.v1.Records, in bytes; etcd's calls keep etcd's limit."
+            "Maximum size of a record's value in spine.v1.Records, in bytes. etcd's API is limited by --max-request-bytes."
     )
     var maxRecordBytes = RecordLimits().valueBytesMax
     @Option(
         help:
-            "Bytes of Raft log kept on disk for members that are behind; those further behind get a snapshot. Up to four times as much while a member that lives still needs it."
+            """
+            Bytes of Raft log to keep for lagging members; a member that is further behind \
+            gets a snapshot. Up to four times as much is kept while a running member needs it.
+            """
     )
     var logBytesKept = 512 << 20
     @Option(
@@ -135,7 +151,9 @@ struct Spined: AsyncParsableCommand {
         let logger = log.makeLogger()
         OutgoingClient.log(to: logger)
         if !Allocator.returnMemoryAtRest() {
-            logger.warning("jemalloc has no threads of its own: memory is given back late")
+            logger.warning(
+                "failed to enable jemalloc's background threads; freed memory returns to the system late"
+            )
         }
         while try await serve(until: signals, logger: logger) {}
     }
@@ -162,8 +180,8 @@ struct Spined: AsyncParsableCommand {
         configuration.recordLimits.valueBytesMax = maxRecordBytes
         guard let interval = GoDuration.parse(watchProgressNotifyInterval) else {
             throw ConfigurationError(
-                "--watch-progress-notify-interval: \"\(watchProgressNotifyInterval)\" is no duration "
-                    + "such as 10m, 90s or 500ms")
+                "--watch-progress-notify-interval: \"\(watchProgressNotifyInterval)\" must be "
+                    + "a duration such as 10m, 90s or 500ms")
         }
         // A shorter one is taken as the shortest, as in etcd.
         configuration.watchProgressInterval = max(

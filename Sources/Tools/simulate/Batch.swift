@@ -148,7 +148,7 @@ final class Batch: @unchecked Sendable {
             seed: failure.seed, faults: smaller.faults, steps: smaller.steps,
             without: smaller.without)
         say("minimised: \(program) \(words.joined(separator: " "))")
-        say("it needs \(smaller.deedsLeft) deeds of faults and operators")
+        say("the minimised run needs \(smaller.deedsLeft) faults and operator actions")
         say("the end of the minimised run:")
         _ = Child.run(["--one"] + words) { line in
             if !line.hasPrefix("run\t") { say("  \(line)") }

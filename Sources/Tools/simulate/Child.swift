@@ -25,7 +25,7 @@ enum Child {
         do {
             try process.run()
         } catch {
-            line("simulate: no child process: \(error)")
+            line("simulate: cannot start a child process: \(error)")
             return .exited(-1)
         }
         started(process)

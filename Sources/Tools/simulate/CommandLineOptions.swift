@@ -37,25 +37,25 @@ struct CommandLineOptions {
                         [--effort N] [--run-seconds N] [--commit TEXT]
                simulate --matrix [--seeds N] [--only TEXT] [--jobs J] [--trace-text]
 
-          --matrix        the recovery matrix (--seeds: N of its cells; --only: cells that say TEXT);
+          --matrix        the recovery matrix (--seeds: N of its cells; --only: cells that contain TEXT);
                           with --trace-text the first failure in full
           --seeds N       how many seeds, counted from the first; default 16
-          --seed S        the first seed; alone, that seed only; default: drawn
+          --seed S        the first seed; alone, that seed only; default: random
           --faults LIST   `all` (the default), `none`, a list of classes, or `all-CLASS-CLASS`
-          --minutes M     go on with new seeds for M minutes; may be a fraction
+          --minutes M     run new seeds for M minutes; may be a fraction
           --jobs J        child processes at once; default: the number of cores
-          --cycles N      times that each run hurts and heals the cluster; default 3
-          --steps N       events of a run at most
-          --without LIST  leave out what is done to the cluster for the Nth time, counted from 0:
-                          `3,8-15`; a failing run is printed with all that it can do without
+          --cycles N      fault and recovery cycles in each run; default 3
+          --steps N       maximum number of events in a run
+          --without LIST  skip these faults and operator actions, numbered from 0, such as
+                          `3,8-15`; a failing run prints the list that it does not need
           --trace-text    print every event of the run (with one seed)
-          --trace DIR     keep to what etcd-io/raft's TLA+ specification models, and write
+          --trace DIR     use only features in etcd-io/raft's TLA+ specification, and write
                           DIR/SEED-group-N.ndjson for each group (docs/formats/trace.md)
-          --committed     the committed list of seeds; a fault that never strikes there is a failure, and
-                          so is a rare path that it does not reach
-          --effort N      where a history is undecided, search N times as long as usual for an order
-                          that explains it; 0: not at all
-          --run-seconds N a run that takes longer does not end; default \(Int(Child.silentSecondsMax))
+          --committed     run the committed seeds; fail if a fault class never occurs
+                          or a rare path is not reached
+          --effort N      if a linearizability check is undecided, search N times as long;
+                          0 disables the longer search
+          --run-seconds N timeout of one run; default \(Int(Child.silentSecondsMax))
           --commit TEXT   printed with each run, so that it can be repeated
         \(plantedUsage)
 
@@ -66,10 +66,10 @@ struct CommandLineOptions {
         static let plantedUsage = """
               --planted       run each planted bug from seed 1 on until a checker reports it, and the
                               same seeds without one
-              --table FILE    with --planted: try first the seed that this table has for the bug
-                              (docs/internals/planted-bugs.md), and the others if it shows nothing
-              --seeds-max N   with --planted: seeds at most for each; default \(seedsMaxDefault)
-              --bug NAME      with this planted bug; with --planted that one only
+              --table FILE    with --planted: first try the bug's seed from this table
+                              (docs/internals/planted-bugs.md), then others if that one passes
+              --seeds-max N   with --planted: maximum seeds for each bug; default \(seedsMaxDefault)
+              --bug NAME      enable this planted bug; with --planted, test only this one
 
             """
         /// A bug that takes more is not found.
@@ -128,7 +128,7 @@ struct CommandLineOptions {
             case "--without":
                 let text = try Self.value(&rest, option)
                 guard let numbers = NumberRanges.parse(text) else {
-                    throw Mistake(description: "\(option) \(text) is no list like 3,8-15")
+                    throw Mistake(description: "\(option) \(text) must be a list such as 3,8-15")
                 }
                 deedsLeftOut = numbers
             case "--trace": traceDirectory = try Self.value(&rest, option)
@@ -136,13 +136,13 @@ struct CommandLineOptions {
             case "--minutes":
                 let text = try Self.value(&rest, option)
                 guard let value = Double(text), value > 0 else {
-                    throw Mistake(description: "\(option) \(text) is no number of minutes")
+                    throw Mistake(description: "\(option) \(text) must be a number of minutes")
                 }
                 minutes = value
             case "--faults":
                 let text = try Self.value(&rest, option)
                 guard let value = FaultSet(text) else {
-                    throw Mistake(description: "\(option) \(text) names a class that is not known")
+                    throw Mistake(description: "\(option) \(text) names an unknown fault class")
                 }
                 faults = value
             #if PlantedBugs
@@ -150,14 +150,16 @@ struct CommandLineOptions {
                 case "--table":
                     let file = try Self.value(&rest, option)
                     guard let table = PlantedTable.read(file) else {
-                        throw Mistake(description: "\(option) \(file) has no bugs with their seeds")
+                        throw Mistake(
+                            description: "\(option) \(file) has no table of bugs and seeds")
                     }
                     seedsInTable = table
                 case "--seeds-max": seedsMax = try Self.number(&rest, option)
                 case "--bug":
                     let name = try Self.value(&rest, option)
                     guard PlantedBugs.all.contains(where: { $0.name == name }) else {
-                        throw Mistake(description: "\(option) \(name) is not planted")
+                        throw Mistake(
+                            description: "\(option) \(name) is not the name of a planted bug")
                     }
                     bug = name
             #endif
@@ -175,7 +177,7 @@ struct CommandLineOptions {
         }
         if tracesText, mode == .batch {
             guard seeds ?? 1 == 1, minutes == nil, !isCommitted else {
-                throw Mistake(description: "--trace-text prints one seed")
+                throw Mistake(description: "--trace-text needs a single seed")
             }
             mode = .one
         }
@@ -184,7 +186,7 @@ struct CommandLineOptions {
         }
         guard cycles > 0, stride > 0, seeds.map({ $0 > 0 }) ?? true, jobs.map({ $0 > 0 }) ?? true,
             steps.map({ $0 > 0 }) ?? true
-        else { throw Mistake(description: "numbers are above zero") }
+        else { throw Mistake(description: "numeric options must be above zero") }
     }
 
     private static func value(
@@ -201,7 +203,7 @@ struct CommandLineOptions {
     ) throws(Mistake) -> T {
         let text = try value(&rest, option)
         guard let number = T(text) else {
-            throw Mistake(description: "\(option) \(text) is no number")
+            throw Mistake(description: "\(option) \(text) must be a number")
         }
         return number
     }

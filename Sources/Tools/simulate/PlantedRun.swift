@@ -84,7 +84,7 @@
             if let seeds = command.seedsInTable[name], 1...command.seedsMax ~= seeds {
                 let seed = first + UInt64(seeds - 1)
                 if let found = search(name, seed..<seed + 1, byClientsOnly) { return found }
-                say("seed \(seed) does not show \(name) any more, as the table says")
+                say("seed \(seed) from the table no longer finds \(name)")
             }
             return search(name, first..<first + UInt64(command.seedsMax), byClientsOnly)
         }

@@ -21,11 +21,11 @@ struct ConnectionOptions: ParsableArguments {
         help: ArgumentHelp(
             "The keyspace to use. (default: the context's, or default)", valueName: "keyspace"))
     var namedKeyspace: String?
-    @Option(help: "Seconds for a call, over all endpoints.")
+    @Option(help: "Timeout of a call in seconds, across all endpoints.")
     var timeout = 10.0
-    @Option(help: "PEM file of the authorities that may have signed the server's certificate.")
+    @Option(help: "PEM file of the CAs that sign the server's certificate.")
     var cacert: String?
-    @Option(help: "PEM file of the certificate that is shown to the server.")
+    @Option(help: "PEM file of the client certificate.")
     var cert: String?
     @Option(help: "PEM file of that certificate's key.")
     var key: String?
@@ -49,7 +49,7 @@ struct ConnectionOptions: ParsableArguments {
             throw ValidationError("--cert and --key must be given together")
         }
         guard timeout > 0, timeout <= 3600 else {
-            throw ValidationError("--timeout is between 0 and 3600 seconds")
+            throw ValidationError("--timeout must be between 0 and 3600 seconds")
         }
     }
 

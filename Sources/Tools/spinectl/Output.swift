@@ -8,7 +8,7 @@ enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
 }
 
 struct OutputOptions: ParsableArguments {
-    @Option(name: .shortAndLong, help: "How to print: table or json.")
+    @Option(name: .shortAndLong, help: "The output format: table or json.")
     var output = OutputFormat.table
 
     /// - Parameters:

@@ -42,7 +42,7 @@ package struct PointCreator {
         var users: Policy?
         var agreement = (agreeing: 0, voters: 0)
         try await client.createSnapshot(request) { failure in
-            workspace.warn("the stream failed, starting over: \(failure)")
+            workspace.warn("the stream failed; restarting it: \(failure)")
             try sink.restart()
             (copied, head, users) = ([], nil, nil)
         } _: { event in

@@ -20,7 +20,10 @@ package struct KeyspaceSelection: Sendable {
             guard let id = KeyspaceID(name: name), id != .system else {
                 throw BackupProblem(
                     .refused,
-                    "\(option) takes default, fhir or names of created keyspaces, with commas between them; \(name.debugDescription) is none"
+                    """
+                    \(option) takes default, fhir or names of created keyspaces, with commas \
+                    between them; \(name.debugDescription) is not such a name
+                    """
                 )
             }
             if !keyspaces.contains(id) { keyspaces.append(id) }

@@ -29,7 +29,10 @@ extension OnlineRestore {
             throw SpineError(
                 code: .refused,
                 message:
-                    "keyspace \(target) holds an interrupted restore of another backup or time; finish that one, or say --discard-interrupted; nothing was done"
+                    """
+                    keyspace \(target) holds an interrupted restore of another backup or \
+                    time; finish that one, or give --discard-interrupted; nothing was done
+                    """
             )
         }
         try await interrupted.abort()

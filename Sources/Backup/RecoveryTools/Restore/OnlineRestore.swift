@@ -203,9 +203,9 @@ package final class OnlineRestore {
         guard discardsInterrupted else {
             throw SpineError(
                 code: .refused,
-                message: "keyspace \(first.name) is in the middle of a restore of another "
-                    + "recovery point (manifest sha256 \(first.state.restoreID)); finish that one, or "
-                    + "say --discard-interrupted; nothing was done")
+                message: "keyspace \(first.name) is in the middle of a restore of another recovery "
+                    + "point (manifest sha256 \(first.state.restoreID)); finish that one, or give "
+                    + "--discard-interrupted; nothing was done")
         }
         try interrupted.requireNoneServes(of: others)
         let wanted = Set(source.keyspaces.map(\.id.whole.name))

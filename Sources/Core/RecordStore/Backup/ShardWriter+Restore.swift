@@ -25,7 +25,7 @@ extension ShardWriter {
             throw .refused(.notEmpty(revision: state.revision))
         }
         guard !restoreID.isEmpty, restoreID.utf8.count <= Self.restoreIDBytesMax else {
-            throw .mismatch("a restore is named by 1 to \(Self.restoreIDBytesMax) bytes")
+            throw .mismatch("a restore ID must have 1 to \(Self.restoreIDBytesMax) bytes")
         }
         let point = RestoreCommand.Point(
             revision: revision, compactRevision: compactRevision, historyFloor: historyFloor)
@@ -75,11 +75,11 @@ extension ShardWriter {
         // Taken before: the answer got lost, or the sender sent it twice.
         if sequence < restore.progress.nextSequence { return restore.progress }
         guard restore.progress.phase == .loading else {
-            throw .mismatch("rows after the restore was finished")
+            throw .mismatch("rows arrived after the restore was finished")
         }
         guard sequence == restore.progress.nextSequence else {
             throw .mismatch(
-                "sequence \(sequence) where \(restore.progress.nextSequence) is the next")
+                "received sequence \(sequence), expected \(restore.progress.nextSequence)")
         }
         var reader = ByteReader(rows)
         while reader.remaining > 0 {
@@ -131,10 +131,12 @@ extension ShardWriter {
         var restore = try restore(restoreID)
         let progress = restore.progress
         guard progress.rowCount == rowCount else {
-            throw .mismatch("\(progress.rowCount) rows were taken, the archive has \(rowCount)")
+            throw .mismatch(
+                "\(progress.rowCount) rows were received, but the archive has \(rowCount)")
         }
         guard progress.digest == digest else {
-            throw .mismatch("digest of the rows taken is \(progress.digest), not \(digest)")
+            throw .mismatch(
+                "the digest of the received rows is \(progress.digest), expected \(digest)")
         }
         if progress.phase != .loading { return progress }
         if !layout.startsClosed { try checkStored(rowCount, digest) }
@@ -164,14 +166,15 @@ extension ShardWriter {
         switch restore.progress.phase {
         case .active: return restore.progress
         case .verified: break
-        case .loading, .none: throw .mismatch("activated before it was finished")
+        case .loading, .none:
+            throw .mismatch("the restore cannot be activated before it is finished")
         }
         // Stamps of later entries are above this one's, so that one check orders all of them after
         // what was restored.
         guard timestamp > restore.newestTimestamp else {
             throw .mismatch(
-                "the newest restored row is stamped \(restore.newestTimestamp), this step "
-                    + "\(timestamp): it must be stamped above")
+                "this step's timestamp \(timestamp) must be later than that of the newest "
+                    + "restored row, \(restore.newestTimestamp); check the members' clocks")
         }
         restore.progress.phase = .active
         state.restore = restore
@@ -180,9 +183,9 @@ extension ShardWriter {
     }
 
     private func restore(_ restoreID: String) throws(RecordReadFailure) -> RestoreState {
-        guard let restore = state.restore else { throw .mismatch("no restore was begun") }
+        guard let restore = state.restore else { throw .mismatch("no restore is in progress") }
         guard restore.progress.restoreID == restoreID else {
-            throw .mismatch("the restore that was begun last is another one")
+            throw .mismatch("a different restore is in progress")
         }
         return restore
     }
@@ -250,10 +253,10 @@ extension RestoreState {
     private func fault(in row: RecordVersion) -> String? {
         if row.key.isEmpty { return "the key is empty" }
         guard row.timestamp.microseconds <= RestoreLimits.microsecondsMax else {
-            return "the stamp \(row.timestamp) lies after the year 9999"
+            return "timestamp \(row.timestamp) is after the year 9999"
         }
         if case .put(let record) = row.kind, record.version > RestoreLimits.versionMax {
-            return "version \(record.version) is beyond any that puts could reach"
+            return "version number \(record.version) is too high"
         }
         guard row.modRevision > .initial, row.modRevision <= revision else {
             return "revision \(row.modRevision) is not within 2...\(revision)"
@@ -265,7 +268,8 @@ extension RestoreState {
                     (last.modRevision, last.subRevision) < (row.modRevision, row.subRevision)
                 else { return "versions of the key are out of order at \(row.modRevision)" }
                 guard last.timestamp <= row.timestamp else {
-                    return "revision \(row.modRevision) is stamped before the version before it"
+                    return
+                        "revision \(row.modRevision) has an earlier timestamp than the previous version"
                 }
                 before = last
             } else if row.key.lexicographicallyPrecedes(last.key) {
@@ -278,7 +282,7 @@ extension RestoreState {
                 ? "the expunge at \(row.modRevision) follows a version that it erased" : nil
         }
         guard case .put(let record) = row.kind else {
-            return isLive ? nil : "a deletion at \(row.modRevision) of a key that is not there"
+            return isLive ? nil : "revision \(row.modRevision) deletes a key that does not exist"
         }
         if let before, isLive {
             let follows =
@@ -293,8 +297,8 @@ extension RestoreState {
             && record.createRevision < record.modRevision
         return isCompacted
             ? nil
-            : "version \(record.version), created at \(record.createRevision), "
-                + "opens the key's life at \(record.modRevision)"
+            : "version \(record.version), created at revision \(record.createRevision), cannot "
+                + "be the key's first version at revision \(record.modRevision)"
     }
 
     /// The caller adds the row to the digest.

@@ -133,7 +133,8 @@ extension RestoreCommand.Point {
             compactRevision <= revision,
             (Revision.none...compactRevision).contains(historyFloor ?? Revision.none)
         else {
-            return "revision \(revision) and compaction floor \(compactRevision) fit no archive"
+            return
+                "revision \(revision) and compaction floor \(compactRevision) are not valid for an archive"
         }
         return nil
     }
@@ -141,7 +142,7 @@ extension RestoreCommand.Point {
     /// Why the activation could not skip revisions; nil if it can.
     var jumpFault: String? {
         if revision > RevisionJump.pointMax {
-            return "revision \(revision) leaves no room for a jump below 2^53"
+            return "revision \(revision) is too high: the restore's revision jump would exceed 2^53"
         }
         if !skippedRevisions.isEmpty, skippedRevisions.end > revision {
             return "revisions are skipped up to \(skippedRevisions.end), above \(revision)"

@@ -111,7 +111,7 @@ extension KeyLayout {
     /// Whether a row is what was written under its key.
     func check(_ row: Bytes, _ value: Bytes) throws(RecordStoreError) {
         guard let table = row.first.flatMap(Table.init) else {
-            throw .inconsistent("a row of no table")
+            throw .inconsistent("a row belongs to no known table")
         }
         switch table {
         case .current: _ = try StoredVersion.fields(of: value, key: key(ofCurrent: row), in: table)

@@ -39,7 +39,7 @@ extension RecordReader {
             let change = try StoredChange(decoding: cursor.value, under: row)
             if read.range.contains(change.key) {
                 guard let found = try shard.version(change.key, place) else {
-                    throw .inconsistent("the version that change \(revision) made is missing")
+                    throw .inconsistent("the version written at revision \(revision) is missing")
                 }
                 let version = found.only(read.parts)
                 bytes += version.answerBytes

@@ -13,7 +13,10 @@ extension RecordReader {
         guard query.limit >= 1, !query.clauses.isEmpty,
             query.clauses.allSatisfy({ !$0.alternatives.isEmpty })
         else {
-            throw .refused(.malformed("a query has clauses, alternatives and a limit above zero"))
+            throw .refused(
+                .malformed(
+                    "a query needs a clause, an alternative in each clause, and a limit above zero")
+            )
         }
         let past = query.revision ?? revision
         try check(past)
@@ -82,7 +85,7 @@ private struct QueryPage {
     private mutating func pass(_ place: QueryPosition) throws(RecordStoreError) -> Bool {
         guard work < limits.workMax, !isGivenUp else { return end() }
         guard let record = try shard.newest(place.key)?.record else {
-            throw .inconsistent("an index row names a record that is not there")
+            throw .inconsistent("an index row refers to a missing record")
         }
         result.keysRead += 2
         work += 1 + record.value.count / QueryLimits.valueBytesPerWork
@@ -102,7 +105,7 @@ private struct QueryPage {
             if let place, place < next.place { return true }
             if isGivenUp { return end() }
             guard let record = try shard.superseded(next.place.key, next.version) else {
-                throw .inconsistent("a version that was there is missing")
+                throw .inconsistent("a version disappeared during the query")
             }
             guard add(record) else { return end() }
             position = next.place

@@ -99,7 +99,8 @@ package struct RevisionOrder {
             ? layout.current(place.key)
             : layout.history(place.key, place.revision, place.subRevision)
         guard let raw = try reader.tables.value(for: row) else {
-            throw .inconsistent("the version of \(place.revision) was there and is not any more")
+            throw .inconsistent(
+                "the version at revision \(place.revision) disappeared during the read")
         }
         return try StoredVersion.decode(
             raw, key: place.key, in: place.isCurrent ? .current : .history)

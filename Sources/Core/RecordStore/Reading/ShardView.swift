@@ -76,7 +76,7 @@ struct ShardView {
 
     private func live(_ version: RecordVersion) throws(RecordStoreError) -> Record {
         guard case .put(let record) = version.kind else {
-            throw .inconsistent("a deletion in table current")
+            throw .inconsistent("table current contains a deletion marker")
         }
         return record
     }

@@ -81,7 +81,7 @@ extension ShardView {
             let change = try StoredChange(decoding: cursor.value, under: row)
             let place = VersionPosition(revision: found, subRevision: subRevision)
             guard let version = try version(change.key, place) else {
-                throw .inconsistent("the version that change \(found) made is missing")
+                throw .inconsistent("the version written by change \(found) is missing")
             }
             if version.timestamp.microseconds <= limit { old = found } else { young = middle }
         }

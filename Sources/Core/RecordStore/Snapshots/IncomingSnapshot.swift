@@ -39,12 +39,12 @@ package final class IncomingSnapshot {
     ///   snapshot cannot be used. `.storage` when it cannot be written here.
     package func add(_ part: GroupSnapshotPart) throws(RecordStoreError) {
         guard !isComplete, part.place == place else {
-            throw .inconsistent("a part of a group snapshot that does not follow the one before")
+            throw .inconsistent("a part of the group snapshot is out of sequence")
         }
         for row in part.rows { try add(row) }
         guard part.isLast else {
             guard last.lexicographicallyPrecedes(part.next) else {
-                throw .inconsistent("a part of a group snapshot that does not lead on")
+                throw .inconsistent("a part of the group snapshot does not advance its cursor")
             }
             place = part.next
             return
@@ -56,7 +56,7 @@ package final class IncomingSnapshot {
     private func writeMarkIfPending() throws(RecordStoreError) {
         guard let key = pendingMarkKey else { return }
         guard let state else {
-            throw .inconsistent("a group snapshot that does not say where it stands")
+            throw .inconsistent("the group snapshot has no applied index")
         }
         let mark = InstallationMark(index: state.appliedIndex, term: state.appliedTerm)
         try write(key, mark.encode(layout.group))
@@ -65,13 +65,13 @@ package final class IncomingSnapshot {
 
     private func add(_ row: GroupSnapshotPart.Row) throws(RecordStoreError) {
         guard last.precedes(row.key) else {
-            throw .inconsistent("rows of a group snapshot that are not in order")
+            throw .inconsistent("the group snapshot's rows are out of order")
         }
         while position < spans.count, !row.key.precedes(spans[position].upper) {
             position += 1
         }
         guard position < spans.count, spans[position].contains(row.key) else {
-            throw .inconsistent("a row of a group snapshot that is not of its group")
+            throw .inconsistent("the group snapshot contains a row of another group")
         }
         last = row.key
         if row.key == appliedKey {

@@ -113,7 +113,7 @@ extension ShardWriter {
         }
         guard case .put(let record) = version.kind else {
             return previous != nil || version.isExpunge
-                ? nil : "a deletion of a key that is not there"
+                ? nil : "the deleted key does not exist"
         }
         guard record.version <= RestoreLimits.versionMax else {
             return "the version number is too high"
@@ -126,6 +126,6 @@ extension ShardWriter {
         }
         // A copy begins with the oldest version that the source still has.
         return record.version == 1 || !isFollowing
-            ? nil : "version \(record.version) of a key that is not there"
+            ? nil : "version \(record.version) is of a key that does not exist"
     }
 }

@@ -105,7 +105,7 @@ private struct EventScan {
         let place = VersionPosition(revision: revision, subRevision: subRevision)
         guard let record = try shard.superseded(key, place) else {
             throw .inconsistent(
-                "the version that change \(revision).\(subRevision) made is missing")
+                "the version written at revision \(revision).\(subRevision) is missing")
         }
         return record
     }

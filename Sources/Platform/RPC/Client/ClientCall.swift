@@ -67,7 +67,8 @@ final class ClientCall: @unchecked Sendable {
             if status.code == .ok, let response {
                 completion(.success(response))
             } else if status.code == .ok {
-                let status = RPCStatus(.internalError, "status OK without a message")
+                let status = RPCStatus(
+                    .internalError, "the server returned status OK without a response message")
                 completion(.failure(RPCClientError(status: status, wasSent: true)))
             } else {
                 completion(.failure(error))

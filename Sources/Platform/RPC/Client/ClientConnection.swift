@@ -269,7 +269,7 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
             takeMessages(of: call)
         }
         if payload.endStream {
-            finish(call, RPCStatus(.internalError, "the answer ended without a status"))
+            finish(call, RPCStatus(.internalError, "the response ended without a status"))
         }
     }
 
@@ -287,7 +287,8 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
                 case .unary:
                     guard call.response == nil else {
                         return abandon(
-                            call, RPCStatus(.internalError, "more than one message in the answer"))
+                            call,
+                            RPCStatus(.internalError, "the response has more than one message"))
                     }
                     call.response = message
                 }
@@ -299,7 +300,11 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
                         "received message larger than max (\(bytes) vs. "
                             + "\(settings.responseBytesMax))"))
             case .compressed, .compressedMessage:
-                abandon(call, RPCStatus(.internalError, "the answer is compressed"))
+                abandon(
+                    call,
+                    RPCStatus(
+                        .internalError,
+                        "the response is compressed, which this client does not support"))
             }
         }
     }
@@ -307,7 +312,7 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     /// The server's last frame has come.
     private func finish(_ call: ClientCall, _ status: RPCStatus) {
         if status.code == .ok && call.reader.bufferedBytes > 0 {
-            call.finish(RPCStatus(.internalError, "the answer ends inside a message"))
+            call.finish(RPCStatus(.internalError, "the response ends inside a message"))
         } else {
             call.finish(status)
         }
@@ -439,7 +444,7 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     /// A stream's error has been answered with RST_STREAM and its call ends by the event; a
     /// connection's with GOAWAY, which `wroteFrame` has seen.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        logger.debug("an HTTP/2 error", metadata: ["error": "\(error)", "peer": "\(authority)"])
+        logger.debug("HTTP/2 error", metadata: ["error": "\(error)", "peer": "\(authority)"])
         if refusal == nil { refusal = HandshakeFailure.describe(error) }
         if failed || refusal != nil || error is IOError || error is ChannelError { close() }
     }

@@ -149,7 +149,9 @@ final class ClientCore: @unchecked Sendable {
     private func enqueue(_ call: ClientCall) {
         guard queue.count < settings.queuedCallsMax else {
             return call.finish(
-                RPCStatus(.resourceExhausted, "\(queue.count) calls are queued already"))
+                RPCStatus(
+                    .resourceExhausted,
+                    "the client's queue is full with \(queue.count) calls; send fewer at once"))
         }
         call.phase = .queued
         queue.append(call)
@@ -318,7 +320,9 @@ final class ClientCore: @unchecked Sendable {
         } else {
             let hint = target.isSecure ? "" : "; the port may require TLS"
             connectFailed(
-                refusal ?? "the connection closed before the server's SETTINGS came\(hint)")
+                refusal
+                    ?? "the server closed the connection before its HTTP/2 SETTINGS; it may be at its connection limit\(hint)"
+            )
         }
     }
 

@@ -35,7 +35,7 @@ enum ResponseHead {
     static func finalStatus(_ headers: HPACKHeaders, isOnlyBlock: Bool) -> RPCStatus {
         guard let text = headers.first(name: "grpc-status") else {
             if isOnlyBlock, case .failure(let status) = parse(headers) { return status }
-            return RPCStatus(.unknown, "the answer has no grpc-status")
+            return RPCStatus(.unknown, "the response has no grpc-status")
         }
         guard let number = Int(text), let code = RPCStatusCode(rawValue: number) else {
             return RPCStatus(.unknown, "unknown grpc-status \(text)")

@@ -47,7 +47,8 @@ struct HeaderDecoder {
                 remember(field)
             } else if byte & 0x20 != 0 {
                 guard isFirst else {
-                    throw ConnectionFault(.compressionError, "a table size behind a field")
+                    throw ConnectionFault(
+                        .compressionError, "an HPACK table size update follows a header field")
                 }
                 try limitTable(to: try reader.readInteger(prefix: 5))
                 continue
@@ -57,7 +58,8 @@ struct HeaderDecoder {
             isFirst = false
             room -= field.byteCount
             guard room >= 0 else {
-                throw ConnectionFault(.enhanceYourCalm, "a header list that is too large")
+                throw ConnectionFault(
+                    .enhanceYourCalm, "the headers exceed SETTINGS_MAX_HEADER_LIST_SIZE")
             }
             visit(field)
         }
@@ -77,7 +79,7 @@ struct HeaderDecoder {
         if index > 0, index <= fixed.count { return fixed[index - 1] }
         let age = index - fixed.count - 1
         guard age >= 0, age < table.count else {
-            throw ConnectionFault(.compressionError, "a header field that is not in the table")
+            throw ConnectionFault(.compressionError, "an HPACK index is not in the table")
         }
         return table[table.index(table.endIndex, offsetBy: -1 - age)]
     }
@@ -93,7 +95,7 @@ struct HeaderDecoder {
 
     private mutating func limitTable(to limit: Int) throws(ConnectionFault) {
         guard limit <= Self.tableBytesMax else {
-            throw ConnectionFault(.compressionError, "a table larger than allowed")
+            throw ConnectionFault(.compressionError, "the HPACK table size exceeds the limit")
         }
         tableLimit = limit
         shrinkTable(to: limit)
@@ -151,7 +153,7 @@ private struct HeaderBlockReader {
             let byte = try readByte()
             value += Int(byte & 0x7F) << shift
             guard value <= Self.integerMax, shift <= 28 else {
-                throw ConnectionFault(.compressionError, "an integer that is too large")
+                throw ConnectionFault(.compressionError, "an HPACK integer is too large")
             }
             if byte & 0x80 == 0 { return value }
             shift += 7
@@ -162,20 +164,20 @@ private struct HeaderBlockReader {
         let isCoded = (next ?? 0) & 0x80 != 0
         let count = try readInteger(prefix: 7)
         guard count <= bytes.count - position else {
-            throw ConnectionFault(.compressionError, "a header block that ends in a string")
+            throw ConnectionFault(.compressionError, "the header block ends inside a string")
         }
         let raw = UnsafeRawBufferPointer(rebasing: bytes[position..<position + count])
         position += count
         guard isCoded else { return HeaderString(raw) }
         guard let decoded = HuffmanCode.decode(raw) else {
-            throw ConnectionFault(.compressionError, "a string that is not in Huffman code")
+            throw ConnectionFault(.compressionError, "a header has invalid Huffman coding")
         }
         return HeaderString(decoded)
     }
 
     private mutating func readByte() throws(ConnectionFault) -> UInt8 {
         guard let byte = next else {
-            throw ConnectionFault(.compressionError, "a header block that ends in a field")
+            throw ConnectionFault(.compressionError, "the header block ends inside a field")
         }
         position += 1
         return byte

@@ -40,7 +40,8 @@ package struct OriginPolicy: Sendable {
         }
     }
 
-    private static let crossOrigin = "requests from pages of other origins are not served"
+    private static let crossOrigin =
+        "cross-origin requests are refused: the request's Origin must be this server"
 
     /// In lower case.
     private let hosts: Set<String>

@@ -18,7 +18,7 @@ extension RPCServerError: CustomStringConvertible {
     package var description: String {
         switch self {
         case .bindFailed(_, _, let reason): reason
-        case .alreadyStarted: "the server was started before"
+        case .alreadyStarted: "the server has already been started"
         }
     }
 }
@@ -161,7 +161,7 @@ package final class RPCServer: Sendable {
             }
             .withConnectedSocket(own)
             .whenFailure { [logger] error in
-                logger.error("a connection within the process failed: \(ErrorText.describe(error))")
+                logger.error("an in-process connection failed: \(ErrorText.describe(error))")
             }
         return client
     }

@@ -67,8 +67,9 @@ extension ServerConnection {
     private var answerDropped: RPCStatus {
         RPCStatus(
             .unavailable,
-            "the answer was dropped: over \(settings.connectionOutboundBytesMax) bytes of others wait to "
-                + "be read on this connection")
+            "the response was dropped: over \(settings.connectionOutboundBytesMax) bytes of "
+                + "responses are unread on this connection; read them, or send fewer requests at once"
+        )
     }
 
     /// Ends a call with a status of this layer's, wherever it stands: its handler is told.

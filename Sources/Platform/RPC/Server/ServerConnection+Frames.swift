@@ -18,7 +18,8 @@ extension ServerConnection {
             try takePreface()
             while hasPreface, phase != .closing, let frame = FrameHeader(unread) {
                 guard frame.length <= settings.frameBytesMax else {
-                    throw ConnectionFault(.frameSizeError, "a frame that is too large")
+                    throw ConnectionFault(
+                        .frameSizeError, "a frame exceeds SETTINGS_MAX_FRAME_SIZE")
                 }
                 guard unread.readableBytes >= FrameHeader.byteCount + frame.length else { break }
                 unread.moveReaderIndex(forwardBy: FrameHeader.byteCount)
@@ -26,7 +27,7 @@ extension ServerConnection {
             }
         } catch {
             logger.debug(
-                "a client broke the protocol",
+                "closing a connection after an HTTP/2 protocol error",
                 metadata: ["reason": "\(error.reason)", "code": "\(error.code)"])
             fail(error)
         }
@@ -36,7 +37,7 @@ extension ServerConnection {
     private func takePreface() throws(ConnectionFault) {
         guard !hasPreface, unread.readableBytes >= Self.preface.count else { return }
         guard unread.readBytes(length: Self.preface.count) == Self.preface else {
-            throw ConnectionFault(.protocolError, "not a preface of HTTP/2")
+            throw ConnectionFault(.protocolError, "invalid HTTP/2 connection preface")
         }
         hasPreface = true
     }
@@ -47,7 +48,7 @@ extension ServerConnection {
         let kind = FrameHeader.Kind(rawValue: frame.kind)
         if let openBlock {
             guard kind == .continuation, frame.streamID == openBlock.streamID else {
-                throw ConnectionFault(.protocolError, "a frame within a header block")
+                throw ConnectionFault(.protocolError, "expected CONTINUATION of the header block")
             }
             return try receivedContinuation(frame, payload)
         }
@@ -66,7 +67,7 @@ extension ServerConnection {
         case .windowUpdate: try receivedWindowUpdate(frame, payload)
         case .priority:
             guard frame.streamID != 0, frame.length == 5 else {
-                throw ConnectionFault(.frameSizeError, "PRIORITY of another size")
+                throw ConnectionFault(.frameSizeError, "PRIORITY has an invalid length")
             }
             try budgets.control()
         case .goAway:
@@ -75,7 +76,7 @@ extension ServerConnection {
             }
             try budgets.control()
         case .pushPromise, .continuation:
-            throw ConnectionFault(.protocolError, "a frame that a client does not send")
+            throw ConnectionFault(.protocolError, "unexpected frame type from a client")
         case nil: try budgets.control()
         }
     }
@@ -87,7 +88,7 @@ extension ServerConnection {
     ) throws(ConnectionFault) {
         var block = payload
         guard frame.streamID % 2 == 1 else {
-            throw ConnectionFault(.protocolError, "a stream that a client cannot open")
+            throw ConnectionFault(.protocolError, "invalid stream ID for a client")
         }
         if frame.flags.contains(.padded), !block.removePadding() {
             throw ConnectionFault(.protocolError, "more padding than payload")
@@ -111,7 +112,10 @@ extension ServerConnection {
         guard var block = openBlock else { preconditionFailure("CONTINUATION of nothing") }
         try budgets.control()
         guard block.bytes.readableBytes + payload.readableBytes <= settings.headerListBytesMax
-        else { throw ConnectionFault(.enhanceYourCalm, "a header block that is too large") }
+        else {
+            throw ConnectionFault(
+                .enhanceYourCalm, "the header block exceeds SETTINGS_MAX_HEADER_LIST_SIZE")
+        }
         openBlock = nil
         block.bytes.writeImmutableBuffer(payload)
         if frame.flags.contains(.endHeaders) {
@@ -173,10 +177,10 @@ extension ServerConnection {
         _ frame: FrameHeader, _ payload: ByteBuffer
     ) throws(ConnectionFault) {
         guard frame.length == 4 else {
-            throw ConnectionFault(.frameSizeError, "RST_STREAM of another size")
+            throw ConnectionFault(.frameSizeError, "RST_STREAM has an invalid length")
         }
         guard frame.streamID != 0, frame.streamID <= highestStream else {
-            throw ConnectionFault(.protocolError, "RST_STREAM of a stream that is not open")
+            throw ConnectionFault(.protocolError, "RST_STREAM on a stream that is not open")
         }
         try budgets.reset()
         if let call = calls[frame.streamID] { remove(call) }
@@ -194,17 +198,17 @@ extension ServerConnection {
         _ frame: FrameHeader, _ payload: ByteBuffer
     ) throws(ConnectionFault) {
         guard frame.streamID == 0 else {
-            throw ConnectionFault(.protocolError, "SETTINGS of a stream")
+            throw ConnectionFault(.protocolError, "SETTINGS must be on stream 0")
         }
         try budgets.control()
         if frame.flags.contains(.acknowledges) {
             guard frame.length == 0 else {
-                throw ConnectionFault(.frameSizeError, "an acknowledgement with settings")
+                throw ConnectionFault(.frameSizeError, "a SETTINGS acknowledgement must be empty")
             }
             return
         }
         guard frame.length % 6 == 0 else {
-            throw ConnectionFault(.frameSizeError, "SETTINGS of another size")
+            throw ConnectionFault(.frameSizeError, "SETTINGS has an invalid length")
         }
         var rest = payload
         let window = client.streamWindow
@@ -226,11 +230,11 @@ extension ServerConnection {
             if value < HeaderDecoder.tableBytesMax { client.owesTableSize = true }
         case 2:
             guard value <= 1 else {
-                throw ConnectionFault(.protocolError, "SETTINGS_ENABLE_PUSH is 0 or 1")
+                throw ConnectionFault(.protocolError, "SETTINGS_ENABLE_PUSH must be 0 or 1")
             }
         case 4:
             guard value <= ClientSettings.windowMax else {
-                throw ConnectionFault(.flowControlError, "a window that is too large")
+                throw ConnectionFault(.flowControlError, "a flow-control window exceeds 2^31-1")
             }
             client.streamWindow = value
         case 5:
@@ -249,7 +253,7 @@ extension ServerConnection {
         for call in calls.values {
             call.sendWindow += change
             guard call.sendWindow <= ClientSettings.windowMax else {
-                throw ConnectionFault(.flowControlError, "a window that is too large")
+                throw ConnectionFault(.flowControlError, "a flow-control window exceeds 2^31-1")
             }
             if change > 0 { wait(call) }
         }
@@ -259,10 +263,10 @@ extension ServerConnection {
         _ frame: FrameHeader, _ payload: ByteBuffer
     ) throws(ConnectionFault) {
         guard frame.streamID == 0 else {
-            throw ConnectionFault(.protocolError, "PING of a stream")
+            throw ConnectionFault(.protocolError, "PING must be on stream 0")
         }
         guard frame.length == 8 else {
-            throw ConnectionFault(.frameSizeError, "PING of another size")
+            throw ConnectionFault(.frameSizeError, "PING has an invalid length")
         }
         try budgets.control()
         guard !frame.flags.contains(.acknowledges) else { return }
@@ -277,20 +281,20 @@ extension ServerConnection {
     ) throws(ConnectionFault) {
         guard frame.length == 4,
             let raw = payload.getInteger(at: payload.readerIndex, as: UInt32.self)
-        else { throw ConnectionFault(.frameSizeError, "WINDOW_UPDATE of another size") }
+        else { throw ConnectionFault(.frameSizeError, "WINDOW_UPDATE has an invalid length") }
         let increment = Int(raw & 0x7FFF_FFFF)
         if frame.streamID == 0 {
             guard increment > 0 else {
-                throw ConnectionFault(.protocolError, "a window that grows by nothing")
+                throw ConnectionFault(.protocolError, "WINDOW_UPDATE has an increment of 0")
             }
             sendWindow += increment
             guard sendWindow <= ClientSettings.windowMax else {
-                throw ConnectionFault(.flowControlError, "a window that is too large")
+                throw ConnectionFault(.flowControlError, "a flow-control window exceeds 2^31-1")
             }
             return sendWaiting()
         }
         guard frame.streamID <= highestStream else {
-            throw ConnectionFault(.protocolError, "WINDOW_UPDATE of a stream that is not open")
+            throw ConnectionFault(.protocolError, "WINDOW_UPDATE on a stream that is not open")
         }
         guard let call = calls[frame.streamID] else { return }
         guard increment > 0 else { return try streamFailed(frame.streamID, .protocolError) }

@@ -64,7 +64,7 @@ extension ServerConnection {
             }
             flushIfNeeded()
         case .giveUp:
-            logger.debug("closing a connection that does not answer")
+            logger.debug("closing a connection whose client does not respond to pings")
             close()
         }
     }

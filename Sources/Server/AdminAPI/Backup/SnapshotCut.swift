@@ -57,7 +57,7 @@ extension Store {
         }
         guard let record = try found.get().get() else { return nil }
         guard let policy = try? Policy(decoding: record.value) else {
-            throw .storage("group 0's record of the users and roles cannot be decoded")
+            throw .storage("cannot decode the users and roles in the system keyspace")
         }
         guard policy.isEnabled else { return nil }
         return ArchivedPolicy(

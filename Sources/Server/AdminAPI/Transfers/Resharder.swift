@@ -134,7 +134,7 @@ package final class Resharder: Sendable {
             guard isWanted else { return true }
             let reason = error is CancellationError ? "it was aborted" : "\(error)"
             logger.warning(
-                "a split or merge was given up",
+                "a split or merge was abandoned",
                 metadata: fields.merging(["reason": "\(reason)"]) { $1 })
             client.isWanted = { [self] in isWanted }
             do {

@@ -70,7 +70,11 @@ final class AlarmManager: NodeComponent {
             case .failure(let error): return .failure(.node(error))
             case .success(let outcome):
                 guard case .success(.operation(.txn(let result))) = outcome.result else {
-                    return .failure(.node(.storage("group 0 refused a record of the alarms")))
+                    return .failure(
+                        .node(
+                            .storage(
+                                "failed to store the alarms: the system keyspace rejected the write"
+                            )))
                 }
                 // Somebody else has changed them meanwhile: once more, from what they are now.
                 guard result.succeeded else { continue }
@@ -122,8 +126,8 @@ final class AlarmManager: NodeComponent {
         for alarm in raised {
             logger.warning(
                 alarm.stopsWrites
-                    ? "alarm: writes are refused until it ends"
-                    : "alarm: a member's data are wrong and being replaced; the others go on",
+                    ? "alarm raised: writes are refused until it is cleared; see spinectl alarm list"
+                    : "alarm raised: a member's data is corrupt and is being replaced; the other members keep serving",
                 metadata: ["alarm": "\(alarm.kind.name)", "member": "\(alarm.member)"])
         }
     }

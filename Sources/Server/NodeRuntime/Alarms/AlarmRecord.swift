@@ -30,7 +30,7 @@ struct AlarmRecord: Hashable, Sendable {
                 AlarmRecord(
                     alarms: try decoded(record.value), revision: record.modRevision))
         } catch {
-            return .failure(.storage("group 0's record of the alarms: \(error)"))
+            return .failure(.storage("cannot decode the alarms in the system keyspace: \(error)"))
         }
     }
 

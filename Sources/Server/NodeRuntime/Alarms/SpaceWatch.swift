@@ -111,7 +111,10 @@ struct SpaceMonitor: NodeComponent {
                         withoutReserve.insert(reserve)
                         disk?.canHold = false
                         logger.warning(
-                            "the file system holds no space for a reserve: another program that fills it stops this member",
+                            """
+                            cannot preallocate the disk reserve on this file system; this \
+                            member will stop if another program fills the disk
+                            """,
                             metadata: [
                                 "path": "\(reserve.directory)", "errno": "\(errorNumber)",
                             ])
@@ -127,14 +130,14 @@ struct SpaceMonitor: NodeComponent {
             case .raise(let cause):
                 let left = disks.map { $0.map { "\($0.free)+\($0.held)" } ?? "unknown" }
                 logger.warning(
-                    "no space: writes stop",
+                    "no space: writes are refused; free disk space, or raise --quota-backend-bytes",
                     metadata: [
                         "cause": "\(cause)", "free+reserve": "\(left.joined(separator: " "))",
                         "state": "\(storage.stateBytes)",
                     ])
                 _ = await alarms.change(.raise(Alarm(member: id, kind: .noSpace, cause: cause)))
             case .clear:
-                logger.notice("there is space again")
+                logger.notice("enough space is free again")
                 _ = await alarms.change(.clear(member: id, .noSpace, raisedBy: own?.cause))
             }
         }

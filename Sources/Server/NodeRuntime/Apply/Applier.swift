@@ -227,7 +227,8 @@ final class Applier: Sendable {
             else {
                 fatal(
                     "group \(work.group): committed entry \(next) cannot be read: \(error). "
-                        + "The next start looks at the whole log, and says what to do")
+                        + "Restart the node: it then checks the whole log and reports how to recover"
+                )
                 return false
             }
             stalled.add(Self.work(work.group, next, work.range.through))

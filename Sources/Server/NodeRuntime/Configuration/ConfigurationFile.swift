@@ -33,7 +33,7 @@ struct ConfigurationFile {
     /// etcd's sample file turns this check off, so many files do. Keeping it on is safe.
     private static let strictReconfiguration = StartFlag(
         "strict-reconfig-check", isBoolean: true,
-        .idle(as: ["true"], "a change that would cost the quorum is always refused"))
+        .idle(as: ["true"], "a membership change that would lose the quorum is always refused"))
 
     /// Without the keys that have no value.
     private(set) var settings: [Setting] = []

@@ -234,17 +234,19 @@ package struct NodeConfiguration: Sendable {
         }
         guard members.count <= Self.membersMax || joinsExisting else {
             throw ConfigurationError(
-                "--initial-cluster: \(members.count) members; at most \(Self.membersMax) vote")
+                "--initial-cluster: \(members.count) members exceed the limit of \(Self.membersMax) voters"
+            )
         }
 
         guard heartbeatMilliseconds > 0, electionMilliseconds > 0 else {
             throw ConfigurationError(
-                "--heartbeat-interval and --election-timeout are milliseconds above 0")
+                "--heartbeat-interval and --election-timeout must be positive numbers of milliseconds"
+            )
         }
         guard heartbeatMilliseconds <= 50_000, electionMilliseconds >= 5 * heartbeatMilliseconds
         else {
             throw ConfigurationError(
-                "--election-timeout [\(electionMilliseconds)ms] should be at least as 5 times as "
+                "--election-timeout [\(electionMilliseconds)ms] must be at least 5 times "
                     + "--heartbeat-interval [\(heartbeatMilliseconds)ms]")
         }
         guard electionMilliseconds <= 50_000 else {
@@ -263,8 +265,8 @@ package struct NodeConfiguration: Sendable {
         if let text { return try HostPort.list(text, flag: flag) }
         if let url = urls.first(where: \.isEveryAddress) {
             throw ConfigurationError(
-                "\(flag): say at which address others find this node; it listens on \(url), which is "
-                    + "every address of the machine")
+                "\(flag) is required: this node listens on the wildcard address \(url), so "
+                    + "give the address at which others reach it")
         }
         // Other machines cannot reach a Unix socket.
         let remote = urls.filter { $0.socketPath == nil }

@@ -28,7 +28,8 @@ package enum PortCheck {
             }
             guard let code = bindOnce(address) else { continue }
             let advice =
-                code == EADDRINUSE ? ": stop what listens there, or say another port" : ""
+                code == EADDRINUSE
+                ? "; stop the process that uses the port, or choose another port" : ""
             throw ConfigurationError(
                 "\(flag): cannot listen on \(url): \(String(cString: strerror(code)))\(advice)")
         }

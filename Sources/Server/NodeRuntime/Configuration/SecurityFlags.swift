@@ -64,8 +64,8 @@ package struct SecurityFlags: Sendable {
         // A Unix socket is not on the network, and its file's mode restricts who connects.
         if let clear = urls.first(where: { !$0.isSecure && $0.socketPath == nil }) {
             throw ConfigurationError(
-                "\(flag): \(clear) would serve clear text beside \(prefix)cert-file: say https://, or "
-                    + "leave the URL out")
+                "\(flag): \(clear) would serve clear text although \(prefix)cert-file is set; "
+                    + "use https://, or remove the URL")
         }
         return CertificateFiles(certificate: certificateFile, key: keyFile)
     }
@@ -152,7 +152,7 @@ package struct SecurityFlags: Sendable {
         guard let files = try certificate(for: urls, flag: flag) else { return nil }
         if clients == .anybody {
             logger.warning(
-                "whoever reaches the peer port can speak as a member: ask for certificates",
+                "peer certificates are not checked, so anyone who reaches the peer port can act as a member; require them",
                 metadata: ["flags": "\(prefix)trusted-ca-file \(prefix)client-cert-auth"])
         }
         return try Self.checked {

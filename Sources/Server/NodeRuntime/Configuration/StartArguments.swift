@@ -88,17 +88,17 @@ package struct StartArguments: Sendable {
         for (variable, value) in environment.sorted(by: { $0.key < $1.key })
         where variable.hasPrefix(Self.variablePrefix) {
             guard let flag = flags[variable] else {
-                warnings.append("\(variable) does nothing: there is no flag of that name")
+                warnings.append("\(variable) is ignored: there is no flag of that name")
                 continue
             }
             // An empty one is as good as none, as in etcd.
             guard !value.isEmpty else { continue }
             guard !given.contains(flag.option) else {
-                warnings.append("\(variable) is not read, because --\(flag.option) is given")
+                warnings.append("\(variable) is ignored, because --\(flag.option) is given")
                 continue
             }
             if let other = fromVariables.first(where: { $0.option == flag.option }) {
-                warnings.append("\(variable) is not read, because \(other.variable) is given")
+                warnings.append("\(variable) is ignored, because \(other.variable) is given")
                 continue
             }
             try take(flag, value, givenBy: variable)
@@ -113,7 +113,7 @@ package struct StartArguments: Sendable {
             let option = setting.flag.option
             let variable = fromVariables.first { $0.option == option }?.variable
             if let other = given.contains(option) ? "--\(option)" : variable {
-                warnings.append("\(setting.origin) is not read, because \(other) is given")
+                warnings.append("\(setting.origin) is ignored, because \(other) is given")
                 continue
             }
             try take(setting.flag, setting.value, givenBy: setting.origin)
@@ -140,10 +140,10 @@ package struct StartArguments: Sendable {
         case .served where value.isEmpty: words += ["--\(flag.option)", ""]
         case .served: words.append("--\(flag.option)=\(value)")
         case .idle(let same, let why):
-            if !same.contains(value) { warnings.append("\(source) does nothing here: \(why)") }
+            if !same.contains(value) { warnings.append("\(source) has no effect: \(why)") }
         case .refused(let same, let why):
             guard same.contains(value) else {
-                throw ConfigurationError("\(source): \"\(value)\" is not served: \(why)")
+                throw ConfigurationError("\(source): \"\(value)\" is not supported: \(why)")
             }
         }
     }

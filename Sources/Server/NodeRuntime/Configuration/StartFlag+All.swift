@@ -34,7 +34,7 @@ extension StartFlag {
     ]
 
     private static let storage: [StartFlag] = [
-        StartFlag("wal-dir", .refused(as: [""], "the log stands in --data-dir")),
+        StartFlag("wal-dir", .refused(as: [""], "the log is always stored in --data-dir")),
         StartFlag(
             "force-new-cluster", isBoolean: true,
             .refused(
@@ -42,7 +42,7 @@ extension StartFlag {
                 "restore a recovery point into a new cluster (spinectl snapshot restore)")),
         StartFlag(
             "unsafe-no-fsync", isBoolean: true,
-            .refused(as: ["false"], "what is acknowledged is on disk")),
+            .refused(as: ["false"], "writes are always synced before they are acknowledged")),
     ]
 
     private static let clustering: [StartFlag] = [
@@ -53,8 +53,9 @@ extension StartFlag {
         StartFlag("discovery-fallback", .idle("there is no discovery")),
         StartFlag(
             "strict-reconfig-check", isBoolean: true,
-            .refused(as: ["true"], "a change that would cost the quorum is always refused")),
-        StartFlag("pre-vote", isBoolean: true, .idle(as: ["true"], "that phase is always run")),
+            .refused(
+                as: ["true"], "a membership change that would lose the quorum is always refused")),
+        StartFlag("pre-vote", isBoolean: true, .idle(as: ["true"], "pre-vote is always on")),
         StartFlag("enable-v2", isBoolean: true, .refused(as: ["false"], "there is no v2 API")),
         StartFlag("experimental-enable-v2v3", .refused(as: [""], "there is no v2 API")),
         StartFlag(
@@ -62,7 +63,7 @@ extension StartFlag {
             .refused(as: ["true"], "the JSON gateway is always served")),
         StartFlag(
             "listen-client-http-urls",
-            .refused(as: [""], "--listen-client-urls speak HTTP/1.1, too")),
+            .refused(as: [""], "--listen-client-urls also serves HTTP/1.1")),
     ]
     private static let initialCluster = "name the members with --initial-cluster"
 
@@ -73,7 +74,7 @@ extension StartFlag {
         StartFlag("auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
         StartFlag("peer-auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
         StartFlag("self-signed-cert-validity", .idle(as: ["1"], certificates)),
-        StartFlag("cors", .idle("pages of other origins are not let in, whatever it says")),
+        StartFlag("cors", .idle("cross-origin requests to the client port are always refused")),
     ]
     private static let certificates = "give certificates with --cert-file and --peer-cert-file"
 
@@ -85,7 +86,7 @@ extension StartFlag {
     ]
 
     private static let monitoring: [StartFlag] = [
-        StartFlag("metrics", .idle(as: ["extensive"], "histograms are always told")),
+        StartFlag("metrics", .idle(as: ["extensive"], "histograms are always exported")),
         StartFlag(
             "enable-pprof", isBoolean: true,
             .idle(as: ["false"], "Cluster/run flame-graph shows where time is spent")),
@@ -107,25 +108,30 @@ extension StartFlag {
         StartFlag("experimental-compaction-batch-limit", .idle(engine)),
         StartFlag(
             "initial-election-tick-advance", isBoolean: true,
-            .idle(as: ["false"], "a member that starts waits its whole election timeout")),
-        StartFlag("max-concurrent-streams", .idle("a connection has 4096 calls at once at most")),
+            .idle(as: ["false"], "a starting member always waits a full election timeout")),
+        StartFlag(
+            "max-concurrent-streams",
+            .idle("the limit is fixed at 4096 concurrent calls per connection")),
         StartFlag("grpc-keepalive-min-time", .idle(pings)),
         StartFlag("grpc-keepalive-interval", .idle(pings)),
         StartFlag("grpc-keepalive-timeout", .idle(pings)),
         StartFlag(
             "experimental-initial-corrupt-check", isBoolean: true, .idle(as: ["false"], digests)),
-        StartFlag("feature-gates", .idle(as: [""], "there are none. As to corruption, \(digests)")),
+        StartFlag(
+            "feature-gates",
+            .idle(as: [""], "there are no feature gates; to detect corruption, \(digests)")),
         StartFlag(
             "experimental-enable-lease-checkpoint", isBoolean: true,
-            .idle("docs/client/leases.md says what a change of leaders does to a lease")),
-        StartFlag("experimental-warning-apply-duration", .idle("metrics tell how long it takes")),
+            .idle("see docs/client/leases.md for how a leader change affects leases")),
+        StartFlag(
+            "experimental-warning-apply-duration", .idle("apply durations are exported as metrics")),
     ]
-    private static let trimming = "the log is cut by bytes, with --log-bytes-kept"
-    private static let engine = "the engine is another one"
+    private static let trimming = "the log is truncated by size; use --log-bytes-kept"
+    private static let engine = "the storage engine is RocksDB, not bbolt"
     private static let pings =
-        "a client is pinged after 120 s of silence, and given up 20 s later"
+        "a client is pinged after 120 s of silence, and disconnected 20 s later"
     private static let digests =
-        "members compare what they hold all the time (docs/operations/integrity.md)"
+        "members compare their data continuously (docs/operations/integrity.md)"
 
     private static let proxy: [StartFlag] = [
         StartFlag("proxy", .refused(as: ["off"], "there is no proxy")),

@@ -183,7 +183,7 @@ final class DataDirectory: Sendable {
                 else {
                     throw ConfigurationError(
                         "--data-dir \(path) has files but no identity file: it is not a data "
-                            + "directory of spined, or has lost a part; use an empty directory")
+                            + "directory of spined, or it is incomplete; use an empty directory")
                 }
                 identity = Identity(
                     cluster: cluster, node: node, directory: .random(in: 1 ... .max),
@@ -290,7 +290,7 @@ final class DataDirectory: Sendable {
     private static func damaged(_ path: String) -> ConfigurationError {
         ConfigurationError(
             "--data-dir \(path): the identity file is damaged; do not start this node from it: "
-                + "move the directory aside and look at the disk")
+                + "move the directory aside and check the disk")
     }
 
     private static func body(_ identity: Identity) -> String {
@@ -369,7 +369,7 @@ final class DataDirectory: Sendable {
                 let parent = made.lastIndex(of: "/").map { String(made[..<$0]) } ?? "."
                 try syncDirectory(parent.isEmpty ? "/" : parent)
             } else if errno != EEXIST {
-                throw failure("make the directory", made)
+                throw failure("create the directory", made)
             }
         }
         var status = stat()

@@ -74,8 +74,8 @@ extension DataDirectory {
         guard stateParent == path, DataLayout.isVolume(statePath, in: path) else { return }
         logger.warning(
             """
-            the state lies at the top of a volume, where a snapshot or a rebuild cannot replace it; \
-            stop the node and move the files into a subdirectory named state
+            the state is at the root of a volume, where a snapshot or a rebuild cannot \
+            replace it; stop the node and move the files into a subdirectory named state
             """, metadata: ["path": "\(statePath)"])
     }
 }

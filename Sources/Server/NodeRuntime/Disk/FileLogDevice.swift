@@ -198,7 +198,8 @@ package final class FileLogDevice: LogDevice {
                 guard SpaceReserve.isLack(error.errorNumber), let reserve else { throw error }
                 guard !reserve.release(bytes) else { continue }
                 var last = error
-                last.detail += "; nothing is left of the reserve (--disk-reserve-bytes): make room"
+                last.detail +=
+                    "; the disk reserve (--disk-reserve-bytes) is used up: free disk space"
                 throw last
             }
         }

@@ -58,7 +58,7 @@ final class LogTrimmer: Sendable {
     /// they go, with all that is as old, before a start meets them. From any thread.
     func letGoOfDamage(in group: GroupID, _ what: String) {
         logger.error(
-            "the log is damaged: it begins anew behind the damage",
+            "the log is damaged: restarting it after the damaged part; check the disk",
             metadata: ["group": "\(group)", "what": "\(what)"])
         hasDamage.store(true, ordering: .relaxed)
     }
@@ -77,8 +77,8 @@ final class LogTrimmer: Sendable {
             do throws(RecordStoreError) {
                 try trim(&lastFlush)
             } catch {
-                if stateGuard.takesOver(error, "the log cannot be kept short") { continue }
-                fatal("the log cannot be kept short: \(error)")
+                if stateGuard.takesOver(error, "failed to truncate the log") { continue }
+                fatal("failed to truncate the log: \(error)")
                 return
             }
         }
@@ -125,7 +125,7 @@ final class LogTrimmer: Sendable {
             do throws(RecordStoreError) {
                 indexes[group] = try RecordStore.persistedAppliedIndex(engine: engine, group: group)
             } catch {
-                guard stateGuard.failed(error, in: group, "where it stands cannot be read") else {
+                guard stateGuard.failed(error, in: group, "failed to read its applied index") else {
                     throw error
                 }
             }

@@ -27,8 +27,8 @@ final class MemberDirectories: Sendable {
         if let text = try DataDirectory.readFile("\(path)/\(Self.fileName)") {
             guard let parsed = Self.parse(text) else {
                 throw ConfigurationError(
-                    "--data-dir \(path): the file peers is damaged; do not start this node from it: "
-                        + "move the directory aside and look at the disk")
+                    "--data-dir \(path): the file peers is damaged; do not start this node "
+                        + "from it: move the directory aside and check the disk")
             }
             found = parsed
         }

@@ -64,7 +64,7 @@ extension NodeStorage {
                 case .corruption, .missing:
                     hasPeers ? Replacement.steps(for: identity.node) : Replacement.restoration
                 case .device, .foreign, .unsupportedVersion, .poisoned, .unavailable, .tooLarge:
-                    "look at the disk, and at what is mounted there"
+                    "check the disk, and that the right volume is mounted"
                 }
             throw ConfigurationError(
                 "\(error). This node must neither vote nor serve from \(directory.logPath): "
@@ -74,8 +74,8 @@ extension NodeStorage {
         let forgetful = groups.values.filter(\.isUntrusted).map(\.group).sorted()
         guard hasPeers || forgetful.isEmpty else {
             throw ConfigurationError(
-                "the log has forgotten what it held of groups \(forgetful). This node must neither "
-                    + "vote nor serve from \(directory.logPath): \(Replacement.restoration)")
+                "the log has lost entries of groups \(forgetful). This node must neither vote "
+                    + "nor serve from \(directory.logPath): \(Replacement.restoration)")
         }
         return (log, groups)
     }
@@ -105,7 +105,7 @@ extension NodeStorage {
     private static func tell(_ report: RecoveryReport, _ logger: Logger) {
         if let tail = report.tornTail {
             logger.notice(
-                "the log ended in writes that were never synced; they are dropped",
+                "discarded unsynced writes at the end of the log",
                 metadata: [
                     "segment": "\(tail.segment)", "offset": "\(tail.offset)",
                     "bytes": "\(tail.droppedBytes)",
@@ -113,7 +113,7 @@ extension NodeStorage {
         }
         if let first = report.salvaged.first {
             logger.error(
-                "the log is damaged: what is lost comes back from the other members",
+                "the log is damaged: the lost entries will be fetched from the other members; check the disk",
                 metadata: ["places": "\(report.salvaged.count)", "first": "\(first)"])
         }
     }
@@ -154,7 +154,7 @@ extension NodeStorage {
                     )
                 }
                 logger.critical(
-                    "the state is damaged: it is set aside, and taken from the other members",
+                    "the state is damaged: moving it aside and rebuilding it from the other members; check the disk",
                     metadata: ["path": "\(directory.statePath)", "why": "\(error)"])
                 try beginAnew(directory, &mark, keyspaces)
                 isAnew = true

@@ -40,8 +40,8 @@ struct NodeStorage: Sendable {
         if let restoreID {
             guard joining == nil else {
                 throw ConfigurationError(
-                    "--data-dir \(configuration.dataDirectory) holds a restore, which founds a new "
-                        + "cluster; a member that joins one starts with an empty directory")
+                    "--data-dir \(configuration.dataDirectory) holds a restore, which starts a "
+                        + "new cluster; a member that joins one starts with an empty directory")
             }
             // Only nodes with the same restored data get this cluster ID, whatever the flags are.
             founding.clusterToken += " \(restoreID)"
@@ -108,7 +108,7 @@ struct NodeStorage: Sendable {
         // What hinders it is told by whoever closes the engine.
         for store in stores.values { try? store.keepCounts() }
         do throws(StorageError) { try engine.close() } catch {
-            logger.error("the state could not be flushed, the next start replays it: \(error)")
+            logger.error("failed to flush the state; the next start replays the log: \(error)")
         }
         directory.release()
     }

@@ -22,8 +22,8 @@ struct StartNumbers: Equatable, Sendable {
         if let text = try DataDirectory.readFile("\(path)/\(fileName)") {
             guard let parsed = parse(text) else {
                 throw ConfigurationError(
-                    "--data-dir \(path): the file starts is damaged; do not start this node from it: "
-                        + "move the directory aside and look at the disk")
+                    "--data-dir \(path): the file starts is damaged; do not start this node "
+                        + "from it: move the directory aside and check the disk")
             }
             numbers = parsed
         }

@@ -254,7 +254,7 @@ final class DigestExchange {
             environment.metrics.damageFound.add(1)
             environment.stateGuard.distrust(
                 group, of: generation,
-                "a majority of the members has another digest of what was applied")
+                "its digest of the applied entries differs from the majority's")
         case .disputed:
             toJudge[group] = disputed + 1
             let relations = relations(group)
@@ -265,7 +265,7 @@ final class DigestExchange {
             guard disputed + 1 >= patience else { return }
             var dispute = disputes[group] ?? Dispute()
             dispute.opponents.formUnion(relations.filter { $0.value == .different }.keys)
-            declare(dispute, group, "digests of what was applied")
+            declare(dispute, group, "digests of the applied entries")
         }
     }
 

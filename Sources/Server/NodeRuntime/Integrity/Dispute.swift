@@ -62,7 +62,7 @@ struct Dispute: Hashable, Sendable {
 
     private static func unreadable(_ path: String) -> ConfigurationError {
         ConfigurationError(
-            "--data-dir \(path): the file \(fileName) cannot be read: remove it, and make the file "
-                + "rebuild, empty, to take the state from the other members")
+            "--data-dir \(path): the file \(fileName) cannot be read; remove it and create an "
+                + "empty file named rebuild, to rebuild the state from the other members")
     }
 }

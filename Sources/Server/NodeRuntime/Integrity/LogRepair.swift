@@ -37,7 +37,7 @@ struct LogRepair: Sendable {
         }
         metrics.damageFound.add(1)
         logger.error(
-            "entries of the log are damaged: they come back from the other members",
+            "log entries are damaged: fetching them from the other members; check the disk",
             metadata: [
                 "group": "\(group)", "first": "\(first)", "last": "\(end)", "why": "\(error)",
             ])

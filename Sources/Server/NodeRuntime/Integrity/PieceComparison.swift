@@ -168,7 +168,7 @@ extension DigestExchange {
                 environment.metrics.damageFound.add(1)
                 environment.stateGuard.distrust(
                     group, of: generation,
-                    "a majority of the members has other records at revision \(piece.revision)")
+                    "its records at revision \(piece.revision) differ from the majority's")
                 return
             }
             var dispute = disputes[group] ?? Dispute()

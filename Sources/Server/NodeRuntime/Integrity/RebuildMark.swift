@@ -33,8 +33,8 @@ struct RebuildMark: Hashable, Sendable {
 
     private static func unreadable(_ path: String) -> ConfigurationError {
         ConfigurationError(
-            "--data-dir \(path): the file \(fileName) cannot be read: make it empty to take the whole "
-                + "state from the other members")
+            "--data-dir \(path): the file \(fileName) cannot be read; empty it to rebuild the "
+                + "whole state from the other members")
     }
 
     /// Durable when it returns. There is no file while nothing is to be done.

@@ -188,7 +188,7 @@ final class Scrubber: Sendable {
                     return environment.stateGuard.foundInEngine("a table file is damaged: \(error)")
                 }
                 environment.logger.warning(
-                    "a table file cannot be looked at", metadata: ["error": "\(error)"])
+                    "failed to verify a table file", metadata: ["error": "\(error)"])
             }
             try rest(until: monotonicNanoseconds() + Self.retryPause)
         }

@@ -173,7 +173,10 @@ final class StateGuard: Sendable {
     private func tellOfDamage(_ what: String) {
         metrics.damageFound.add(1)
         logger.critical(
-            "part of this member's state is damaged: it is refused, and the rest served, until another member's has taken its place",
+            """
+            part of this member's state is damaged: reads of that part fail until it is \
+            rebuilt from another member; check the disk
+            """,
             metadata: ["why": "\(what)"])
     }
 
@@ -229,7 +232,7 @@ final class StateGuard: Sendable {
         }
         guard isDue else { return }
         logger.warning(
-            "cannot rebuild the damaged state yet: no other member offers a sound copy, or another rebuilds first",
+            "cannot rebuild the damaged state yet: no other member has an intact copy, or another member is rebuilding first",
             metadata: ["keyspaces": "\(keyspaces.map(\.name).sorted().joined(separator: ","))"])
     }
 
@@ -239,9 +242,9 @@ final class StateGuard: Sendable {
                 mark.isEverything = true
                 try mark.write(in: directory.path)
             }
-            fatal("\(what). The next start takes the state from the other members")
+            fatal("\(what). Restart the node to rebuild its state from the other members")
         } catch {
-            fatal("\(what). That the next start is to begin a new one cannot be noted: \(error)")
+            fatal("\(what). Failed to mark the state for a rebuild at the next start: \(error)")
         }
     }
 
@@ -262,7 +265,7 @@ final class StateGuard: Sendable {
         forgetDispute(group)
         metrics.rebuilds.add(1)
         logger.critical(
-            "this member's state is wrong: nothing is read from it until another member's has taken its place",
+            "this member's state is corrupt: it serves no reads until it is rebuilt from another member",
             metadata: ["group": "\(group)", "why": "\(why)"])
         do throws(ConfigurationError) {
             try mark.withLock { mark throws(ConfigurationError) in
@@ -342,7 +345,7 @@ final class StateGuard: Sendable {
         state.withLock { $0.damage[group] = nil }
         forgetDispute(group)
         guard unmark(group, if: { stores[group]?.trust != .distrusted }) else { return }
-        logger.notice("the state is sound again", metadata: ["group": "\(group)"])
+        logger.notice("the state has been repaired", metadata: ["group": "\(group)"])
     }
 
     /// Ends the group's rebuild. The last one also deletes the state that was set aside.
@@ -374,7 +377,10 @@ final class StateGuard: Sendable {
         guard store.setTrust(.disputed) else { return }
         untrusted(group)
         logger.critical(
-            "members hold different data, and no majority agrees: nothing is read or written until one does",
+            """
+            members hold different data, and no majority agrees: reads and writes are refused \
+            until one does; see docs/operations/integrity.md
+            """,
             metadata: ["group": "\(group)", "why": "\(why)"])
     }
 
@@ -383,7 +389,7 @@ final class StateGuard: Sendable {
         forgetDispute(group)
         guard let store = stores[group], store.setTrust(.trusted) else { return }
         logger.notice(
-            "the members agree again with what this one has", metadata: ["group": "\(group)"])
+            "this member's data matches the other members' again", metadata: ["group": "\(group)"])
     }
 
     private func forgetDispute(_ group: GroupID) { note { $0[group] = nil } }

@@ -22,8 +22,8 @@ package enum ClusterJoining {
         let others = configuration.initialCluster.flatMap(\.peerURLs).filter { !own.contains($0) }
         guard !others.isEmpty else {
             throw ConfigurationError(
-                "--initial-cluster-state existing: --initial-cluster names no other member to ask; "
-                    + "use what \"etcdctl member add\" printed")
+                "--initial-cluster-state existing: --initial-cluster names no other member; "
+                    + "use the value that \"etcdctl member add\" printed")
         }
         let deadline = ContinuousClock.now + patience
         while true {
@@ -57,8 +57,8 @@ package enum ClusterJoining {
 
     private static func unreachable(_ others: [HostPort]) -> ConfigurationError {
         ConfigurationError(
-            "--initial-cluster-state existing: no member answered at \(list(others)); are these the "
-                + "peer URLs of members that run?")
+            "--initial-cluster-state existing: no member responded at \(list(others)); check "
+                + "that these are the peer URLs of running members")
     }
 
     private static func notAdded(_ own: [HostPort]) -> ConfigurationError {
@@ -69,9 +69,9 @@ package enum ClusterJoining {
 
     private static func hasStarted(_ member: NodeID) -> ConfigurationError {
         ConfigurationError(
-            "--initial-cluster-state existing: member \(member) has started before, and had another "
-                + "data directory: its votes and its log are lost, and it must not take part as if it "
-                + "remembered. Start it with the directory that it had, or "
+            "--initial-cluster-state existing: member \(member) has started before with "
+                + "another data directory, and cannot safely rejoin without its votes and log. Start "
+                + "it with that directory, or "
                 + Replacement.steps(for: member))
     }
 }

@@ -75,14 +75,14 @@ package struct ClusterOrigin: Hashable, Sendable {
         if let text = try DataDirectory.readFile("\(path)/\(removedFileName)") {
             let why = text.split(separator: "\n").first.map(String.init) ?? "it was removed"
             throw ConfigurationError(
-                "\(why). It cannot come back under this id. To have a node here again, add it as a new "
-                    + "one and start it with an empty directory: \(Replacement.addition)")
+                "\(why). It cannot rejoin with this ID. Add it as a new member, with an empty "
+                    + "data directory: \(Replacement.addition)")
         }
         guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else { return nil }
         guard let origin = parse(text) else {
             throw ConfigurationError(
-                "--data-dir \(path): the file \(fileName) is damaged; do not start this node from "
-                    + "it: move the directory aside and look at the disk")
+                "--data-dir \(path): the file \(fileName) is damaged; do not start this node "
+                    + "from it: move the directory aside and check the disk")
         }
         return origin
     }
@@ -171,7 +171,7 @@ package struct ClusterOrigin: Hashable, Sendable {
         }
         guard configuration.idleGroups == 0 || configuration.idleGroups == idleGroups else {
             throw ConfigurationError(
-                "--measure-idle-groups: this cluster was begun with \(idleGroups)")
+                "--measure-idle-groups must be \(idleGroups), as when this cluster was created")
         }
     }
 }
@@ -189,8 +189,8 @@ enum Replacement {
 
     /// Of a cluster's only member.
     static let restoration =
-        "no other member holds what is lost: restore the newest recovery point into a new cluster "
-        + "(spinectl snapshot restore)"
+        "no other member has the lost data: restore the newest recovery point into a new "
+        + "cluster (spinectl snapshot restore)"
 }
 
 extension ClusterOrigin {

@@ -102,7 +102,7 @@ extension MembershipManager {
             switch step {
             case .record(let record):
                 logger.info(
-                    "membership: group 0 notes a step", metadata: ["next": "\(record.summary)"])
+                    "membership: recording the next step", metadata: ["next": "\(record.summary)"])
                 // Whoever has written meanwhile has changed what the next look finds.
                 _ = await proposer.submit(
                     .operation(
@@ -128,7 +128,7 @@ extension MembershipManager {
         }
         guard let outcome, outcome != .void else { return }
         logger.debug(
-            "membership: an order",
+            "membership: configuration change requested",
             metadata: [
                 "group": "\(order.group)", "change": "\(order.change)", "outcome": "\(outcome)",
             ])

@@ -37,7 +37,11 @@ extension MembershipManager {
             case .failure(let error): return .failure(.node(error))
             case .success(let outcome):
                 guard case .success(.operation(.txn(let result))) = outcome.result else {
-                    return .failure(.node(.storage("group 0 refused a record of the members")))
+                    return .failure(
+                        .node(
+                            .storage(
+                                "failed to store the membership: the system keyspace rejected the write"
+                            )))
                 }
                 keeper.wake()
                 // Somebody else has changed it meanwhile: once more, from what it is now.

@@ -81,7 +81,7 @@ extension MembershipManager {
             }
             guard let next else {
                 logger.notice(
-                    "the zone rule is as an operator wants it",
+                    "the zone rule's override was updated",
                     metadata: ["overridden": "\(isOverridden)"])
                 keeper.wake()
                 return .success(())

@@ -52,9 +52,9 @@ final class MembershipManager: NodeComponent {
     /// A peer remembers another data directory of this member.
     func stopAsForgotten() {
         context.fatal(
-            "member \(id) (\(configuration.name)) of this cluster had another data directory than "
-                + "\(directory.path): its votes and its log are lost, and it must not take part as if "
-                + "it remembered. Start it with the directory that it had, or "
+            "member \(id) (\(configuration.name)) has started before with another data "
+                + "directory than \(directory.path), and cannot safely rejoin without its votes and "
+                + "log. Start it with that directory, or "
                 + Replacement.steps(for: id))
     }
 
@@ -76,10 +76,13 @@ final class MembershipManager: NodeComponent {
             switch await proposer.submit(.operation(.txn(txn)), to: .system) {
             case .success(let outcome):
                 guard case .failure(let refusal) = outcome.result else { return }
-                logger.error("group 0 refused this member's record: \(ErrorText.describe(refusal))")
+                logger.error(
+                    "failed to register this member: the system keyspace rejected the write: \(ErrorText.describe(refusal))"
+                )
             case .failure(.stopping): return
             case .failure(let error):
-                logger.info("this member is not known to group 0 yet: \(error)")
+                logger.info(
+                    "failed to register this member in the system keyspace; retrying: \(error)")
             }
             try? await Task.sleep(for: pause)
             pause = min(pause * 2, .seconds(5))

@@ -41,7 +41,8 @@ struct MembershipRecords: Sendable {
                 found.members.append(try MemberRecord(decoding: member.value))
             }
         } catch {
-            return .failure(.storage("a record of group 0 about the members: \(error)"))
+            return .failure(
+                .storage("cannot decode a membership record in the system keyspace: \(error)"))
         }
         return .success(found)
     }
@@ -79,7 +80,7 @@ extension MembershipRecords {
             return try MembershipRecords.read(try store.makeReader(unproven: true)).get()
         } catch {
             throw ConfigurationError(
-                "group 0: the members cannot be read: \(ErrorText.describe(error))")
+                "cannot read the members from the system keyspace: \(ErrorText.describe(error))")
         }
     }
 }

@@ -122,7 +122,7 @@ private final class RosterQueryHandler: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let reason = HandshakeFailure.describe(error) {
-            logger.warning("peer not reached: \(reason)", metadata: ["address": "\(address)"])
+            logger.warning("cannot connect to peer: \(reason)", metadata: ["address": "\(address)"])
         }
         context.close(promise: nil)
     }

@@ -49,17 +49,17 @@ final class ZoneMonitor: NodeComponent {
         return [
             line(
                 "spine_zones_required",
-                "Zones in which a write must be before it is acknowledged; 0: wherever a majority is."
+                "Zones that must store a write before it is acknowledged; 0 if any majority is enough."
             ) { $0.rule.zonesNeeded },
             // Two members that lead nothing may have nothing to say to each other for long.
             line(
                 "spine_zone_rule_met",
-                "By the member that leads: 1 while it hears voters of so many zones; at 0 writes wait, "
-                    + "unless overridden.", byLeaders: true
+                "On the leader, 1 while voters in the required number of zones respond. At 0, "
+                    + "writes wait unless the rule is overridden.", byLeaders: true
             ) { $0.isMet ? 1 : 0 },
             line(
                 "spine_zone_rule_overridden",
-                "1 while writes do not wait for a zone since an operator has said so."
+                "1 while an operator has overridden the zone rule."
             ) { $0.rule.isOverridden ? 1 : 0 },
         ]
     }

@@ -80,10 +80,10 @@ final class MetricsExporter: NodeComponent {
                 .write(into: &text)
         }
         single(
-            "etcd_server_proposals_pending", "Proposals without an answer yet.", "gauge",
+            "etcd_server_proposals_pending", "Proposals in flight.", "gauge",
             proposer.completions.backlog.waiting)
         single(
-            "etcd_server_proposals_failed_total", "Proposals that were answered with an error.",
+            "etcd_server_proposals_failed_total", "Proposals that failed.",
             "counter", metrics.proposalsFailed.value)
         single(
             "etcd_server_leader_changes_seen_total", "Changes of role, term or leader seen.",
@@ -104,11 +104,11 @@ final class MetricsExporter: NodeComponent {
         for line in configuration.processLimits.metricLines { line.write(into: &text) }
         MetricLine(
             name: "spine_queue_length",
-            help: "What waits in each queue (docs/operations/overload.md).",
+            help: "The current size of each queue (docs/operations/overload.md).",
             type: "gauge", samples: queues.map { ("queue=\"\($0.name)\"", "\($0.length)") }
         ).write(into: &text)
         MetricLine(
-            name: "spine_queue_limit", help: "What may wait in it.", type: "gauge",
+            name: "spine_queue_limit", help: "The limit of each queue.", type: "gauge",
             samples: queues.map { ("queue=\"\($0.name)\"", "\($0.limit)") }
         ).write(into: &text)
         single(
@@ -116,7 +116,7 @@ final class MetricsExporter: NodeComponent {
             "counter", metrics.peerFramesDropped.value)
         single(
             "spine_raft_contract_breaches_total",
-            "Messages and log answers that no correct peer or disk would have given.", "counter",
+            "Peer messages and log results that violated the Raft protocol.", "counter",
             metrics.contractBreaches.value)
         let watching = self.watching.gauges
         single(
@@ -130,7 +130,7 @@ final class MetricsExporter: NodeComponent {
             "gauge", watching.slowWatchers.value)
         single(
             "etcd_debugging_mvcc_events_total",
-            "Total number of events that were applied while somebody watched.", "counter",
+            "Total number of events applied while a watcher was open.", "counter",
             watching.events.value)
         MetricLine(
             name: "spine_state_untrusted",
@@ -144,7 +144,7 @@ final class MetricsExporter: NodeComponent {
         ).write(into: &text)
         MetricLine(
             name: "spine_log_damaged_entries",
-            help: "Entries whose contents this node's log has lost, until others give them back.",
+            help: "Damaged log entries that await repair from other members.",
             type: "gauge",
             samples: stores.keyspaces.map { keyspace in
                 ("keyspace=\"\(keyspace)\"", "\(storage.damagedEntries(of: keyspace))")
@@ -152,51 +152,54 @@ final class MetricsExporter: NodeComponent {
         ).write(into: &text)
         single(
             "spine_state_rebuilds_total",
-            "Times that this node gave its copy of a keyspace up for another member's.", "counter",
+            "Times that this node discarded its replica of a keyspace to rebuild it from another member.",
+            "counter",
             metrics.rebuilds.value)
         single(
             "spine_damage_found_total",
-            "Times that damage to this node's data was found, or a difference from the other members'.",
+            "Times that this node's data was found to be damaged or to differ from the other members'.",
             "counter", metrics.damageFound.value)
         single(
             "spine_digests_compared_total",
             "Times that this node's data were compared with the other members'.", "counter",
             metrics.digestsCompared.value)
         single(
-            "spine_scrub_read_bytes_total", "Bytes read to look for damage.", "counter",
+            "spine_scrub_read_bytes_total", "Bytes read by the background corruption check.",
+            "counter",
             metrics.scrubbedBytes.value)
         single(
-            "spine_scrub_passes_total", "Times that everything on this node's disk has been read.",
+            "spine_scrub_passes_total", "Completed passes of the background corruption check.",
             "counter", metrics.scrubPasses.value)
         single(
             "spine_scrub_last_pass_timestamp_seconds",
-            "When the last whole pass ended, in seconds since 1970; 0 before the first.", "gauge",
+            "When the last pass of the corruption check ended, in seconds since 1970; 0 before the first.",
+            "gauge",
             metrics.scrubEndedAt.value)
         single("spine_groups", "Raft groups on this node.", "gauge", metrics.groups.value)
         single(
-            "spine_groups_asleep", "Groups that have nothing to do and are not ticked.", "gauge",
+            "spine_groups_asleep", "Idle Raft groups that are hibernating.", "gauge",
             metrics.groupsAsleep.value)
         single("spine_groups_led", "Groups that this node leads.", "gauge", metrics.groupsLed.value)
         single(
             "spine_groups_quarantined",
-            "Groups of which this node's disk has forgotten something: it takes no part in them.",
+            "Raft groups in which this node is quarantined, because its disk lost acknowledged writes.",
             "gauge", metrics.groupsQuarantined.value)
         single(
-            "spine_group_ticks_total", "Ticks of groups that were awake.", "counter",
+            "spine_group_ticks_total", "Ticks of Raft groups that were not hibernating.", "counter",
             metrics.groupTicks.value)
         single(
-            "spine_group_wakes_total", "Sleeping groups that were woken.", "counter",
+            "spine_group_wakes_total", "Times that a hibernating Raft group was woken.", "counter",
             metrics.groupWakes.value)
         single(
-            "spine_peer_batches_total", "Batches of messages for another node.", "counter",
+            "spine_peer_batches_total", "Batches of Raft messages sent to other nodes.", "counter",
             metrics.peerBatches.value)
         single(
-            "spine_raft_messages_total", "Messages of groups in those batches.", "counter",
+            "spine_raft_messages_total", "Raft messages sent in batches to other nodes.", "counter",
             metrics.raftMessages.value)
         // Alerts for etcd divide by it: 0 would fire them.
         if configuration.quotaBytes > 0 {
             single(
-                "etcd_server_quota_backend_bytes", "Bytes that the state may take.", "gauge",
+                "etcd_server_quota_backend_bytes", "The storage quota in bytes.", "gauge",
                 Int(clamping: configuration.quotaBytes))
         }
         MetricLine(
@@ -213,7 +216,8 @@ final class MetricsExporter: NodeComponent {
             "gauge", storage.stateBytes)
         single(
             "etcd_debugging_mvcc_db_compaction_keys_total",
-            "Rows removed because compactions hide them.", "counter", metrics.rowsRemoved.value)
+            "Rows removed by garbage collection after compaction.", "counter",
+            metrics.rowsRemoved.value)
         single(
             "spine_log_size_in_bytes", "Bytes of the Raft log's segments on disk.", "gauge",
             metrics.logBytes.value)
@@ -223,20 +227,20 @@ final class MetricsExporter: NodeComponent {
             metrics.snapshotsKept.value)
         single(
             "etcd_network_snapshot_send_success",
-            "Group snapshots that were sent to their end.", "counter", metrics.snapshotsSent.value)
+            "Group snapshots that were sent completely.", "counter", metrics.snapshotsSent.value)
         single(
             "spine_network_snapshot_sent_bytes_total", "Bytes of group snapshots sent.", "counter",
             metrics.snapshotSentBytes.value)
         single(
             "spine_network_snapshot_rest_seconds_total",
-            "Time for which catching up by group snapshots has given way to requests.",
+            "Time for which group snapshot transfers were throttled in favour of client requests.",
             "counter", Double(metrics.snapshotRestNanoseconds.value) / 1e9)
         single(
             "etcd_network_snapshot_receive_inflights_total",
             "Group snapshots that are being received.", "gauge", metrics.snapshotsReceiving.value)
         single(
             "etcd_network_snapshot_receive_failures",
-            "Group snapshots that could not be had from their source.", "counter",
+            "Failed attempts to fetch a group snapshot.", "counter",
             metrics.snapshotReceiveFailures.value)
         single(
             "spine_network_snapshot_received_bytes_total", "Bytes of group snapshots received.",
@@ -247,14 +251,15 @@ final class MetricsExporter: NodeComponent {
             metrics.snapshotsInstalling.value)
         metrics.snapshotReceive.write(
             name: "etcd_network_snapshot_receive_total_duration_seconds",
-            help: "Seconds from the first question to a group snapshot's installation.",
+            help: "Seconds from requesting a group snapshot to installing it.",
             into: &text)
         metrics.logSync.write(
-            name: "etcd_disk_wal_fsync_duration_seconds", help: "Seconds of one sync of the log.",
+            name: "etcd_disk_wal_fsync_duration_seconds",
+            help: "Duration of a log sync in seconds.",
             into: &text)
         metrics.engineCommit.write(
             name: "etcd_disk_backend_commit_duration_seconds",
-            help: "Seconds in which one batch of entries was applied.", into: &text)
+            help: "Seconds taken to apply a batch of entries.", into: &text)
         for line in ProcessStatistics.lines() { line.write(into: &text) }
         return text
     }

@@ -76,8 +76,11 @@ extension PlacementManager {
         ) { $0.hasMajority ? 1 : 0 }
         gauge(
             "spine_keyspace_replicas_running",
-            "Its voters that this member reaches and that are not quarantined.", \.running)
-        gauge("spine_keyspace_replicas_wanted", "The replicas that it is to have.", \.wanted)
+            "Voters of a created keyspace or shard that this member reaches and that are not quarantined.",
+            \.running)
+        gauge(
+            "spine_keyspace_replicas_wanted",
+            "The configured replica count of a created keyspace or shard.", \.wanted)
         return text
             + MetricLine.text([
                 .counter(

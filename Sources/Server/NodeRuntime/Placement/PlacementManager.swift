@@ -132,7 +132,10 @@ final class PlacementManager: NodeComponent {
     func write(_ txn: TxnRequest) async -> Result<Bool, NodeError> {
         await membership.proposer.submit(.operation(.txn(txn)), to: .system).flatMap { outcome in
             guard case .success(.operation(.txn(let result))) = outcome.result else {
-                return .failure(.storage("group 0 refused a record of a keyspace"))
+                return .failure(
+                    .storage(
+                        "failed to store a keyspace's placement: the system keyspace rejected the write"
+                    ))
             }
             return .success(result.succeeded)
         }
@@ -207,10 +210,10 @@ final class PlacementManager: NodeComponent {
         guard !gauge.admitsCopy(of: 1) else { return true }
         if case .failure(let error) = await change(.endRestore(keyspace, keeps: false)) {
             logger.warning(
-                "failed to give up the restore of keyspace \(keyspace): \(error)")
+                "failed to abort the restore of keyspace \(keyspace): \(error)")
         } else {
             logger.warning(
-                "a restore was given up for lack of space; free disk space or raise the quota",
+                "a restore was aborted for lack of space; free disk space or raise the quota",
                 metadata: ["keyspace": "\(keyspace)"])
         }
         return true
@@ -228,7 +231,7 @@ final class PlacementManager: NodeComponent {
             placement.set(.leaving, of: own.id)
             guard case .success(true) = await write(records.writing(placement)) else { continue }
             logger.warning(
-                "a move to this member was given up for lack of space; free disk space or raise the quota",
+                "a move to this member was aborted for lack of space; free disk space or raise the quota",
                 metadata: ["keyspace": "\(placement.name)"])
         }
         return true

@@ -35,14 +35,16 @@ struct PlacementRecords: Sendable {
                     found.placements.append(placement)
                     found.versions[placement.name] = record.modRevision
                 } catch {
-                    return .failure(.storage("a record of group 0 about a keyspace: \(error)"))
+                    return .failure(
+                        .storage("cannot decode a placement in the system keyspace: \(error)"))
                 }
             }
             for record in maps {
                 do throws(DecodingFailure) {
                     found.shardMaps.append(try ShardMap(decoding: record.value))
                 } catch {
-                    return .failure(.storage("a record of group 0 about shards: \(error)"))
+                    return .failure(
+                        .storage("cannot decode a shard map in the system keyspace: \(error)"))
                 }
             }
             return .success(found)

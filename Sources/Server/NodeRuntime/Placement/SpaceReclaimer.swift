@@ -154,7 +154,7 @@ final class SpaceReclaimer: NodeComponent {
         }
         for erasure in finished {
             logger.notice(
-                "an erased replica is gone from the disk",
+                "freed the disk space of an erased replica",
                 metadata: ["keyspace": "\(erasure.keyspace)"])
         }
     }

@@ -65,11 +65,11 @@ package final class StoppedNode {
         if let lost = keyspaces.first(where: { mark.isEverything || mark.groups.contains($0.group) }
         ) {
             throw ConfigurationError(
-                "--data-dir \(path): the node had given up its copy of keyspace \(lost) as damaged; "
-                    + "use another member's directory")
+                "--data-dir \(path): the node had discarded its copy of keyspace \(lost) as "
+                    + "damaged; use another member's directory")
         }
         if try !Dispute.read(in: path, keys: keys).isEmpty {
-            warnings.append("the other members disputed this node's records")
+            warnings.append("this node's records differed from the other members'")
         }
         try mirror("\(try DataLayout.stateParent(in: path))/state", as: "state")
         var settings = RocksDBSettings()

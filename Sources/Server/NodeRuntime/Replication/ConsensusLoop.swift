@@ -378,7 +378,7 @@ extension ConsensusLoop {
                     metadata: metadata)
             case .raised(.entriesDamaged):
                 logger.error(
-                    "no member has the damaged entries so far: start those that are down",
+                    "no reachable member has an intact copy of the damaged entries; start the members that are down",
                     metadata: metadata)
             case .raised(.stalled), .lowered(.stalled): break  // `StallMonitor` reports them.
             default: logger.warning("alarm", metadata: metadata)
@@ -396,7 +396,7 @@ extension ConsensusLoop {
             }
             environment.metrics.contractBreaches.add(1)
             logger.error(
-                "a peer or the log broke Raft's contract: \(ErrorText.describe(value: fault))")
+                "a peer or the log violated the Raft protocol: \(ErrorText.describe(value: fault))")
         }
         for found in effects.quarantined { report(found.value, in: found.group) }
     }
@@ -413,17 +413,17 @@ extension ConsensusLoop {
         if environment.mayRebuild() {
             return environment.logger.critical(
                 """
-                replica quarantined: this member's disk has forgotten what it had acknowledged; \
-                the member rebuilds itself once all other voters are healthy
+                replica quarantined: this member's disk has lost acknowledged writes; the \
+                member rebuilds itself once all other voters are healthy
                 """,
                 metadata: ["group": "\(group)", "cause": "\(ErrorText.describe(value: reason))"])
         }
         let isLast = environment.served.isSubset(of: quarantined)
-        let rest = isLast ? "has no group left" : "goes on with its other groups"
+        let rest = isLast ? "serves no other group" : "keeps serving its other groups"
         let what =
-            "group \(group): this member's disk has forgotten what it had acknowledged "
-            + "(\(ErrorText.describe(value: reason))): "
-            + "it must not take part as if it remembered, and \(rest); "
+            "group \(group): this member's disk has lost acknowledged writes "
+            + "(\(ErrorText.describe(value: reason))), so it is quarantined in this group, and "
+            + "\(rest); "
             + Replacement.steps(for: multi.node)
         if isLast {
             // Peers learn of the quarantine from notices, which are sent asynchronously every election timeout.
@@ -438,9 +438,9 @@ extension ConsensusLoop {
         switch change {
         case .lost(let node, let groups):
             environment.logger.notice(
-                "node lost", metadata: ["node": "\(node)", "groups": "\(groups)"])
+                "node unreachable", metadata: ["node": "\(node)", "groups": "\(groups)"])
         case .heard(let node):
-            environment.logger.info("node heard", metadata: ["node": "\(node)"])
+            environment.logger.info("node reachable", metadata: ["node": "\(node)"])
         case .restarted(let node, let incarnation, let groups):
             environment.logger.notice(
                 "node restarted",

@@ -100,9 +100,8 @@ enum GroupSetup {
         } catch {
             throw ConfigurationError(
                 "group \(known.group): this node's log and state contradict each other: "
-                    + "\(ErrorText.describe(error)). "
-                    + "It must neither vote nor serve: move \(directory.path) aside and look "
-                    + "at the disk")
+                    + "\(ErrorText.describe(error)). It must neither vote nor serve: move "
+                    + "\(directory.path) aside and check the disk")
         }
     }
 }

@@ -59,7 +59,8 @@ extension Replicator {
         let earlier = try VotePromise.read(in: storage.directory.path)
         let promise = GroupSetup.raftSettings(configuration).promiseNanoseconds
         if promise < earlier {
-            logger.notice("waiting until no leader counts on what an earlier start has promised")
+            logger.notice(
+                "delaying the start until leader leases from the previous run have expired")
             // Twice as long: it is of true time, and this clock may run fast.
             let end = monotonicNanoseconds() + 2 * earlier
             while monotonicNanoseconds() < end { try? await Task.sleep(for: .milliseconds(10)) }

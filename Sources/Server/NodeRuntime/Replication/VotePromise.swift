@@ -30,7 +30,7 @@ enum VotePromise {
     /// One bad sector must not cost a member: no promise outlasts the longest election timeout, 50 s.
     private static func damaged(_ path: String) -> ConfigurationError {
         ConfigurationError(
-            "--data-dir \(path): the file promise is damaged; remove it once this node has been "
-                + "down for a minute, and look at the disk")
+            "--data-dir \(path): the file promise is damaged; remove it once this node has "
+                + "been down for a minute, and check the disk")
     }
 }

@@ -35,7 +35,7 @@ package enum AutoCompaction: Hashable, Sendable {
         case "revision":
             guard let number else {
                 throw ConfigurationError(
-                    "--auto-compaction-retention: \"\(retention)\" is no number of revisions")
+                    "--auto-compaction-retention: \"\(retention)\" is not a number of revisions")
             }
             self = number > 0 ? .revision(number) : .off
         default:

@@ -105,7 +105,7 @@ final class Remover: Sendable {
                 try step(&work)
                 try flush(&work)
             } catch {
-                let what = "what compaction hides cannot be removed"
+                let what = "failed to remove compacted versions"
                 if case .storage(.corruption) = error, failed(error, .system, what) { break }
                 fatal("\(what): \(error)")
                 break
@@ -145,7 +145,7 @@ final class Remover: Sendable {
         } catch .distrusted {
             return
         } catch {
-            let what = "what compaction hides cannot be removed"
+            let what = "failed to remove compacted versions"
             guard error.isDamage, failed(error, group, what) else {
                 throw error
             }

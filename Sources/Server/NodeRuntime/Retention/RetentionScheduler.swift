@@ -33,7 +33,7 @@ struct RetentionScheduler: NodeComponent {
                     .retention(.advance), to: keyspace)
                 {
                     logger.info(
-                        "what is not to be kept was not let go: \(error)",
+                        "failed to apply the retention policy; retrying: \(error)",
                         metadata: ["keyspace": "\(keyspace)"])
                 }
             }
@@ -60,7 +60,9 @@ struct RetentionScheduler: NodeComponent {
                 clock.compacted(at: now)
                 logger.info("compacted", metadata: ["revision": "\(revision)"])
             case .failure(let error):
-                logger.info("not compacted: \(error)", metadata: ["revision": "\(revision)"])
+                logger.info(
+                    "automatic compaction failed; retrying: \(error)",
+                    metadata: ["revision": "\(revision)"])
             }
         }
     }

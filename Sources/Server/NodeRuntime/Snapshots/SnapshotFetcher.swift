@@ -108,7 +108,7 @@ final class SnapshotFetcher {
                 continue
             }
             if fetch.heardAt + Self.patience <= now {
-                end(group, "its source says nothing")
+                end(group, "the source member does not respond")
             } else {
                 ask(group)
             }
@@ -128,7 +128,7 @@ final class SnapshotFetcher {
                 incoming: try store.makeIncomingSnapshot(), heardAt: now, begunAt: now)
         } catch {
             environment.logger.error(
-                "a group snapshot cannot be gathered",
+                "failed to store an incoming group snapshot",
                 metadata: ["group": "\(group)", "error": "\(error)"])
             environment.consensus.postRegardless(
                 .snapshotEnded(group, fetch.metadata.id, .failed))
@@ -136,8 +136,8 @@ final class SnapshotFetcher {
         }
         environment.logger.notice(
             store.trust == .distrusted
-                ? "fetching a group snapshot in place of a state that cannot be trusted"
-                : "this member is further behind than the log reaches: fetching a group snapshot",
+                ? "fetching a group snapshot to replace a corrupt state"
+                : "this member needs log entries that have been truncated: fetching a group snapshot",
             metadata: [
                 "group": "\(group)", "index": "\(fetch.metadata.index)", "source": "\(source)",
             ])
@@ -174,7 +174,7 @@ final class SnapshotFetcher {
             })?.key
         else { return }
         guard !found.part.isEmpty else {
-            return end(group, "its source does not have it any more")
+            return end(group, "the source member no longer has it")
         }
         let step = PatientStep()
         if found.isUrgent { urgentUntil[group] = monotonicNanoseconds() + Self.urgencyKept }
@@ -209,8 +209,9 @@ final class SnapshotFetcher {
         }
         let needed = environment.bytesLeftMin + UInt64(bytes)
         guard let left = environment.bytesLeft(), left < needed else { return nil }
-        return "\(left >> 20) MiB of disk are left, and \(needed >> 20) must stay: make room for a "
-            + "second copy of the group's state"
+        return
+            "\(left >> 20) MiB of disk are free, and \(needed >> 20) MiB must stay free; add space "
+            + "for a second copy of the group's state"
     }
 
     /// The snapshot could not be had: consensus asks for another.
@@ -218,7 +219,7 @@ final class SnapshotFetcher {
         guard let fetch = fetches.removeValue(forKey: group) else { return }
         environment.metrics.snapshotReceiveFailures.add(1)
         environment.logger.warning(
-            "a group snapshot could not be had: another is asked for",
+            "failed to fetch a group snapshot; requesting another",
             metadata: ["group": "\(group)", "source": "\(fetch.source)", "why": "\(why)"])
         environment.consensus.postRegardless(.snapshotEnded(group, fetch.metadata.id, .failed))
     }
@@ -234,11 +235,15 @@ final class SnapshotFetcher {
             fetch.incoming.appliedTerm == fetch.metadata.term
         else {
             return end(
-                group, "it is of \(fetch.incoming.appliedIndex?.description ?? "nothing")")
+                group,
+                """
+                its applied index (\(fetch.incoming.appliedIndex?.description ?? "nothing")) \
+                or term does not match its metadata
+                """)
         }
         guard holdApply(of: group) else { return end(group, "the apply thread is busy") }
         guard store.appliedIndex <= index else {
-            end(group, "\(store.appliedIndex) has been applied meanwhile")
+            end(group, "this member has already applied the later index \(store.appliedIndex)")
             environment.apply.postRegardless(.release(group))
             return
         }
@@ -248,8 +253,8 @@ final class SnapshotFetcher {
             tell(group, try store.install(fetch.incoming))
         } catch {
             environment.fatal(
-                "group \(group): a group snapshot could not be installed: \(error). The next start "
-                    + "finds the state before it or behind it, and goes on from there")
+                "group \(group): failed to install a group snapshot: \(error). Restart the "
+                    + "node; it resumes from the old or the new state")
             return
         }
         fetches[group] = nil
@@ -268,7 +273,7 @@ final class SnapshotFetcher {
         environment.stateGuard.replaced(group)
         environment.metrics.snapshotReceive.observe(nanoseconds: took)
         environment.logger.notice(
-            "a group snapshot is installed",
+            "group snapshot installed",
             metadata: [
                 "group": "\(group)", "index": "\(index)", "bytes": "\(fetch.bytes)",
                 "milliseconds": "\(took / 1_000_000)", "urgent": "\(isUrgent(group))",

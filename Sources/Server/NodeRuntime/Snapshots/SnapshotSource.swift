@@ -82,7 +82,7 @@ final class SnapshotSource: Sendable {
                 do throws(RecordStoreError) {
                     try handle(event, &kept)
                 } catch {
-                    let what = "the state cannot be read for another member"
+                    let what = "failed to read the state for another member's group snapshot"
                     guard stateGuard.failed(error, in: event.group, of: generation, what) else {
                         return
                     }

@@ -102,10 +102,10 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     private func unreadable(_ error: DecodingFailure) -> String {
         switch error {
         case .unsupportedVersion(let version):
-            "it speaks version \(version) of the peer protocol and this member versions "
-                + "\(PeerFrame.versions.lowerBound) to \(PeerFrame.versions.upperBound): run a release of "
-                + "spined that supports the cluster's level"
-        default: "a frame that cannot be read: \(error)"
+            "it uses peer protocol version \(version), and this member supports "
+                + "\(PeerFrame.versions.lowerBound) to \(PeerFrame.versions.upperBound); run a "
+                + "release of spined that supports the cluster's level"
+        default: "cannot decode a frame: \(error)"
         }
     }
 
@@ -126,7 +126,10 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
                 refuseHTTP(context)
                 return nil
             }
-            refuse(context, "a frame of \(length) bytes")
+            refuse(
+                context,
+                "a frame of \(length) bytes exceeds the limit; check that the sender is a member with the same TLS settings"
+            )
             return nil
         }
         guard buffer.readableBytes >= PeerFrame.headerBytes + Int(length) else { return nil }
@@ -136,7 +139,7 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
                 == checksum
         }
         guard valid else {
-            refuse(context, "a frame with a wrong checksum")
+            refuse(context, "a frame does not match its checksum")
             return nil
         }
         buffer.moveReaderIndex(forwardBy: PeerFrame.headerBytes)
@@ -153,10 +156,13 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
             return greet(hello, context)
         }
         if case .membership(.rosterWanted) = frame {
-            guard let roster = own.answer() else { return refuse(context, "a question too early") }
+            guard let roster = own.answer() else {
+                return refuse(
+                    context, "it requested the member list before this member had loaded it")
+            }
             return say(.roster(roster), context)
         }
-        guard let peer else { return refuse(context, "a frame before the hello") }
+        guard let peer else { return refuse(context, "it sent a frame before its hello") }
         if case .probe(let probe) = frame { supported = probe.supported }
         let level = supported ?? .one
         guard level >= .latest || level >= own.levels.committed else {
@@ -258,7 +264,9 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     private func admit(_ hello: PeerHello, _ context: ChannelHandlerContext, isAuthentic: Bool) {
         // First: a member that lost its disk may know none of those that are members now.
         guard hello.toDirectory == 0 || hello.toDirectory == own.directory else {
-            refuse(context, "member \(hello.from) knows this member by another directory")
+            refuse(
+                context,
+                "member \(hello.from) has recorded a different data directory for this member")
             own.forgotten()
             return
         }
@@ -272,13 +280,17 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
         case .unknown, .member:
             own.stranger(hello.from)
             return refuse(
-                context, "member \(hello.from) is not known here yet", telling: .unknown)
+                context, "member \(hello.from) is not in this member's member list yet",
+                telling: .unknown)
         }
         ConnectionLimiter.handshakeCompleted(on: context.channel)
         keepsLeases = hello.promise >= own.promise
         if !keepsLeases {
             logger.warning(
-                "a member votes sooner than leader leases count on: reads ask a quorum",
+                """
+                a peer's timing settings do not support leader leases, so reads contact a \
+                quorum; give all members the same election timeout and lease flags
+                """,
                 metadata: ["peer": "\(hello.from)"])
         }
         switch own.directories.check(hello.fromDirectory, of: hello.from) {
@@ -301,7 +313,7 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
                 takeFrames(context)
             case .success(false): refuseForgetful(hello.from, context)
             case .failure(let error):
-                refuse(context, "a member that cannot be remembered: \(error)")
+                refuse(context, "failed to persist the peer's directory ID: \(error)")
             }
         }
         let directories = own.directories
@@ -314,8 +326,9 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     private func refuseForgetful(_ member: NodeID, _ context: ChannelHandlerContext) {
         refuse(
             context,
-            "member \(member) comes with another data directory than it had: it has lost its disk "
-                + "and must not take part", telling: .otherDirectory)
+            "member \(member) has a different data directory than before, so it has lost its "
+                + "votes and log; replace it with spinectl member replace", telling: .otherDirectory
+        )
     }
 
     private func warn(_ context: ChannelHandlerContext, _ what: String) {

@@ -76,7 +76,7 @@ final class PeerLink: Sendable {
                 case .failure(let error):
                     if case PeerLinkError.needsSecurity = error {
                         logger.error(
-                            "a member speaks TLS: this one needs --peer-cert-file and --peer-key-file",
+                            "a peer's URL is https://, so this member needs --peer-cert-file and --peer-key-file",
                             metadata: ["peer": "\(peer.id)", "address": "\(address)"])
                     }
                     if let error = error as? HostLookupError { report(error) }
@@ -238,7 +238,7 @@ private final class PeerOutboundHandler: ChannelInboundHandler {
     }
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let reason = HandshakeFailure.describe(error) {
-            logger.warning("peer not reached: \(reason)", metadata: ["peer": "\(peer)"])
+            logger.warning("cannot connect to peer: \(reason)", metadata: ["peer": "\(peer)"])
         }
         context.close(promise: nil)
     }

@@ -135,7 +135,10 @@ struct LevelManager: NodeComponent {
             level: level, isHeld: isHeld, membershipRevision: state.membershipRevision)
         return await proposer.submit(.operation(.txn(txn)), to: .system).flatMap { outcome in
             guard case .success(.operation(.txn(let result))) = outcome.result else {
-                return .failure(.storage("group 0 refused the record of the cluster level"))
+                return .failure(
+                    .storage(
+                        "failed to store the cluster level: the system keyspace rejected the write")
+                )
             }
             if result.succeeded {
                 context.decisions.record("SetLevel", "\(level)" + (isHeld ? ", held" : ""))

@@ -29,7 +29,8 @@ struct LevelRecord: Hashable, Sendable {
             try bytes.expectEnd()
             return .success(record)
         } catch {
-            return .failure(.storage("group 0's record of the cluster level: \(error)"))
+            return .failure(
+                .storage("cannot decode the cluster level in the system keyspace: \(error)"))
         }
     }
 

@@ -126,7 +126,7 @@ final class WatchService: Sendable {
             } catch {
                 guard
                     environment.stateGuard.failed(
-                        error, in: work.group, "events cannot be read")
+                        error, in: work.group, "failed to read events for a watch")
                 else { return }
                 var next = work
                 next.failures += 1

@@ -35,7 +35,7 @@ package struct ServiceCall: Sendable {
             let bytes: [UInt8] = try message.serializedBytes()
             reply.succeed(ByteBuffer(bytes: bytes))
         } catch {
-            reply.fail(RPCStatus(.internalError, "spine: the answer cannot be encoded"))
+            reply.fail(RPCStatus(.internalError, "spine: failed to encode the response"))
         }
     }
 

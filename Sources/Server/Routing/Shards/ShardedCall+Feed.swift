@@ -81,7 +81,7 @@ extension ShardedCall {
                 !keyspace.isFHIR || given.pieces.count == cursor.pieces.count
             else {
                 throw EtcdError.malformed(
-                    "the position is not of a feed of these keys in this keyspace")
+                    "the position does not belong to a feed of these keys in this keyspace")
             }
             cursor = given
         } else if request.byPosition, request.fromRevision > 1 {

@@ -51,7 +51,10 @@ extension ShardedCall {
         do {
             guard !isBeyondLimit else {
                 throw EtcdError.limit(
-                    "not applied: a message has up to \(RecordLimits.operationsMax) operations")
+                    """
+                    not applied: a message may have at most \(RecordLimits.operationsMax) \
+                    operations; send the rest in another message
+                    """)
             }
             switch operation.operation {
             case .get(let get):
@@ -60,7 +63,9 @@ extension ShardedCall {
             case .write(let write):
                 result.write = try .init(
                     try await respond(to: MethodPath.Records.write, try write.buffer()))
-            case nil: throw EtcdError.malformed("an operation is empty, or is newer than this node")
+            case nil:
+                throw EtcdError.malformed(
+                    "an operation is empty, or this release does not support it")
             }
         } catch {
             let status = Self.status(of: error)

@@ -78,7 +78,11 @@ extension ShardedCall {
                     ?? ShardCursor(token: token, scope: earlier)
             else {
                 throw EtcdError.malformed(
-                    "the continuation is not of this query, or its keyspace was deleted: send what the page before gave, unchanged, or begin without one"
+                    """
+                    the continuation does not belong to this query, or its keyspace was \
+                    deleted; send the previous page's continuation unchanged, or start \
+                    without one
+                    """
                 )
             }
             cursor = given

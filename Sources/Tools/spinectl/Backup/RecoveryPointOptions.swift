@@ -10,7 +10,10 @@ struct RecoveryPointOptions: ParsableArguments {
     @Option(
         name: .customLong("manifest-sha256"),
         help:
-            "What `create` printed. It exposes a forged clear-text point, or a repository that was rolled back."
+            """
+            The manifest hash that `snapshot create` printed. It exposes a forged clear-text \
+            point, or a repository that was rolled back.
+            """
     )
     var manifest: String?
     @OptionGroup var trust: TrustOptions

@@ -33,7 +33,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    @Flag(help: "Drop what an interrupted restore of another recovery point has brought so far.")
+    @Flag(help: "Discard the data of an interrupted restore of another recovery point.")
     var discardInterrupted = false
 
     @Option(
@@ -248,7 +248,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             guard !byMembers, member == nil else {
                 throw BackupProblem(
                     .refused,
-                    "--by-members and --member need a repository, and \(point.path) is none")
+                    "--by-members and --member need a repository, and \(point.path) is not one")
             }
             guard target.toTime == nil, target.toRevision == nil, target.point == nil else {
                 throw BackupProblem(

@@ -47,7 +47,7 @@ struct FHIRConnectionOptions: ParsableArguments {
             "Seconds to wait for a response, and to keep retrying a request. (default: 60, but 3 until a server has accepted a connection)",
             valueName: "timeout"))
     var namedTimeout: Double?
-    @Option(help: "PEM file of the authorities that may have signed the server's certificate.")
+    @Option(help: "PEM file of the CAs that sign the server's certificate.")
     var cacert: String?
     @Option(help: "PEM file of the client certificate.")
     var cert: String?
@@ -68,7 +68,7 @@ struct FHIRConnectionOptions: ParsableArguments {
             throw ValidationError("--cert and --key must be given together")
         }
         guard timeout > 0, timeout <= 3600 else {
-            throw ValidationError("--timeout is between 0 and 3600 seconds")
+            throw ValidationError("--timeout must be between 0 and 3600 seconds")
         }
         guard let namedURL else { return }
         guard url != nil || ContextSelection.variable("SPINE_CONTEXT") == nil else {

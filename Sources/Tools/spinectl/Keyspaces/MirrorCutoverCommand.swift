@@ -40,7 +40,7 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
         guard sourceIsLost || writersAreStopped == options.fromEtcd else {
             throw ValidationError(
                 options.fromEtcd
-                    ? "etcd cannot be fenced: stop its writers, and then say --writers-are-stopped"
+                    ? "etcd cannot be fenced: stop its writers, and then give --writers-are-stopped"
                     : "--writers-are-stopped is only for --from-etcd")
         }
     }

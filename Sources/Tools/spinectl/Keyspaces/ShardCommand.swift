@@ -33,7 +33,7 @@ struct ShardCommand: AsyncParsableCommand {
                         !waits || state.shards.contains(where: { $0.number >= targets.first ?? 0 })
                     else {
                         throw OperatorError(
-                            "the change was given up, and the shards are as before: \(printable(state.failure))"
+                            "the change was abandoned, and the shards are unchanged: \(printable(state.failure))"
                         )
                     }
                 }

@@ -12,7 +12,10 @@ struct MemberAddCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
     @Option(help: "Comma-separated URLs, such as http://10.0.0.4:2380.")
     var peerUrls: String
-    @Flag(help: "No vote before \"member promote\"; otherwise it gets one once it has caught up.")
+    @Flag(
+        help:
+            "Add a learner, which does not vote until \"member promote\". By default, a member votes once it has caught up."
+    )
     var learner = false
     @Flag(
         help: "A learner that waits to replace a voter; see \"member replace\" and \"autopilot\".")

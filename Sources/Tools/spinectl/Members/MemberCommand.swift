@@ -70,7 +70,7 @@ struct MemberUpdateCommand: AsyncParsableCommand {
             _ = try await client.updateMember(
                 id.value, peerURLs: peerUrls.split(separator: ",").map(String.init))
             try output.print(
-                line: "OK", "member \(hexadecimal(id.value)) is found at \(peerUrls)",
+                line: "OK", "member \(hexadecimal(id.value)) now has the peer URLs \(peerUrls)",
                 json: ["updated": hexadecimal(id.value)])
         }
     }
@@ -91,7 +91,7 @@ struct MemberPromoteCommand: AsyncParsableCommand {
         try await connection.runOnCluster { client in
             _ = try await client.promoteMember(id.value)
             try output.print(
-                line: "OK", "member \(hexadecimal(id.value)) votes",
+                line: "OK", "member \(hexadecimal(id.value)) promoted to voter",
                 json: ["promoted": hexadecimal(id.value)])
         }
     }

@@ -42,26 +42,27 @@ struct ZoneTable {
 
     private var sentences: [String] {
         var sentences: [String] = []
-        let reason = zones.wanted == nil ? "by where the voters stand" : "as asked for"
+        let reason = zones.wanted == nil ? "based on the voters' zones" : "as configured"
         if zones.inForce > 1 {
-            sentences.append("A write must be in \(zones.inForce) zones, \(reason).")
+            sentences.append("A write must reach \(zones.inForce) zones, \(reason).")
         } else {
-            sentences.append("A write must be at a majority, in whatever zones, \(reason).")
+            sentences.append("A write must reach a majority in any zones, \(reason).")
         }
         if zones.isOverridden {
             sentences.append(
-                "OVERRIDDEN: writes do not wait for that. End it with: spinectl zones restore")
+                "OVERRIDDEN: writes do not wait for the zone rule. End the override with: spinectl zones restore"
+            )
         } else if zones.isWaiting {
             sentences.append(
-                "WRITES WAIT: voters of \(answering) answer. Start the others; if their zone is lost: "
-                    + "spinectl zones override")
+                "WRITES WAIT: only \(answering) of the zones have a responding voter. Start "
+                    + "the other voters; if their zone is lost, run: spinectl zones override")
         }
         sentences.append(
             zones.assured > 1
-                ? "What is acknowledged outlives the loss of any one zone."
-                : "What is acknowledged may be lost with one zone.")
+                ? "Acknowledged writes survive the loss of any one zone."
+                : "Acknowledged writes may be lost with one zone.")
         if let preferred = zones.preferred {
-            sentences.append("Members in \(preferred) lead while they can.")
+            sentences.append("Members in \(preferred) are preferred as leaders.")
         }
         return sentences
     }
@@ -71,7 +72,7 @@ struct ZoneTable {
             columns: ["ZONE", "MEMBERS", "ANSWERING"],
             rows: rows.map { row in
                 [
-                    row.zone.isEmpty ? "(not told)" : row.zone,
+                    row.zone.isEmpty ? "(no zone)" : row.zone,
                     row.members.joined(separator: ","), row.answering.joined(separator: ","),
                 ]
             } + sentences.map { [$0] },

@@ -43,7 +43,7 @@ struct ZonesRequireCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
     @Argument(
         help:
-            "A number; or \"auto\": two, where a majority of the voters could stand in one zone of several."
+            "A number, or \"auto\": two if there are several zones and one of them could hold a majority of the voters."
     )
     var zones: ZoneCount
 
@@ -62,14 +62,14 @@ struct ZonesPreferCommand: AsyncParsableCommand {
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
-    @Flag(help: "No zone is preferred any more.")
+    @Flag(help: "Clear the preferred zone.")
     var none = false
-    @Argument(help: "The zone, as its members were started with.")
+    @Argument(help: "The zone's name, as in its members' --zone.")
     var zone: String?
 
     func validate() throws {
         guard none != (zone?.isEmpty == false) else {
-            throw ValidationError("name one zone, or say --none")
+            throw ValidationError("name one zone, or give --none")
         }
     }
 

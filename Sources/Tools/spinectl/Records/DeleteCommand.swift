@@ -10,7 +10,7 @@ struct DeleteCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var keys: KeySelectionOptions
-    @Flag(help: "Print what was deleted.")
+    @Flag(help: "Print the deleted keys and values.")
     var prevKv = false
 
     func run() async throws {

@@ -27,14 +27,14 @@ struct GetCommand: AsyncParsableCommand {
     var keysOnly = false
     @Flag(help: "Print only how many keys there are.")
     var countOnly = false
-    @Flag(help: "Read what the asked node has applied; it may be behind.")
+    @Flag(help: "Read the contacted member's local state, which may be stale.")
     var serializable = false
     @Flag(help: "Print the values alone, each followed by a line feed.")
     var printValueOnly = false
 
     func validate() throws {
         guard limit >= 0, rev >= 0 else {
-            throw ValidationError("--limit and --rev are not negative")
+            throw ValidationError("--limit and --rev must not be negative")
         }
     }
 

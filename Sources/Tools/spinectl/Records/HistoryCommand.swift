@@ -19,7 +19,8 @@ struct HistoryCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard 1...1_000 ~= limit, rev >= 0, !key.isEmpty else {
-            throw ValidationError("--limit is 1 to 1000, --rev not negative, KEY not empty")
+            throw ValidationError(
+                "--limit must be 1 to 1000, --rev must not be negative, and KEY must not be empty")
         }
     }
 

@@ -56,9 +56,9 @@ struct HoldSetCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
     @Option(name: .customLong("for"), help: "How long, such as 90s, 36h or 30d; up to 366d.")
     var time: TimeSpan
-    @Option(help: "What reads at this revision and above see stays; 0 is the newest.")
+    @Option(help: "Keep history readable from this revision on; 0 is the newest.")
     var rev: Int64 = 0
-    @Argument(help: "Who needs it, such as archive or feed/pharmacy.")
+    @Argument(help: "The hold's name, such as archive or feed/pharmacy.")
     var name: String
 
     func run() async throws {
@@ -77,7 +77,7 @@ struct HoldReleaseCommand: AsyncParsableCommand {
         examples: ["spinectl hold release archive"])
 
     @OptionGroup var connection: ConnectionOptions
-    @Argument(help: "Its name.")
+    @Argument(help: "The hold's name.")
     var name: String
 
     func run() async throws {

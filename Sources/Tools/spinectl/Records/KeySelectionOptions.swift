@@ -15,7 +15,7 @@ struct KeySelectionOptions: ParsableArguments {
     func validate() throws {
         let ways = [prefix, fromKey, rangeEnd != nil].count(where: \.self)
         guard ways <= 1 else {
-            throw ValidationError("--prefix, --from-key and RANGE-END exclude each other")
+            throw ValidationError("give only one of --prefix, --from-key and RANGE-END")
         }
         // Only "every key" may be written with an empty one.
         guard !key.isEmpty || prefix || fromKey else { throw ValidationError("KEY is empty") }

@@ -13,7 +13,7 @@ struct PutCommand: AsyncParsableCommand {
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
-    @Flag(help: "Print what was there before.")
+    @Flag(help: "Print the previous value.")
     var prevKv = false
     @Option(
         help: ArgumentHelp(

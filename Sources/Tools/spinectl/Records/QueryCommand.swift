@@ -7,8 +7,8 @@ struct QueryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "query", abstract: "Find records by their index terms.",
         discussion: """
-            Each TERM is NAME=VALUE, NAME^=PREFIX, NAME>=VALUE or NAME<VALUE; a record must satisfy \
-            all. Put the one first that fewest records satisfy.
+            Each TERM is NAME=VALUE, NAME^=PREFIX, NAME>=VALUE or NAME<VALUE; a record must \
+            satisfy all. Put the most selective term first.
             """,
         examples: ["spinectl query --keyspace fhir Patient.family=smith"])
 
@@ -20,12 +20,12 @@ struct QueryCommand: AsyncParsableCommand {
     var rev: Int64 = 0
     @Flag(help: "Leave the values out.")
     var keysOnly = false
-    @Argument(help: "What the records' terms must be.")
+    @Argument(help: "The terms that a record must match.")
     var terms: [String]
 
     func validate() throws {
         guard limit >= 0, rev >= 0 else {
-            throw ValidationError("--limit and --rev are not negative")
+            throw ValidationError("--limit and --rev must not be negative")
         }
         _ = try matches()
     }
@@ -58,7 +58,8 @@ struct QueryCommand: AsyncParsableCommand {
                 guard !name.contains(where: { "=<>^".contains($0) }) else { continue }
                 return make(String(name), String(text[found.upperBound...]))
             }
-            throw ValidationError("\(text): NAME=VALUE, NAME^=PREFIX, NAME>=VALUE or NAME<VALUE")
+            throw ValidationError(
+                "\(text): expected NAME=VALUE, NAME^=PREFIX, NAME>=VALUE or NAME<VALUE")
         }
     }
 

@@ -61,20 +61,20 @@ struct RetentionSetCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @Flag(help: "Keep everything.")
     var all = false
-    @Flag(help: "Keep what etcd's clients have not compacted. Not for keyspace fhir.")
+    @Flag(help: "Keep history until an etcd client compacts it. Not for keyspace fhir.")
     var uncompacted = false
     @Option(
-        help: "Keep what was replaced or deleted less than so long ago, such as 90s, 36h or 30d.")
+        help: "Keep replaced and deleted versions for this long, such as 90s, 36h or 30d.")
     var age: TimeSpan?
-    @Option(help: "Keep what reads of so many of the newest revisions see.")
+    @Option(help: "Keep this many of the newest revisions readable.")
     var revisions: Int64?
-    @Flag(help: "Needed for a keyspace of clinical records to keep less than it does.")
+    @Flag(help: "Confirm shortening the retention of a keyspace of clinical records.")
     var eraseHistory = false
 
     func validate() throws {
         let given = [all, uncompacted, age != nil, revisions != nil].count(where: \.self)
         guard given == 1 else {
-            throw ValidationError("say one of --all, --uncompacted, --age and --revisions")
+            throw ValidationError("give exactly one of --all, --uncompacted, --age and --revisions")
         }
     }
 

@@ -40,7 +40,7 @@ struct TransactionScript {
         _ line: Substring, _ number: Int
     ) throws(Failure) -> Transaction.Condition {
         let usage = Failure(
-            line: number, reason: "a condition is like mod(\"key\") > \"0\": \(line)")
+            line: number, reason: "expected a condition such as mod(\"key\") > \"0\": \(line)")
         guard let open = line.firstIndex(of: "(") else { throw usage }
         var rest = line[line.index(after: open)...]
         let key = try word(&rest, number, endingAt: [")"])
@@ -99,7 +99,7 @@ struct TransactionScript {
         default:
             throw Failure(
                 line: number,
-                reason: "an operation is put KEY VALUE, get KEY [END] or del KEY [END]: \(line)")
+                reason: "expected put KEY VALUE, get KEY [END] or del KEY [END]: \(line)")
         }
     }
 
@@ -127,6 +127,6 @@ struct TransactionScript {
             default: text.append(character)
             }
         }
-        throw Failure(line: number, reason: "a quoted text does not end")
+        throw Failure(line: number, reason: "a quoted string has no closing quote")
     }
 }
