@@ -481,17 +481,17 @@ let package = Package(
         test("XMLReadingTests", ["XMLReading"]),
         test("YAMLReadingTests", ["YAMLReading", "Primitives"]),
         test("FHIRCoreTests", ["FHIRCore", "JSON"]),
-        test(
-            "FHIRServerTests",
-            [
+        .testTarget(
+            name: "FHIRServerTests",
+            dependencies: [
                 "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", "NHSRecords", "RPC", "Transfers", hummingbirdTesting, "AccessModel",
-                nioCore,
+                "NHSAPI", nioCore,
                 nioPosix,
                 log,
-            ]),
+            ], exclude: ["NHS/Rules"], swiftSettings: strict),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
         test(
             "RecoveryTests",

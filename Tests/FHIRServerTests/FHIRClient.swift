@@ -39,7 +39,8 @@ struct FHIRReply: Sendable {
 
 /// Speaks FHIR to an application under test.
 struct FHIRClient: Sendable {
-    static let base = "http://localhost/fhir"
+    static let origin = "http://localhost"
+    static let base = origin + "/fhir"
 
     var client: any TestClientProtocol
     var service: TestRecordService
@@ -71,9 +72,10 @@ struct FHIRClient: Sendable {
         if bytes != nil, fields[.contentType] == nil {
             fields[.contentType] = "application/fhir+json"
         }
-        let uri = path.hasPrefix(Self.base) ? String(path.dropFirst(16)) : "/fhir/\(path)"
+        let uri = path.hasPrefix(Self.origin) ? String(path.dropFirst(16)) : "/fhir/\(path)"
         let response = try await client.executeRequest(
             uri: uri, method: method, headers: fields, body: bytes.map { ByteBuffer(bytes: $0) })
+        #expect(response.headers[.cacheControl] == "no-store", "\(uri)")
         let text = Array(response.body.readableBytesView)
         return FHIRReply(
             status: response.status.code, headers: response.headers, text: text,
