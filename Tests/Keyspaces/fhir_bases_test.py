@@ -132,6 +132,13 @@ def test_each_base_has_its_own_resources(shared):
     assert search(at(storage, ERS), f"Patient?family:exact={EPS}") == []
 
 
+def test_a_forwarded_request_is_checked_and_never_cached(shared):
+    server = at(shared[1], ERS)
+    assert server.get("Patient/ada").headers["cache-control"] == "no-store"
+    refusal = expect(400, server.post("Patient", {"resourceType": "Patient"}, **{"If-None-Exist": "family=Ünal"}))
+    assert "If-None-Exist is not valid UTF-8" in refusal["issue"][0]["diagnostics"]
+
+
 def test_an_unknown_base_is_not_found(shared):
     """a path that names no base is a 404 with an OperationOutcome"""
     site, storage = shared
