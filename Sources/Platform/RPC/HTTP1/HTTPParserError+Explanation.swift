@@ -2,7 +2,7 @@ import NIOHTTP1
 
 extension HTTPParserError {
     /// The body of the 400 response; nil if the client has ended the connection and awaits none.
-    var explanation: String? {
+    package var explanation: String? {
         switch self {
         case .closedConnection, .invalidEOFState: nil
         // NIO's defaults. It does not report which of them was exceeded.
