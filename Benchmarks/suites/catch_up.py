@@ -184,7 +184,7 @@ def joined(pieces):
 def copy_of(node):
     """What a member says of another one's records of keyspace `default` (group 1) once it has installed them."""
     log = (node.folder / "log").read_text(errors="replace")
-    return "; ".join(re.findall(r"(bytes=\d+ group=1 .*) \[\w+\] a group snapshot is installed", log))
+    return "; ".join(re.findall(r"(bytes=\d+ group=1 .*) \[\w+\] group snapshot installed", log))
 
 
 def has_applied(node, there):

@@ -132,7 +132,7 @@ def test_sample_file_and_precedence(binaries, folder):
             pass
         assert [serving_entry(log)[key] for key in ("zone", "name")] == ["flag", "variable"]
         assert (folder / "flag").is_dir() and not (folder / "variable").exists()
-        for warning in ("zone is not read, because --zone", ":2: name is not read, because ETCD_NAME"):
+        for warning in ("zone is ignored, because --zone", ":2: name is ignored, because ETCD_NAME"):
             assert warning in log.read_text(), log.read_text()
 
 
@@ -159,4 +159,4 @@ peer-transport-security:
         request = ["--cacert", tls / "ca.pem", f"{urls['listen-client-urls']}/version"]
         assert "etcdserver" in curl(*request, "--cert", tls / "root.pem", "--key", tls / "root-key.pem")
         assert run("sh", "-c", 'curl -s --noproxy "*" "$@" || echo refused', "curl", *request) == "refused\n"
-        assert "can speak as a member" not in (folder / "log").read_text()
+        assert "can act as a member" not in (folder / "log").read_text()

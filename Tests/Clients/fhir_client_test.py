@@ -333,7 +333,7 @@ def test_client_certificates(clusters, connect):
     url, tls = cluster.nodes[0].fhir, cluster.certificates
     own = {"cert": tls / "client.pem", "key": tls / "client-key.pem"}
     assert connect(url, ca=tls / "ca.pem", **own).create(resource=patient())["created"]
-    assert "not of an authority" in connect(url, ca=tls / "peer-ca.pem", **own).fails("unavailable", "create", resource=patient()).message
+    assert "not signed by a trusted" in connect(url, ca=tls / "peer-ca.pem", **own).fails("unavailable", "create", resource=patient()).message
     connect(url, ca=tls / "ca.pem", timeout=2).fails("unavailable", "read", type="Patient", id="a")
 
 

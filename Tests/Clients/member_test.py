@@ -201,7 +201,7 @@ def check_replacement(cluster):
         cluster.start([victim])
         assert victim.process.wait(PATIENCE) == 1, victim.process.returncode
         said = victim.log_tail(100)
-        assert "had another data directory" in said, said
+        assert "with another data directory" in said, said
         assert f"etcdctl member remove {member}" in said and "etcdctl member add" in said, said
     with check("it is replaced as that says, at the same address"):
         # A founder has begun a new one, a member that joined has not come so far.

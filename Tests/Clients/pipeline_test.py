@@ -58,7 +58,7 @@ def test_operations_on_one_stream_are_answered_each(client):
         results = stream.results(10)
         assert codes(results) == {1: INVALID, 2: OUT_OF_RANGE, 3: INVALID, 4: INVALID, 5: 0, 6: 0, 7: 0,
                                   8: INVALID, 9: 0, 10: 0}, results
-        assert b"says nothing" in results[3]["error"]["message"], results[3]
+        assert b"is empty" in results[3]["error"]["message"], results[3]
         assert results[5]["write"]["conflict"]["mod_revision"], results[5]
         assert results[7]["get"]["record"] is None
         assert results[9]["get"]["record"] == results[10]["get"]["record"] == client.record(b"p/1")

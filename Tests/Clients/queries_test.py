@@ -70,7 +70,7 @@ def test_terms_and_clauses_match(client):
     with check("bad queries are told what is wrong with them"):
         for fields, text in [
                 ({"clauses": []}, "1 to 16 clauses"), ({"clauses": [{}]}, "alternatives"),
-                ({"clauses": [{"any_of": [{"name": b"a"}]}]}, "without values"),
+                ({"clauses": [{"any_of": [{"name": b"a"}]}]}, "match that is empty"),
                 ({"clauses": [clause((b"", "exact", b"a"))]}, "a term's name"),
                 ({"clauses": GROUP, "limit": 1001}, "up to 1000"),
                 ({"clauses": GROUP, "bytes_max": 1 << 30}, "bytes_max"),
@@ -118,7 +118,7 @@ def test_pages_form_one_answer(cluster, client, chance):
     first = client.records("Query", {"clauses": GROUP, "limit": 5})
     follow = {"clauses": GROUP, "continuation": first["continuation"]}
     with check("a continuation that was changed, or is of another query, is refused"):
-        text = "not of this query"
+        text = "does not belong to this query"
         for place in range(0, len(first["continuation"]), 3):
             mangled = bytearray(first["continuation"])
             mangled[place] ^= 1
@@ -132,13 +132,13 @@ def test_pages_form_one_answer(cluster, client, chance):
         refused(INVALID, text, lambda: other.records("Query", follow))
         other.close()
     with check("a past that cannot be read any more says what to do"):
-        refused(OUT_OF_RANGE, "has not been reached", lambda: client.records(
+        refused(OUT_OF_RANGE, "is in the future", lambda: client.records(
             "Query", {"clauses": GROUP, "revision": 1 << 40}))
         client.records("Query", follow)
         client.put(b"x", b"")
         now = client.put(b"x", b"")["header"]["revision"]
         client.call("Compact", {"revision": now})
-        refused(OUT_OF_RANGE, "begin again", lambda: client.records("Query", follow))
+        refused(OUT_OF_RANGE, "read at the newest revision", lambda: client.records("Query", follow))
     for other in clients:
         other.close()
 
@@ -163,7 +163,7 @@ def test_history_outlasts_etcd_clients(cluster, client):
         assert client.versions(b"none") == []
         page = client.records("History", {"key": b"h", "limit": 3})
         assert page["versions"][2]["record"] == client.record(b"h", revision=made[2])
-        refused(INVALID, "not of this record", lambda: client.records(
+        refused(INVALID, "does not belong to this record", lambda: client.records(
             "History", {"key": b"other", "continuation": page["continuation"]}))
     with check("no etcd client erases clinical history"):
         # As etcdctl does, which speaks of `default` only; and as one that names the keyspace.

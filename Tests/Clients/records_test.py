@@ -170,7 +170,7 @@ def test_session_expires_unless_it_is_kept(client):
             lambda: client.write([put(b"short", b"1")], token(short["session"], 1)))
     assert client.record(b"short")["version"] == 1
     client.write([put(b"short", b"2")], token(kept["session"], 1))
-    refused(grpc.StatusCode.NOT_FOUND, "open another",
+    refused(grpc.StatusCode.NOT_FOUND, "open a new one",
             lambda: client.records("KeepSession", {"session": short["session"]}))
     client.records("CloseSession", {"session": kept["session"]})
     refused(grpc.StatusCode.ABORTED, "OutcomeUnknown",
@@ -260,8 +260,8 @@ def test_bad_requests_are_explained(client):
     """Bad requests are told what is wrong with them."""
     for writes, text in [
             ([], "1 to 1000 writes"), ([{"key": b"k"}], "neither put nor delete"),
-            ([put(b"", b"")], "a key has"), ([put(b"k", b""), put(b"k", b"")], "the same key"),
-            ([put(b"k", b"", conditions=[{}])], "says nothing"),
+            ([put(b"", b"")], "a key must have"), ([put(b"k", b""), put(b"k", b"")], "the same key"),
+            ([put(b"k", b"", conditions=[{}])], "is empty"),
             ([put(b"k", b"", [(b"", b"")])], "a term's name"),
             ([put(b"k", b"", content_type=b"\n")], "printable ASCII")]:
         refused(grpc.StatusCode.INVALID_ARGUMENT, text, lambda: client.write(writes))

@@ -270,5 +270,5 @@ def test_create_survives_kills(source, spinectl, folder):
             _, errors = process.communicate(timeout=SECONDS)
         finally:
             process.kill()
-        assert process.returncode == 0 and "starting over" in errors, errors
+        assert process.returncode == 0 and "restarting it" in errors, errors
         expect_whole(folder / "failover")

@@ -56,7 +56,7 @@ def test_clinical_retention_and_expiry(cluster):
                 lambda: fhir.records("SetRetention", shorter))
         refused(grpc.StatusCode.FAILED_PRECONDITION, "whatever is compacted", lambda: fhir.records(
             "SetRetention", {"policy": {"uncompacted": {}}, "erases_history": 1}))
-        refused(grpc.StatusCode.INVALID_ARGUMENT, "says nothing",
+        refused(grpc.StatusCode.INVALID_ARGUMENT, "is empty",
                 lambda: fhir.records("SetRetention", {}))
         answer, _ = status(fhir)
         assert answer["policy"]["all"] is not None and answer["history_floor"] == 0, answer

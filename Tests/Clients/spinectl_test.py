@@ -170,7 +170,7 @@ def test_zones_are_shown_and_set(ctl, cluster):
     assert [(row["zone"], row["members"]) for row in found["zones"]] == [
         (n.zone, [n.name]) for n in cluster.nodes], found
     assert (found["in_force"], found["assured"], found["overridden"]) == (0, 2, False), found
-    assert "outlives the loss of any one zone" in ctl.ok("zones").stdout
+    assert "survive the loss of any one zone" in ctl.ok("zones").stdout
     assert ctl.json("zones", "prefer", "z2")["preferred"] == "z2"
     assert ctl.json("zones", "prefer", "--none")["preferred"] == ""
     assert "no write waits for a zone" in ctl.run("zones", "override", code=1).stderr
@@ -269,7 +269,7 @@ def test_watch_refuses_bad_input(ctl, spinectl):
     """watch refuses bad input."""
     for words, wanted in [([], "<key>"), ([""], "KEY is empty"), (["k", "--rev=-1"], "--rev must"),
                           (["k", "--count", 0], "--count must"), (["k", "--count", "many"], "'many'"),
-                          (["a", "b", "--prefix"], "exclude each other")]:
+                          (["a", "b", "--prefix"], "give only one of")]:
         assert wanted in ctl.run("watch", *words, code=64).stderr, words
     assert "runs no command" in spinectl.run("watch", "a", "--", "echo", code=64).stderr
     assert "range is empty" in ctl.run("watch", "b", "a", code=1).stderr

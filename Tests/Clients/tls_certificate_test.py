@@ -60,7 +60,7 @@ def test_intermediate_authorities_and_key_types(binaries, clusters):
             assert not made.serves("of-root", port) and not made.serves("of-sibling", port)
         got = run([binaries / "spinectl", "get", "k", "--timeout", "5", "--endpoints",
                    cluster.nodes[2].client, *made.flags("client", "sibling")])
-        assert got.returncode == 1 and "not of an authority given" in got.stderr, got
+        assert got.returncode == 1 and "not signed by a trusted" in got.stderr, got
     with check("an expired intermediate and a certificate that is no CA vouch for nobody"):
         for port in ports:
             assert not made.serves("of-expired", port) and not made.serves("of-not-a-ca", port)

@@ -94,7 +94,7 @@ def test_untrusted_clients_are_refused(cluster, binaries, foreign):
         assert run(["curl", "-s", *words, f"{node.client}/health"]).returncode
     with check("a client trusts no server of another authority"):
         got = run([*spinectl, *flags(tls)[2:], "--cacert", foreign.certificate])
-        assert got.returncode == 1 and "not of an authority given" in got.stderr, got
+        assert got.returncode == 1 and "not signed by a trusted" in got.stderr, got
     with check("clear text on a port with TLS is answered with nothing"):
         got = run(["curl", "-s", "--max-time", "15", f"http://{node.endpoint}/health"])
         assert got.returncode != 0 and got.stdout == "", got
@@ -156,7 +156,7 @@ def test_certificate_is_renewed_without_a_restart(cluster):
         (tls / "n1.pem").write_text("no certificate\n")
         time.sleep(1.5)
         served_serial(node.client_port, tls)
-        processes.wait_until("complain", lambda: "the one before goes on" in
+        processes.wait_until("complain", lambda: "failed to load the new certificate" in
                              log(node), 30)
         assert served_serial(node.client_port, tls) == now
         (tls / "n1.pem").write_bytes(good)

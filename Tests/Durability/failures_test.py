@@ -149,7 +149,7 @@ def test_a_member_that_lost_its_disk_does_not_vote(clusters):
     with check("a member that lost its disk is stopped with one line that says why"):
         processes.wait_until("the end of the emptied member", lambda: not third.running(), 30)
         assert third.process.wait(5) == 1, third.process.returncode
-        assert "had another data directory" in third.log_tail(), third.log_tail()
+        assert "with another data directory" in third.log_tail(), third.log_tail()
     with check("what it acknowledged before is served by the others, and by nobody less"):
         alone = etcd.Client(first.endpoint)
         failure(alone.get, b"before", timeout=9)
@@ -196,7 +196,7 @@ def test_writes_wait_for_a_lost_zone(clusters):
     processes.suspend(alone.pid)
     with check("without the other zone nothing is acknowledged, and clients and operators are told why"):
         _, said = failure(client.put, b"waiting", b"x", timeout=20)
-        assert "until it is in 2 zones" in said, said
+        assert "must reach 2 zones" in said, said
         found = zones()
         assert (found["met"], found["overridden"]) == (False, False), found
         assert logged("writes wait for a zone")
@@ -217,6 +217,6 @@ def test_writes_wait_for_a_lost_zone(clusters):
     processes.suspend(alone.pid)
     with check("as it did before"):
         _, said = failure(client.put, b"waiting", b"x", timeout=20)
-        assert "until it is in 2 zones" in said, said
+        assert "must reach 2 zones" in said, said
     os.kill(alone.pid, signal.SIGCONT)
     client.close()

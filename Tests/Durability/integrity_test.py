@@ -150,7 +150,7 @@ def test_a_damaged_table_is_repaired(clusters, flags):
     cluster.start([victim])
     with check("a member whose tables rot says so and ends"):
         processes.wait_until("the end", lambda: not victim.running(), 20)
-        assert "The next start takes the state from the other members" in victim.log_tail(), \
+        assert "Restart the node to rebuild its state" in victim.log_tail(), \
             victim.log_tail()
     cluster.start([victim])
     with check("its next start takes the state from the others"):
@@ -172,7 +172,7 @@ def test_a_damaged_manifest_is_repaired(clusters, flags):
     cluster.start([victim])
     with check("a member whose MANIFEST rots takes the state from the others at once"):
         check_equal(cluster)
-        assert "it is set aside" in log(victim)
+        assert "moving it aside" in log(victim)
 
 
 def mark(number):

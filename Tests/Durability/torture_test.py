@@ -21,7 +21,7 @@ KILLS, POWER_LOSSES = 25, 2  # half a minute's
 WRITES_LOST = 20  # acknowledged, at least, in each run that must find a loss
 WAIT_SECONDS = 120
 # How a lost write is reported; the last is a lost OpenSession.
-LOSSES = ("revisions went back", "acknowledged and not there", "has ended, or is of another keyspace")
+LOSSES = ("revisions went back", "acknowledged and not there", "has ended, or belongs to another keyspace")
 
 
 def pair(history):

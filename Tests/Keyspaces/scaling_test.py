@@ -192,7 +192,7 @@ def grow(site, load):
             site.ok("shard", "split", SHARDED, "--at", key)
         wait_balanced(site, load, site.nodes)
     with check("a move used a group snapshot"):
-        groups = {group for node in site.nodes[3:] for group in re.findall(r"group=(\d+) .*a group snapshot is installed", log(node))}
+        groups = {group for node in site.nodes[3:] for group in re.findall(r"group=(\d+) .*group snapshot installed", log(node))}
         assert groups - {"0"}, groups
     with check("doctor finds nothing wrong"):
         site.ok("doctor", "--skip", DOCTOR_SKIPS)

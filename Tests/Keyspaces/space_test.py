@@ -14,7 +14,7 @@ MIB = 1 << 20
 QUOTA = 40 * MIB
 FLAGS = ["--log-bytes-kept", str(64 * MIB), "--quota-backend-bytes"]
 VALUE_BYTES = MIB // 4
-GONE = "an erased replica is gone from the disk"
+GONE = "freed the disk space of an erased replica"
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ def is_writable(site):
 
 
 def raised(site):
-    return sum(log(node).count("no space: writes stop") for node in site.nodes)
+    return sum(log(node).count("no space: writes are refused") for node in site.nodes)
 
 
 def restart(site):
@@ -150,7 +150,7 @@ def test_moves_take_only_the_space_that_is_free(site):
         site.flags[-1] = str(QUOTA)
         site.wait_serving()
         site.run("member", "drain", source.name)
-        eventually("the end of the move", lambda: "given up for lack of space" in log(target) and GONE in log(target))
+        eventually("the end of the move", lambda: "aborted for lack of space" in log(target) and GONE in log(target))
         wait_placed(site, "the old replicas", lambda counts: set(counts) == {"n1", "n2", "n3"})
         eventually("writes", lambda: is_writable(site))
     with check("with the space the replica moves, and its old member keeps none of its values"):

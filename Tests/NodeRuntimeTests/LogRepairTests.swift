@@ -432,7 +432,7 @@ import Threading
             var iterator = reasons.makeAsyncIterator()
             let reason = await iterator.next() ?? ""
             limit.cancel()
-            #expect(reason.contains("has no group left"), "\(reason)")
+            #expect(reason.contains("serves no other group"), "\(reason)")
             await plain.close()
             await fhir.close()
         }

@@ -62,7 +62,7 @@ import Testing
             var iterator = reasons.makeAsyncIterator()
             let reason = await iterator.next() ?? ""
             limit.cancel()
-            #expect(reason.contains("had another data directory"), "\(reason)")
+            #expect(reason.contains("with another data directory"), "\(reason)")
             // The others go on without it.
             _ = try await client.put([2], [2])
             await client.close()

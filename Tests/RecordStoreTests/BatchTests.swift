@@ -96,7 +96,7 @@ import Testing
         func refusal(_ writes: RecordWrite...) throws -> CommandRefusal? {
             try shard.refusal(.write(RecordBatch(writes), nil))
         }
-        #expect(try refusal() == .malformed("a batch of no writes"))
+        #expect(try refusal() == .malformed("a batch must have at least one write"))
         #expect(try refusal(write("", "1")) == .emptyKey)
         #expect(try refusal(write("a", "1"), write("a", nil)) == .duplicateKey)
     }

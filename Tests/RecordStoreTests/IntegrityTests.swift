@@ -301,7 +301,7 @@ import Testing
     @Test func rowsOfANewerProgramAreNoDamage() {
         let newer = RecordStoreError.corruptRow(table: "current", .unsupportedVersion(9))
         #expect(!newer.isDamageToShard)
-        #expect("\(newer)".contains("start the one that wrote it"))
+        #expect("\(newer)".contains("run the release that wrote it"))
         #expect(RecordStoreError.corruptRow(table: "current", nil).isDamageToShard)
     }
 

@@ -166,7 +166,7 @@ import Testing
         try shard.run(put("a", "1"))
         try shard.run(delete("a"))
         #expect(try shard.refusal(begin(archive)) == .notEmpty(revision: Revision(3)))
-        #expect(try mismatch(shard, rows(0, archive.rows)) == "no restore was begun")
+        #expect(try mismatch(shard, rows(0, archive.rows)) == "no restore is in progress")
     }
 
     @Test func aSecondBeginDropsWhatWasTaken() throws {
@@ -237,11 +237,13 @@ import Testing
         let (_, archive) = try source()
         let shard = try Shard(.fhir)
         try shard.run(begin(archive))
-        #expect(try mismatch(shard, activate) == "activated before it was finished")
+        #expect(
+            try mismatch(shard, activate) == "the restore cannot be activated before it is finished"
+        )
         #expect(try mismatch(shard, rows(1, archive.rows)) == "sequence 1 where 0 is the next")
         let stranger = Command.Body.restoreRows(restoreID: "r2", sequence: 0, rows: [])
-        #expect(try mismatch(shard, stranger).contains("another"))
-        #expect(try mismatch(shard, finish(archive)).contains("0 rows were taken"))
+        #expect(try mismatch(shard, stranger).contains("a different restore"))
+        #expect(try mismatch(shard, finish(archive)).contains("0 rows were received"))
         try shard.run(rows(0, archive.rows))
         try shard.run(finish(archive))
         #expect(try mismatch(shard, rows(1, archive.rows)).contains("after the restore"))
@@ -259,7 +261,7 @@ import Testing
         try shard.run(finish(archive), stamp: 12)
         let newest = HybridTimestamp(microseconds: 1_006)
         #expect(shard.store.newestTimestamp == newest)
-        #expect(try mismatch(shard, activate, stamp: 1_006).contains("stamped"))
+        #expect(try mismatch(shard, activate, stamp: 1_006).contains("must be later"))
         #expect(shard.store.restoreProgress.phase == .verified)
         #expect(try shard.refusal(activate, stamp: 1_007) == nil)
         #expect(shard.store.restoreProgress.phase == .active)
@@ -276,12 +278,12 @@ import Testing
         #expect(
             try mismatch(
                 shard, .restoreFinish(restoreID: "r1", rowCount: count, digest: digest)
-            ).contains("digest of the rows taken"))
+            ).contains("digest of the received rows"))
         #expect(
             try mismatch(
                 shard,
                 .restoreFinish(restoreID: "r1", rowCount: count + 1, digest: archive.digest)
-            ).contains("rows were taken"))
+            ).contains("rows were received"))
         #expect(shard.store.restoreProgress.phase == .loading)
         try shard.run(finish(archive))
         #expect(shard.store.restoreProgress.phase == .verified)
@@ -334,16 +336,16 @@ import Testing
                     record(&$0) { $0.createRevision = Revision(3) }
                 }
             ),
-            ("opens the key's life", changed(0) { record(&$0) { $0.version = 2 } }),
+            ("the key's first version", changed(0) { record(&$0) { $0.version = 2 } }),
             (
-                "opens the key's life",
+                "the key's first version",
                 changed(4) {
                     record(&$0) { $0.createRevision = Revision(3) }
                 }
             ),
-            ("of a key that is not there", [good[3]]),
+            ("a key that does not exist", [good[3]]),
             (
-                "of a key that is not there",
+                "a key that does not exist",
                 [
                     good[2], good[3],
                     {
@@ -368,7 +370,7 @@ import Testing
                 }
             ),
             (
-                "stamped before",
+                "an earlier timestamp",
                 changed(4) {
                     $0.timestamp = .zero
                     record(&$0) { $0.timestamp = .zero }
@@ -412,7 +414,7 @@ import Testing
         compacted.compactRevision = Revision(2)
         let shard = try Shard(.default)
         try shard.run(begin(compacted))
-        #expect(try mismatch(shard, rows(0, compacted.rows)).contains("opens the key's life"))
+        #expect(try mismatch(shard, rows(0, compacted.rows)).contains("the key's first version"))
         compacted.compactRevision = Revision(3)
         try shard.run(begin(compacted))
         try shard.run(rows(0, compacted.rows))

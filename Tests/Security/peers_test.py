@@ -145,7 +145,7 @@ def test_a_certificate_is_bound_to_its_member(clusters, spinectl):
         assert not accepts(cluster, "peer-n2", claiming=n3)
     with check("a hello with another member's certificate cannot stop the receiver"):
         assert not accepts(cluster, "peer-n2", claiming=n3, to_directory=1)
-        assert "by another directory" not in log(n1) and cluster.serves(n1)
+        assert "recorded a different data directory" not in log(n1) and cluster.serves(n1)
     with check("--peer-cert-allowed-cn refuses another name, although the binding fits"):
         for name in ("renewed", "unlisted"):
             assert spinectl.run(*create, "--member", f"{name}={n3.peer}").returncode == 0
@@ -160,14 +160,14 @@ def test_a_revoked_member_is_cut_off_until_it_has_a_new_certificate(clusters, sp
     spinectl.ok(*create, "--member", f"renewed={n3.peer}")
     with check("a revoked member loses its open connections, in both directions"):
         replace(crl, make_list(tls / "peer-ca.pem", [tls / "peer-n3.pem"]))
-        for text in ("closing a connection: ", "refused by TLS: ", "peer not reached: "):
+        for text in ("closing a connection: ", "refused by TLS: ", "cannot connect to peer: "):
             wait_logged(n1, f'{text}certificate "n3"')
         processes.wait_until("n3 is cut off", lambda: not cluster.serves(n3), 60)
         cluster.wait_serving([n1, n2])
     with check("a member with another member's certificate is refused, in both directions"):
         install(cluster, n3, "peer-n2")
         wait_logged(n2, f"a hello from member {ids(cluster)[1][n3.peer]:x}: {WRONG_CERTIFICATE} {n3.peer}")
-        wait_logged(n2, f"peer not reached: {WRONG_CERTIFICATE} {n3.peer}")
+        wait_logged(n2, f"cannot connect to peer: {WRONG_CERTIFICATE} {n3.peer}")
         assert not cluster.serves(n3)
     with check("with a new certificate it returns, without a restart"):
         install(cluster, n3, "peer-renewed")
@@ -181,7 +181,7 @@ def test_a_revoked_member_is_cut_off_until_it_has_a_new_certificate(clusters, sp
             "s_client", "-nameopt", "oneline", "-connect", f"{HOST}:{n3.peer_port}").stdout, 30, 0.5)
         cluster.start([n4])
         processes.wait_until("n4 joins", lambda: cluster.serves(n4), 90, 0.2)
-        assert f"peer not reached: {WRONG_CERTIFICATE} {n3.peer}" in log(n4).split("joining")[0], log(n4)
+        assert f"cannot connect to peer: {WRONG_CERTIFICATE} {n3.peer}" in log(n4).split("joining")[0], log(n4)
 
 
 @pytest.mark.full

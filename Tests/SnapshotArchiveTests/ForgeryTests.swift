@@ -98,7 +98,10 @@ import Testing
             ([[b], [a], [c]], "row 1 is out of order"),
             ([[a, b], [b, c]], "row 2 repeats the one before it"),
             ([[a, a]], "row 1 repeats the one before it"),
-            ([[a], [put("b", at: 101)]], "row 1 is of revision 101, above the cut at 100"),
+            (
+                [[a], [put("b", at: 101)]],
+                "row 1 has revision 101, above the recovery point's revision 100"
+            ),
         ] {
             let found = try problems(packs)
             #expect(found.map(\.kind) == [.rows])
@@ -132,10 +135,10 @@ import Testing
             }.map(\.reason) == ["the header states 2 rows, the manifest 3"])
         #expect(
             try problems(packs) { $0.packs[0].firstKey = [0] }.map(\.reason)
-                == ["row 0 has another key than the manifest states for its pack"])
+                == ["the key of row 0 does not match the manifest's entry for its pack"])
         #expect(
             try problems(packs) { $0.packs[0].lastKey = [0] }.map(\.reason)
-                == ["row 1 has another key than the manifest states for its pack"])
+                == ["the key of row 1 does not match the manifest's entry for its pack"])
         #expect(try problems(packs) { $0.packs[0].bytes += 1 }.map(\.kind) == [.malformed])
         #expect(
             try problems(packs) { $0.packs[0].uncompressedBytes += 1 }.map(\.kind)
@@ -249,7 +252,7 @@ import Testing
             }, uncompressedBytes: 100)
         #expect(
             found.map(\.reason)
-                == ["compressed rows: the frame states another size than the header"])
+                == ["compressed rows: the frame's size does not match the header"])
     }
 
     @Test func aSizeBeyondTheLimitIsRefusedBeforeDecompressing() throws {
@@ -290,10 +293,10 @@ import Testing
             (sha, "../../../../etc/passwd", "sha256 is not"),
             (sha, sha.uppercased(), "sha256 is not"),
             (sha, sha + "0", "sha256 is not"),
-            ("\"name\": \"default\"", "\"name\": \"../x\"", "name is not one"),
+            ("\"name\": \"default\"", "\"name\": \"../x\"", "name is invalid"),
             ("\"clusterId\": \"c", "\"clusterId\": \"0", "clusterId is not"),
             ("\"firstKey\": \"61\"", "\"firstKey\": \"6\"", "firstKey is not"),
-            ("\"packs\": 1", "\"packs\": 2", "the totals are not"),
+            ("\"packs\": 1", "\"packs\": 2", "the totals do not match"),
             ("\"keyspaces\": [", "\"keyspaces\": {", "expected a member name"),
             ("\"productVersion\": \"0.1.0\"", "\"productVersion\": \"\\ud800\"", "surrogate"),
         ]

@@ -16,8 +16,8 @@ from .waiting import Failure, eventually, require
 from .world import World
 
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
-SET_ASIDE = "it is set aside"
-EXITS_TO_REBUILD = "The next start takes the state from the other members"
+SET_ASIDE = "moving it aside"
+EXITS_TO_REBUILD = "Restart the node to rebuild its state"
 
 
 @contextmanager

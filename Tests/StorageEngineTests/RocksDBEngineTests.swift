@@ -107,7 +107,7 @@ import Testing
     @Test func anEmptyDirectoryIsNotAStoreWhenOneIsExpected() throws {
         let error = try openFailure(create: false)
         guard case .corruption(let message) = error else { throw error }
-        #expect(message.contains("holds no store"))
+        #expect(message.contains("is missing"))
         #expect(try directory.files == [])
     }
 
@@ -325,7 +325,7 @@ import Testing
         }
         let first = try failure { while committed < 10_000 { try commitNext() } }
         guard case .noSpace(let message) = first else { throw first }
-        #expect(message.contains("make room"))
+        #expect(message.contains("free disk space"))
         #expect(try failure { try commitNext() } == first)
         #expect(try failure { try engine.flush() } == first)
 
