@@ -16,17 +16,17 @@ def main():
         description="Records where a running node spends its processor time, and draws it as an SVG file "
                     "for a browser.")
     of = parser.add_mutually_exclusive_group()
-    of.add_argument("--node", default="n1", help="of the cluster that Cluster/run up has started (n1)")
-    of.add_argument("--pid", type=int, help="any process")
-    of.add_argument("--stacks", type=Path, help="nothing: draw what `perf script` printed elsewhere")
+    of.add_argument("--node", default="n1", help="profile this node of the cluster that Cluster/run up has started (n1)")
+    of.add_argument("--pid", type=int, help="profile this process")
+    of.add_argument("--stacks", type=Path, help="draw this saved output of `perf script` instead of recording")
     parser.add_argument("--dir", type=Path, default=BUILD / "cluster",
-                        help="of that cluster (.build/cluster)")
+                        help="the cluster's directory (.build/cluster)")
     parser.add_argument("--seconds", type=float, default=10, help="how long to record (10)")
     parser.add_argument("--copy-stacks", action="store_true",
                         help="copy stacks and follow them afterwards, also through libraries without frame "
                              "pointers such as Debian's RocksDB; costs the node more, and minutes to draw")
     parser.add_argument("--output", type=Path, default=BUILD / "flame-graph.svg",
-                        help="(.build/flame-graph.svg)")
+                        help="the SVG file to write (.build/flame-graph.svg)")
     options = parser.parse_args()
     processes.exit_on_signals()
     try:

@@ -59,7 +59,7 @@ class Demo:
                 wheel = definitions.fetch()
             except definitions.Unavailable as reason:
                 self.say(f"  could not be downloaded: {reason}")
-                self.say("  going on with patients generated here"
+                self.say("  continuing with generated patients"
                          + (f" and the bundles of {self.options.data}" if bundles else ""))
                 if bundles:
                     without = "generated data and the bundles only, no definitions"
@@ -169,7 +169,7 @@ class Demo:
         dispensing.check(cluster.nodes)
         self.expected |= expected
         self.note(f"leader lost: {figures['acknowledged']} acknowledged writes, none lost "
-                  f"({figures['unknown']} ended unknown); writes stood still for "
+                  f"({figures['unknown']} with unknown outcome); writes paused for "
                   f"{figures['keys_ms']} ms (etcd API), {figures['fhir_ms']} ms (FHIR)")
 
     def change(self, cluster):

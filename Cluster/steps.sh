@@ -121,7 +121,7 @@ joined() {
 
 finish() {
     echo
-    echo "== the longest steps, in seconds (some went beside others)"
+    echo "== the longest steps, in seconds (some ran in parallel)"
     sort -rn "$steps" | head -n 20
     awk '{ long += $4 } END { if (long) print "skipped " long " long tests: they run with --full" }' "$SPINE_TALLY" >>"$SPINE_SKIPS"
     if [ -s "$SPINE_SKIPS" ]; then

@@ -188,7 +188,7 @@ class locked:
         try:
             fcntl.flock(self.file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise ClusterError("another up or down works on this directory: wait for it") from None
+            raise ClusterError("another up or down is running in this directory: wait for it") from None
 
     def __exit__(self, *_):
         self.file.close()

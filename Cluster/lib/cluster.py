@@ -154,7 +154,7 @@ class LocalCluster:
                 if port_in_use(port):
                     raise ClusterError(
                         f"port {port} ({purpose} port of {node.name}) is in use: "
-                        "stop what listens there or choose another --base-port")
+                        "stop the process that uses it, or choose another --base-port")
         self.prepare()
         for node in chosen:
             node.folder.mkdir(parents=True, exist_ok=True)

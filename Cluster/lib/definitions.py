@@ -39,7 +39,7 @@ def fetch():
     wheel = cache_folder() / WHEEL
     if not wheel.exists():
         wheel.parent.mkdir(parents=True, exist_ok=True)
-        reason = "there is no pip (package python3-pip)"
+        reason = "pip is not installed (package python3-pip)"
         for pip in ([sys.executable, "-m", "pip"], ["python3", "-m", "pip"], ["pip3"]):
             if not shutil.which(pip[0]) or subprocess.run(
                     [*pip, "--version"], capture_output=True, timeout=30).returncode:
@@ -52,13 +52,13 @@ def fetch():
                     stdin=subprocess.DEVNULL)
                 reason = (result.stderr.strip().splitlines() or ["no reason given"])[-1]
             except subprocess.TimeoutExpired:
-                reason = f"no answer within {DOWNLOAD_SECONDS} s"
+                reason = f"no response within {DOWNLOAD_SECONDS} s"
             break
         if not wheel.exists():
             raise Unavailable(reason)
     if hashlib.sha256(wheel.read_bytes()).hexdigest() != SHA256:
         wheel.unlink()
-        raise Unavailable(f"{WHEEL} has another digest than published; it was removed")
+        raise Unavailable(f"{WHEEL} does not match its published digest; it was removed")
     return wheel
 
 

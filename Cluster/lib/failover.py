@@ -121,7 +121,7 @@ def kill_leader(cluster, say, while_down):
     """
     leader = etcd.leader_of(cluster.nodes)
     if leader is None:
-        raise Wrong("no node says that it leads")
+        raise Wrong("no node reports being the leader")
     stop = threading.Event()
     keys = [KeyWriter(f"k{i}", cluster.nodes[i % 3:] + cluster.nodes[:i % 3], stop)
             for i in range(WRITERS)]
@@ -146,7 +146,7 @@ def kill_leader(cluster, say, while_down):
     for writer in keys + patients:
         writer.join(3 * CALL_SECONDS)
     if resumed is None:
-        raise Wrong(f"writes still stood {STANDSTILL_MAX_SECONDS} s after the leader was killed")
+        raise Wrong(f"writes had not resumed {STANDSTILL_MAX_SECONDS} s after the leader was killed")
     while_down(leader)
     cluster.start([leader])
     cluster.wait_serving()

@@ -112,8 +112,8 @@ class History:
 
     def rise(self, revision, after, is_new, what):
         if revision < after + is_new:
-            self.problem(f"revisions went back: {what} was answered at revision {revision}, though "
-                         f"{after} had been told before it was sent")
+            self.problem(f"revisions went back: {what} got a response at revision {revision}, though "
+                         f"{after} had been returned before it was sent")
         if revision > self.newest:
             self.newest = revision
             self.told.append((revision, time.monotonic()))
@@ -130,7 +130,7 @@ class History:
         """events: key → value or None, all changes of the revision."""
         with self.lock:
             if revision <= self.applied:
-                self.problem(f"revision {revision} is told after {self.applied}")
+                self.problem(f"revision {revision} was delivered after {self.applied}")
             self.applied = revision
             numbers = {number_of(value) for value in events.values() if value is not None}
             if len(numbers) > 1:
@@ -196,7 +196,7 @@ class History:
                 for key, number in found.items():
                     if number != self.value_at(key, revision):
                         self.problem(f"a read of {key} at revision {revision} showed operation "
-                                     f"{number}, there stood {self.value_at(key, revision)}")
+                                     f"{number}, but the stored one was {self.value_at(key, revision)}")
             self.settle_deletions()
 
     def stands(self, operation):
@@ -216,7 +216,7 @@ class History:
             if key in self.not_before and at < len(self.told):
                 early = self.not_before[key] - self.told[at][1]
                 if early > 0:
-                    self.problem(f"{key} was gone {early:.3f} s before its lease's time")
+                    self.problem(f"{key} was gone {early:.3f} s before its lease expired")
 
     def past(self, after):
         """What was applied after a revision: revision → key → operation, None for a deletion."""

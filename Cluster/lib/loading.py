@@ -79,7 +79,7 @@ def post_bundle(server, name, body):
         raise Wrong(f"{name}: {describe(answer)}")
     sent, response = fhir.parse(body)["entry"], fhir.parse(answer.body)
     if response.get("type") != "transaction-response" or len(response["entry"]) != len(sent):
-        raise Wrong(f"{name}: the answer is not a transaction-response of {len(sent)} entries")
+        raise Wrong(f"{name}: the response is not a transaction-response of {len(sent)} entries")
     places, links = [], {}
     for entry, result in zip(sent, response["entry"]):
         status, location = result["response"]["status"], result["response"].get("location", "")
@@ -90,7 +90,7 @@ def post_bundle(server, name, body):
         places.append(match[1])
         links[entry["fullUrl"]] = match[1]
     if len(set(places)) != len(places):
-        raise Wrong(f"{name}: one place was assigned twice")
+        raise Wrong(f"{name}: one location was assigned twice")
     return {place: (entry["resource"], links) for place, entry in zip(places, sent)}
 
 

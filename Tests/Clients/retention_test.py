@@ -54,7 +54,7 @@ def test_clinical_retention_and_expiry(cluster):
         shorter = {"policy": {"revisions": 2}}
         refused(grpc.StatusCode.FAILED_PRECONDITION, "--erase-history",
                 lambda: fhir.records("SetRetention", shorter))
-        refused(grpc.StatusCode.FAILED_PRECONDITION, "whatever is compacted", lambda: fhir.records(
+        refused(grpc.StatusCode.FAILED_PRECONDITION, "compaction cannot erase", lambda: fhir.records(
             "SetRetention", {"policy": {"uncompacted": {}}, "erases_history": 1}))
         refused(grpc.StatusCode.INVALID_ARGUMENT, "is empty",
                 lambda: fhir.records("SetRetention", {}))

@@ -191,8 +191,8 @@ def test_writes_wait_for_a_lost_zone(clusters):
         assert [row["members"] for row in found["zones"]] == [["n1", "n2"], ["n3"]], found
         client.put(b"zones", b"two", timeout=20)
     with check("more zones than there are, and a zone without members, are refused"):
-        assert "stand in 2 zones" in zones("require", "3", code=1)
-        assert "no member stands in that zone" in zones("prefer", "nowhere", code=1)
+        assert "are in 2 zones" in zones("require", "3", code=1)
+        assert "no member is in that zone" in zones("prefer", "nowhere", code=1)
     processes.suspend(alone.pid)
     with check("without the other zone nothing is acknowledged, and clients and operators are told why"):
         _, said = failure(client.put, b"waiting", b"x", timeout=20)

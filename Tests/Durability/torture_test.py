@@ -110,9 +110,9 @@ def early_end(history):
 
 WRONG = [(lost, "not there"), (half, "half-applied"), (refused, "was refused"),
          (refused_later, "was refused"), (twice, "applied again"), (moved, "not there"),
-         (never_sent, "nobody has sent"), (old_read, "went back"), (wrong_read, "there stood"),
+         (never_sent, "nobody has sent"), (old_read, "went back"), (wrong_read, "the stored one was"),
          (deleted_by_nobody, "nobody had asked"), (not_deleted, "not there"),
-         (lost_count, "went from 1 to 1"), (early_end, "before its lease's time")]
+         (lost_count, "went from 1 to 1"), (early_end, "before its lease expired")]
 
 
 def test_wrong_histories_are_reported():

@@ -46,7 +46,7 @@ final class MemoryService: Sendable {
     }
 
     private static let fixedMembers = EtcdError.precondition(
-        "a store in memory has one member, and keeps it: try changes of membership on a cluster "
+        "the in-memory store has one fixed member; test membership changes on a cluster "
             + "(Cluster/run up)")
 
     private var feed: RPCMethod {
@@ -90,7 +90,7 @@ extension ByteBuffer {
             let bytes: [UInt8] = try message.serializedBytes()
             self.init(bytes: bytes)
         } catch {
-            preconditionFailure("an answer cannot be encoded: \(error)")
+            preconditionFailure("a response cannot be encoded: \(error)")
         }
     }
 }

@@ -235,12 +235,12 @@ package struct EtcdError: Error, Hashable, Sendable {
                     + "process, close unused ones, or wait for some to expire")
         case .erasesHistory:
             self = .precondition(
-                "this would let clinical history go, for ever: the keyspace would keep less than it does "
-                    + "now. Say erases_history (spinectl: --erase-history) if that is what you want"
+                "this shortens the retention, and would permanently erase clinical history; to "
+                    + "confirm, set erases_history (spinectl: --erase-history)"
             )
         case .retentionNeedsBound:
             self = .precondition(
-                "this keyspace keeps its history whatever is compacted: give an age or a number of "
+                "compaction cannot erase this keyspace's history; give an age or a number of "
                     + "revisions")
         case .retentionInvalid:
             self = .malformed(

@@ -22,22 +22,23 @@ extension EtcdError {
                 "etcdserver: can only promote a learner member which is in sync with leader")
         case .tooManyLearners: self.init(9, "etcdserver: too many learner members in cluster")
         case .tooManyMembers(let limit):
-            self = .precondition("the cluster has \(limit) members, and may not have more")
+            self = .precondition(
+                "the cluster is at its limit of \(limit) members; remove one first")
         case .tooFewZones(let zones, let needed):
             self = .precondition(
-                "the voters stand in \(Self.zones(zones)), and a write is to be in \(needed): ask for "
-                    + "fewer, or add a member in another zone first (spined --zone)")
+                "the voters are in \(Self.zones(zones)), but a write must reach \(needed); "
+                    + "require fewer, or add a member in another zone first (spined --zone)")
         case .zonesSilent(let needed):
             self = .precondition(
-                "voters of fewer than \(needed) zones answer and have caught up: every write would wait. "
-                    + "Start the others first, or let them catch up")
+                "fewer than \(needed) zones have a voter that responds and has caught up, so "
+                    + "every write would wait; start the other voters, or let them catch up")
         case .zoneNeeded(let zones, let needed):
             self = .precondition(
-                "without this member the voters stand in \(Self.zones(zones)), and a write is to be in "
-                    + "\(needed): add a member in another zone first, or ask for fewer (spinectl zones "
-                    + "require)")
+                "without this member the voters are in \(Self.zones(zones)), but a write must "
+                    + "reach \(needed); add a member in another zone first, or require fewer "
+                    + "(spinectl zones require)")
         case .nobodyInZone:
-            self = .precondition("no member stands in that zone; see spinectl zones")
+            self = .precondition("no member is in that zone; see spinectl zones")
         case .noZoneRule:
             self = .precondition(
                 "no write waits for a zone: there is no rule to override; see spinectl zones")

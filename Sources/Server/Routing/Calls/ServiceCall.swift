@@ -53,7 +53,7 @@ package struct ServiceCall: Sendable {
 extension KeyspaceID {
     package func checkWritable() throws(EtcdError) {
         if self == .system {
-            throw .precondition("keyspace system is written by the cluster itself only")
+            throw .precondition("keyspace system is read-only for clients; use another keyspace")
         }
     }
 }
