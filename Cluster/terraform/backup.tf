@@ -16,6 +16,12 @@ locals {
       file("${path.module}/../iam/${role}.json"), "arn:aws:s3:::BUCKET", local.backup_arn
     ), "PREFIX", var.backup_prefix))
   }
+  # Apart from those policies, because a bucket's policy cannot hold KMS actions.
+  backup_key_use = {
+    for use in ["write", "read"] : use => flatten([for key in compact([var.backup_kms_key]) : jsondecode(replace(replace(
+      file("${path.module}/../iam/kms-${use}.json"), "KEY_ARN", key
+    ), "REGION", local.region)).Statement])
+  }
   member_roles = { AWS = [for role in aws_iam_role.member : role.arn] }
 }
 
@@ -46,6 +52,22 @@ resource "aws_s3_bucket_versioning" "backup" {
   versioning_configuration {
     status = "Enabled"
   }
+}
+
+resource "aws_s3_bucket_server_side_encryption_configuration" "backup" {
+  provider = aws.backup
+  count    = var.backup_kms_key == null ? 0 : 1
+
+  bucket = aws_s3_bucket.backup.id
+  rule {
+    bucket_key_enabled = true
+    apply_server_side_encryption_by_default {
+      sse_algorithm     = "aws:kms"
+      kms_master_key_id = var.backup_kms_key
+    }
+  }
+
+  depends_on = [aws_iam_role_policy.member]
 }
 
 resource "aws_s3_bucket_ownership_controls" "backup" {
@@ -119,6 +141,9 @@ resource "aws_iam_policy" "backup" {
   provider = aws.backup
   for_each = toset(["recovery", "prune"])
 
-  name   = "${var.name}-${each.key}"
-  policy = jsonencode(local.backup_policies[each.key])
+  name = "${var.name}-${each.key}"
+  policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = concat(local.backup_policies[each.key].Statement, local.backup_key_use.read)
+  })
 }

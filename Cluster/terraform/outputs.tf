@@ -41,6 +41,17 @@ output "backup_repository" {
   value       = "s3://${var.backup_bucket}/${var.backup_prefix}?region=${local.region}"
 }
 
+output "backup_key_statements" {
+  description = "With backup_kms_key: the statements that the key's policy needs for the members and backup_readers."
+  value = jsonencode(concat(
+    [for statement in local.backup_key_use.write : merge(statement, { Principal = local.member_roles, Resource = "*" })],
+    [
+      for statement in local.backup_key_use.read :
+      merge(statement, { Principal = { AWS = tolist(var.backup_readers) }, Resource = "*" }) if length(var.backup_readers) > 0
+    ],
+  ))
+}
+
 output "restore" {
   description = "With restore_from: the recovery host, its role, the repository, and the statements that the other bucket's policy needs."
   value = one([for name, source in local.restores : {

@@ -9,13 +9,9 @@ locals {
     file("${path.module}/../iam/recovery.json"), "arn:aws:s3:::BUCKET", "${local.arn}:s3:::${source.bucket}"
   ), "PREFIX", source.prefix)).Statement])
 
-  restore_decrypts = [for source in local.restores : {
-    Sid       = "DecryptBackups"
-    Effect    = "Allow"
-    Action    = ["kms:Decrypt"]
-    Resource  = [source.kms_key]
-    Condition = { StringEquals = { "kms:ViaService" = "s3.${local.region}.amazonaws.com" } }
-  } if source.kms_key != null]
+  restore_decrypts = flatten([for source in local.restores : jsondecode(replace(replace(
+    file("${path.module}/../iam/kms-read.json"), "KEY_ARN", source.kms_key
+  ), "REGION", local.region)).Statement if source.kms_key != null])
 }
 
 resource "aws_iam_role" "recovery" {

@@ -170,6 +170,17 @@ variable "backup_prefix" {
   }
 }
 
+variable "backup_kms_key" {
+  description = "The ARN of a KMS key of the backup account, in this region, for SSE-KMS on the bucket. Its policy needs the output backup_key_statements."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.backup_kms_key == null || can(regex("^arn:[a-z-]+:kms:[a-z0-9-]+:[0-9]{12}:key/[a-z0-9-]+$", var.backup_kms_key))
+    error_message = "backup_kms_key must be the ARN of a key, not an alias."
+  }
+}
+
 variable "backup_lock_days_max" {
   description = "The longest lock that a member may set. Must exceed --keep plus twice --full-every."
   type        = number

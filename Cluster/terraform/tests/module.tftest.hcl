@@ -139,6 +139,32 @@ run "storage_members" {
   }
 }
 
+run "sse_kms" {
+  command = plan
+  variables {
+    backup_kms_key = "arn:aws:kms:eu-west-2:222222222222:key/backups"
+  }
+
+  assert {
+    condition = alltrue([for policy in aws_iam_role_policy.member : anytrue([
+      for statement in jsondecode(policy.policy).Statement :
+      statement.Action == ["kms:GenerateDataKey", "kms:Decrypt"] && statement.Condition.StringEquals["kms:ViaService"] == "s3.eu-west-2.amazonaws.com"
+      if contains(statement.Resource, var.backup_kms_key)
+    ])]) && length(jsondecode(output.backup_key_statements)[0].Principal.AWS) == 3
+    error_message = "Members must be able to write and read with the bucket's key, through S3 only."
+  }
+  assert {
+    condition = alltrue([for policy in aws_iam_policy.backup : ["kms:Decrypt"] == flatten([
+      for statement in jsondecode(policy.policy).Statement : statement.Action if contains(statement.Resource, var.backup_kms_key)
+    ])])
+    error_message = "Recovery and pruning must be able to decrypt, and nothing more."
+  }
+  assert {
+    condition     = length(aws_s3_bucket_server_side_encryption_configuration.backup) == 1 && !strcontains(aws_s3_bucket_policy.backup.policy, "kms:")
+    error_message = "The key must be the bucket's default, and the bucket's policy must have no KMS action."
+  }
+}
+
 run "restore" {
   command = plan
   variables {
