@@ -33,6 +33,6 @@ import Testing
             counts.append(provider.requests.withLock { $0 })
         }
         #expect(counts == [1, 1, 2])
-        await server.shutdown(grace: .zero)
+        await server.stop(within: .zero)
     }
 }
