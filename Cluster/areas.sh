@@ -66,6 +66,8 @@ sample                    -       apart  Tests/Clients/sample_test.py
 up                        -       apart  Tests/Clients/up_test.py
 watches                   -       apart  Tests/Clients/watch_test.py
 stored-data               -       apart  Tests/Compatibility/stored_data_test.py
+command-lines             -       apart  Tests/Compatibility/command_lines_test.py
+release                   -       apart  Tests/Package/release_test.py
 swift-api                 -       apart  Tests/Compatibility/swift_api_test.py
 console                   browser apart  Tests/Console/browser_test.py
 console-routes            -       apart  Tests/Console/routes_test.py
