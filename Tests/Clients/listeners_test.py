@@ -113,6 +113,9 @@ def test_unix_sockets_with_tls(binaries, folder):
         assert "sealed" in run("etcdctl", "--endpoints=unixs://localhost:2379", *keys, "get", "k", cwd=folder)
         assert "sealed" in run(binaries / "spinectl", "get", "--endpoints", f"unix://{clear}", "k")
         assert "CapabilityStatement" in curl("--unix-socket", fhir, *keys, "https://localhost/fhir/metadata")
+        for name, target in (("secure", [f"unixs://{secure}", *keys]), ("clear", [f"unix://{clear}"])):
+            run(binaries / "spinectl", "debug", "bundle", "--endpoints", *target, "--output", folder / f"{name}.tar.gz")
+            assert "etcd_server_has_leader" in run("tar", "-xzOf", folder / f"{name}.tar.gz", "--wildcards", "*/metrics.txt")
         for path in (secure, fhir):
             words = ["--unix-socket", path, "http://localhost/version"]
             assert run("sh", "-c", 'curl -s --noproxy "*" "$@" || echo refused', "curl", *words) == "refused\n"
