@@ -59,7 +59,7 @@ ERRORS = {
     "peer-transport-security:\n  client-key-file: x": ":2: peer-transport-security.client-key-file: not supported",
     "peer-transport-security: x": ":1: peer-transport-security: expected lines of KEY: VALUE",
     "cert-file: a\nclient-transport-security:\n  cert-file: b": ":3: client-transport-security.cert-file: already set",
-    "client-transport-security: {auto-tls: yes}": ':1: client-transport-security.auto-tls: "true" is not served',
+    "client-transport-security: {auto-tls: yes}": ':1: client-transport-security.auto-tls: "true" is not supported',
     "name: a\nname: b": ':2: duplicate key "name"',
     "name: {a: b}": ":1: name: expected a value",
     'data-dir: "a\\0b"': ":1: data-dir: the value contains a NUL",
@@ -125,7 +125,7 @@ def test_sample_file_and_precedence(binaries, folder):
         with serving(command, log, ETCD_CONFIG_FILE=str(file)):
             assert "CapabilityStatement" in curl(f"{urls['listen-fhir-urls']}/fhir/metadata")
         assert serving_entry(log)["zone"] == "010" and (folder / "default.spine").is_dir()
-        assert "etcd.yaml:19: strict-reconfig-check does nothing" in log.read_text(), log.read_text()
+        assert "etcd.yaml:19: strict-reconfig-check has no effect" in log.read_text(), log.read_text()
     with check("a flag overrides a variable, and both override the file, with a warning"):
         with serving([*command, "--config-file", file, "--zone", "flag", "--data-dir=flag"], log,
                      ETCD_NAME="variable", ETCD_DATA_DIR="variable"):

@@ -105,7 +105,7 @@ def test_kubeadm_manifest_starts_it(binaries, folder):
         assert answer(f"{metrics}/health?exclude=NOSPACE&serializable=true") == '{"health":"true"}'
         assert "etcd_server_has_leader" in answer(f"{metrics}/metrics")
         said = log.read_text(errors="replace")
-        assert "--snapshot-count does nothing here" in said, said
+        assert "--snapshot-count has no effect" in said, said
     with check("clients need a certificate there, and records are not on the port for metrics"):
         words = ["curl", "-s", "--cacert", clients.certificate, f"{client}/health"]
         assert subprocess.run(words, env=environment(), timeout=30, capture_output=True).returncode
@@ -145,5 +145,5 @@ def test_variables_start_it(binaries, folder):
             (b"told", [client.encode()])], 30)
     connection.close()
     said = log.read_text(errors="replace")
-    assert "ETCD_NAME is not read" in said and "ETCD_NO_SUCH" in said, said
+    assert "ETCD_NAME is ignored" in said and "ETCD_NO_SUCH" in said, said
     processes.end(server)

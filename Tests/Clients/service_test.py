@@ -116,7 +116,7 @@ def test_json_logs(binaries, folder):
     with serving([*command, "--log-format=json", "--max-wals=1"], log, NOTIFY_SOCKET=str(folder / "absent")):
         pass
     logged = entries(log.read_text())
-    assert logged[0]["level"] == "warning" and "--max-wals does nothing" in logged[0]["message"], logged[0]
+    assert logged[0]["level"] == "warning" and "--max-wals has no effect" in logged[0]["message"], logged[0]
     assert [entry["fields"]["name"] for entry in logged if entry["message"] == "serving"] == [name]
     assert [entry["level"] for entry in logged if "cannot notify" in entry["message"]] == ["warning"]
 

@@ -64,7 +64,7 @@ import Testing
         #expect(all.warnings.first?.contains("ETCD_NAMES") == true)
         let beside = try StartArguments(["--name=n3"], environment: environment)
         #expect(beside.words == ["--peer-client-cert-auth", "--name=n3"])
-        #expect(beside.warnings.contains { $0.hasPrefix("ETCD_NAME is not read") })
+        #expect(beside.warnings.contains { $0.hasPrefix("ETCD_NAME is ignored") })
     }
 
     @Test func aBadValueNamesItsVariable() throws {

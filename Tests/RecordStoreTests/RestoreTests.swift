@@ -240,7 +240,7 @@ import Testing
         #expect(
             try mismatch(shard, activate) == "the restore cannot be activated before it is finished"
         )
-        #expect(try mismatch(shard, rows(1, archive.rows)) == "sequence 1 where 0 is the next")
+        #expect(try mismatch(shard, rows(1, archive.rows)) == "received sequence 1, expected 0")
         let stranger = Command.Body.restoreRows(restoreID: "r2", sequence: 0, rows: [])
         #expect(try mismatch(shard, stranger).contains("a different restore"))
         #expect(try mismatch(shard, finish(archive)).contains("0 rows were received"))

@@ -208,7 +208,7 @@ def test_failing_run_is_minimised(simulator):
     """A failing run is printed with the few deeds that it needs, and that command fails, too."""
     run = simulate(simulator, *FAILS)
     smaller = re.search(r"minimised: (?:SPINE_CONFIGURATION=debug )?Cluster/run simulate (.*)\n"
-                        r"it needs (\d+) deeds", run.stdout)
+                        r"the minimised run needs (\d+) faults", run.stdout)
     with check("a failing run is made smaller"):
         assert run.returncode == 1 and smaller, told(run)
     again = simulate(simulator, *smaller[1].split())

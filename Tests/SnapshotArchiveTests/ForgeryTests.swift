@@ -283,7 +283,7 @@ import Testing
             ("\"previous\": null", "\"previous\": \"x\"", "previous is not null"),
             ("\"sealing\": null", "\"sealing\": {}", "sealing is not null"),
             ("\"previous\": null", "\"previous\": null, \"x\": null", "x is not a field"),
-            ("\"previous\": null", "\"previous\": null, \"previous\": null", "same name"),
+            ("\"previous\": null", "\"previous\": null, \"previous\": null", "a duplicate"),
             ("\"revision\": 100", "\"revision\": 9223372036854775808", "not within"),
             ("\"revision\": 100", "\"revision\": 99999999999999999999", "of 64 bits"),
             ("\"revision\": 100", "\"revision\": -1", "not an unsigned integer"),
