@@ -90,6 +90,9 @@ def test_forwarded_requests_are_authorized_and_audited(site, logins, user):
         assert client.get(key, timeout=30)["count"] == 1
         assert client.records("History", {"key": key})["versions"][0]["actor"] == user.encode()
         assert failure(client.put, b"other/" + key, b"")[0] == failure(client.get, b"other")[0] == DENIED
+        denied = client.begin("Put", {"key": b"other"}, 30).exception()
+        assert denied.details() == "etcdserver: permission denied"
+        assert dict(denied.trailing_metadata())["spine-error-detail"].endswith(f"write permission on the requested keys in keyspace {RX}")
     with check(f"{user}: the permission holds in no other keyspace"):
         for keyspace, node in ((OTHER, split(site, OTHER)[1][0]), ("default", site.nodes[3])):
             elsewhere = site.connect(node, keyspace, **login)
@@ -102,6 +105,7 @@ def test_forwarded_requests_are_authorized_and_audited(site, logins, user):
         pipeline.send({1: {"get": {"key": key}}, 2: {"get": {"key": b"other"}}, 3: {"write": {"writes": [records.put(b"other", b"")]}}})
         results = pipeline.results(3)
         assert results[1]["get"]["record"]["value"] == b"amoxicillin" and results[2]["error"]["code"] == results[3]["error"]["code"] == 7
+        assert b"read permission" in results[2]["error"]["detail"] and b"write permission" in results[3]["error"]["detail"], results
         pipeline.end()
     with check(f"{user}: the audit log has a forwarded request once, with its keyspace, user and address"):
         def search():

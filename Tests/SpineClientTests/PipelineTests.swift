@@ -147,27 +147,6 @@ import WireProtocol
         }
     }
 
-    @Test func aDeniedOperationKeepsItsDetail() async throws {
-        try await PipelineServer.with([
-            { operations, stream in
-                stream.answer(
-                    operations.map { operation in
-                        var result = PipelineServer.echo(operation)
-                        result.error.code = 7
-                        result.error.message = "etcdserver: permission denied"
-                        result.error.detail = "a right"
-                        return result
-                    })
-            }
-        ]) { client, _ in
-            let error = await #expect(throws: SpineError.self) {
-                try await client.get(.key(key(1)))
-            }
-            #expect(error?.message == "etcdserver: permission denied")
-            #expect(error?.detail == "a right")
-        }
-    }
-
     /// The first server has answered a get before: how its stream ends says nothing certain of the put, unless it
     /// says so itself.
     @Test(arguments: [
