@@ -52,8 +52,8 @@ needs() {
 }
 
 run_tarball() {
-    dpkg-deb --extract "$package" "$work/root"
-    mv "$work/root/usr" "$work/$stem"
+    dpkg-deb --extract "$package" "$work/unpacked"
+    mv "$work/unpacked/usr" "$work/$stem"
     rm -r "$work/$stem/share/lintian"
     install -m 644 -D -t "$work/$stem/share/doc/$NAME/examples" "$ROOT"/Cluster/package/spined.{yaml,service}
     dpkg-deb --field "$package" Depends | sed 's/^adduser, //' >"$work/$stem/DEPENDS"
