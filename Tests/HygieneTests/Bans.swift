@@ -31,6 +31,7 @@ struct Ban {
             guard let character else { return false }
             return character.isLetter || character.isNumber || character == "_"
         }
+        guard line.hasBytes(word) else { return false }
         var rest = line[...]
         while let range = rest.firstRange(of: word) {
             let before =
@@ -72,8 +73,9 @@ enum Rules {
     static func purity(of path: String, _ text: String) -> [Finding] {
         let code = SourceCode(text)
         var findings: [Finding] = []
+        let bans = Ban.pure.filter { text.hasBytes($0.word) }
         for (number, line) in code.lines.enumerated() {
-            for ban in Ban.pure where ban.stands(in: line) {
+            for ban in bans where ban.stands(in: line) {
                 findings.append(
                     Finding(path: path, line: number + 1, what: "\(ban.word): use \(ban.instead)"))
             }
@@ -86,7 +88,8 @@ enum Rules {
     }
 
     static func leftovers(of path: String, _ text: String) -> [Finding] {
-        lines(text).flatMap { number, line in
+        guard Ban.leftovers.contains(where: { text.hasBytes($0.word) }) else { return [] }
+        return lines(text).flatMap { number, line in
             Ban.leftovers.filter { $0.stands(in: line) }.map {
                 Finding(path: path, line: number, what: "\($0.word): use \($0.instead)")
             }
@@ -95,7 +98,8 @@ enum Rules {
 
     /// - Parameter places: beginnings of paths that exist on somebody's machine only.
     static func absolutePaths(of path: String, _ text: String, places: [String]) -> [Finding] {
-        lines(text).flatMap { number, line in
+        guard places.contains(where: text.hasBytes) else { return [] }
+        return lines(text).flatMap { number, line in
             places.filter {
                 line.contains($0) && line.replacing(#/https://[^\s)"]+/#, with: "").contains($0)
             }.map {

@@ -1,56 +1,62 @@
+import Foundation
+
 /// Swift source as the rules see it: without comments and without what stands in string literals.
 struct SourceCode {
     /// Line by line, comments and literals replaced by blanks.
     let lines: [String]
 
     init(_ text: String) {
-        var code: [Character] = []
-        var rest = Array(text)[...]
-        func starts(_ token: String) -> Bool { rest.starts(with: token) }
+        // C's string functions do the scanning: an unoptimised loop over characters takes a minute.
+        var code = Array(text.utf8CString)
+        var lines: [String] = []
+        code.withUnsafeMutableBufferPointer { buffer in
+            guard let start = buffer.baseAddress else { return }
+            Self.blankCommentsAndLiterals(from: start)
+            var rest: UnsafeMutablePointer<CChar>? = start
+            while let line = strsep(&rest, "\n") { lines.append(String(cString: line)) }
+        }
+        self.lines = lines
+    }
+
+    private static func blankCommentsAndLiterals(from start: UnsafeMutablePointer<CChar>) {
+        var rest = start
+        func starts(_ token: String) -> Bool { strncmp(rest, token, token.utf8.count) == 0 }
         func skip(_ count: Int) {
-            for _ in 0..<min(count, rest.count) {
-                let character = rest.removeFirst()
-                code.append(character.isNewline ? "\n" : " ")
+            let end = rest + strnlen(rest, count)
+            while rest < end {
+                if rest.pointee != 0x0A { rest.pointee = 0x20 }
+                rest += 1
             }
         }
-        while !rest.isEmpty {
+        func skipText() { skip(starts("\\") ? 2 : max(1, strcspn(rest, "\\\"\n"))) }
+        while rest.pointee != 0 {
             if starts("//") {
-                while let next = rest.first, !next.isNewline { skip(1) }
+                skip(strcspn(rest, "\n"))
             } else if starts("/*") {
                 var depth = 0
                 repeat {
-                    if starts("/*") {
-                        depth += 1
-                        skip(2)
-                    } else if starts("*/") {
-                        depth -= 1
-                        skip(2)
-                    } else {
-                        skip(1)
-                    }
-                } while depth > 0 && !rest.isEmpty
+                    let step = starts("/*") ? 1 : starts("*/") ? -1 : 0
+                    depth += step
+                    skip(step == 0 ? 1 : 2)
+                } while depth > 0 && rest.pointee != 0
             } else if starts("\"\"\"") {
                 skip(3)
-                while !rest.isEmpty, !starts("\"\"\"") { skip(starts("\\") ? 2 : 1) }
+                while rest.pointee != 0, !starts("\"\"\"") { skipText() }
                 skip(3)
             } else if starts("\"") {
                 skip(1)
-                while let next = rest.first, next != "\"", !next.isNewline {
-                    skip(next == "\\" ? 2 : 1)
-                }
+                while rest.pointee != 0, !starts("\""), !starts("\n") { skipText() }
                 skip(1)
             } else {
-                code.append(rest.removeFirst())
+                rest += max(1, strcspn(rest, "/\""))
             }
-        }
-        lines = String(code).split(separator: "\n", omittingEmptySubsequences: false).map {
-            String($0)
         }
     }
 
     /// The modules that are imported, with their lines, counted from 1.
     var imports: [(line: Int, module: String)] {
         lines.enumerated().compactMap { number, line in
+            guard line.hasBytes("import") else { return nil }
             let words = line.split(separator: " ")
             guard let position = words.firstIndex(of: "import"),
                 words[..<position].allSatisfy({ $0.hasPrefix("@") || Self.access.contains($0) }),
@@ -67,7 +73,9 @@ struct SourceCode {
     /// Lines, counted from 1, on which a call's arguments do not name what they are drawn from:
     /// `.random(in: 1...6)`, but not `.random(in: 1...6, using: &generator)`.
     func callsWithoutGenerator(_ names: [String]) -> [Int] {
-        let text = Array(lines.joined(separator: "\n"))
+        let joined = lines.joined(separator: "\n")
+        guard names.contains(where: { joined.hasBytes(".\($0)(") }) else { return [] }
+        let text = Array(joined)
         var found: [Int] = []
         var line = 1
         for (at, character) in text.enumerated() {
@@ -89,5 +97,13 @@ struct SourceCode {
             if !String(text[open..<end]).contains("using:") { found.append(line) }
         }
         return found
+    }
+}
+
+extension String {
+    /// `contains`, by bytes: a quick filter before an exact rule.
+    func hasBytes(_ part: String) -> Bool {
+        // `strstr` would stop at a NUL.
+        strstr(self, part) != nil || strlen(self) < utf8.count && contains(part)
     }
 }
