@@ -17,8 +17,8 @@ import Testing
     private func open(_ change: (inout RocksDBSettings) -> Void = { _ in }) throws -> RocksDBEngine
     {
         var settings = RocksDBSettings()
-        // A large filter from few keys: 500 KB from 40,000.
-        settings.bloomBitsPerKey = 100
+        // A large filter from few keys: 500 KB from 40,000. A partition covers whole data blocks, so those shrink.
+        (settings.bloomBitsPerKey, settings.blockBytes) = (100, 2 << 10)
         change(&settings)
         return try RocksDBEngine.open(directory: directory.path, settings: settings)
     }
@@ -67,7 +67,8 @@ import Testing
             #expect(try bytesPerLookup(engine) > 450_000)
             try rewriteAll(engine)
         }
-        #expect(try bytesPerLookup(engine) < 50_000)
+        let bytes = try bytesPerLookup(engine)
+        #expect(bytes < 30_000)
     }
 
     @Test func rewritingKeepsEveryRowAndDeletion() throws {
