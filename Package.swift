@@ -449,7 +449,7 @@ let package = Package(
             "TransportSecurityTests",
             ["OperatorTools", "TransportSecurity", nioCore, nioPosix, log]),
         test("OperatorToolsTests", ["Diagnosis", "OperatorTools", "Primitives"]),
-        test("CommandLineTests", ["spinectl", arguments]),
+        test("CommandLineTests", ["spinectl", "spined", arguments]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),
         test("MultiRaftTests", ["MultiRaft", "Consensus", "Primitives"]),

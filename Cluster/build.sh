@@ -18,6 +18,19 @@ COMPUTING_PLACE="$ROOT/.build/computing"
 COMPUTING_OPTIONS=(--scratch-path "$COMPUTING_PLACE"
     -Xswiftc -enable-testing -Xswiftc -DDEBUG -Xswiftc -assert-config -Xswiftc Debug)
 
+# with_frontend CONFIGURATION COMMAND...: a debug build in the command compiles with frontend.sh. SwiftPM does not see
+# that, so a plain `swift build` shares its objects.
+with_frontend() {
+    local configuration="$1" place="$ROOT/.build/frontend" toolchain
+    shift
+    [ "$configuration" = debug ] || { "$@"; return; }
+    toolchain="$(swiftc -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/lib/swift".*|\1|p')"
+    # The driver looks for the toolchain's libraries beside the frontend.
+    install -D "$(dirname "${BASH_SOURCE[0]}")/frontend.sh" "$place/bin/swift-frontend" || return
+    [ "$place/lib" -ef "$toolchain/lib" ] || ln -sfn "$toolchain/lib" "$place/lib" || return
+    SPINE_SWIFT_FRONTEND="$toolchain/bin/swift-frontend" SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" "$@"
+}
+
 # build_product LOG TITLE OPTION...: runs `swift build`, showing progress, and the end of LOG if it fails.
 build_product() {
     local log="$1" product="$2" code=0 outcome=failed
@@ -56,7 +69,8 @@ build_binaries() {
     mkdir -p "$ROOT/.build"
     touch "$stamp.begun"
     log="$ROOT/.build/build-$configuration.log"
-    SPINE_PART=programs BUILD_PRODUCTS="$BIN" build_product "$log" "spined and spinectl" "${options[@]}" || return 1
+    SPINE_PART=programs BUILD_PRODUCTS="$BIN" with_frontend "$configuration" \
+        build_product "$log" "spined and spinectl" "${options[@]}" || return 1
     mv "$stamp.begun" "$stamp"
 }
 

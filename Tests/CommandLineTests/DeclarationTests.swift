@@ -1,0 +1,24 @@
+import Testing
+
+@testable import ArgumentParser
+@testable import spinectl
+@testable import spined
+
+/// The checks that ArgumentParser makes at each start of a plain debug build. Cluster/frontend.sh turns those off.
+@Suite struct DeclarationTests {
+    private struct Clash: ParsableCommand {
+        @Flag(name: .short) var force = false
+        @Flag(name: .short) var follow = false
+    }
+
+    private func validate(_ command: any ParsableCommand.Type) throws {
+        try command._validate(parent: nil)
+        try command.configuration.subcommands.forEach(validate)
+    }
+
+    @Test func everyCommandDeclaresItsOptionsCorrectly() throws {
+        try validate(Spined.self)
+        try validate(Spinectl.self)
+        #expect(throws: (any Error).self) { try validate(Clash.self) }
+    }
+}
