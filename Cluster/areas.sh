@@ -134,6 +134,7 @@ pds                       -       apart  Tests/NHS/pds_test.py
 pds-events                -       apart  Tests/NHS/events_test.py
 scr                       -       apart  Tests/NHS/scr_test.py
 demo,drill                -       apart  Tests/Operations/demo_test.py
+changed                   -       apart  Tests/Operations/changed_test.py
 idle-groups               -       alone  Tests/Operations/idle_groups_test.py
 maintenance               -       apart  Tests/Operations/maintenance_test.py
 self-rebuild              -       apart  Tests/Operations/rebuild_test.py
@@ -156,10 +157,22 @@ soak-model                -       apart  Tests/Soak/model_test.py
 soak,soak-long            -       last   Tests/Soak/soak_test.py
 "
 
-# Prints the rows that the arguments of `Cluster/run test` select: areas by name, a file or FILE::TEST, all with
-# --full, and by default those that wait for nothing.
+# The unit test targets of the area `consensus`. The others are in `unit`.
+CONSENSUS_TESTS='ConsensusTests|MultiRaftTests|SimulationTests'
+
+# Prints the rows that the arguments of `Cluster/run test` select: areas by name, a unit test target, a file or
+# FILE::TEST, all with --full, and by default those that wait for nothing.
 select_areas() {
-    awk -v words="$*" '
+    local word words=()
+    for word in "$@"; do
+        if [[ "$word" =~ ^($CONSENSUS_TESTS)$ ]]; then
+            word=consensus
+        elif [[ "$word" =~ ^[A-Za-z]+Tests$ && -d "$(dirname "${BASH_SOURCE[0]}")/../Tests/$word" ]]; then
+            word=unit
+        fi
+        words+=("$word")
+    done
+    awk -v words="${words[*]}" '
         BEGIN { count = split(words, word, " ") }
         NF {
             is_selected = count == 0 && $2 == "-"

@@ -142,7 +142,7 @@ finish() {
 
 # Title, and the command that runs them.
 unit_tests() {
-    local title="unit tests: $1" log="$scratch/unit.log" code passed failed skipped
+    local title="unit tests: $1" log="$scratch/unit.$BASHPID.log" code passed failed skipped
     shift
     echo
     echo "== $title"

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# `Cluster/run test [--full | AREA... | FILE::TEST...]`: builds and runs the areas of areas.sh. The last line is the tally.
+# `Cluster/run test [--full | --changed [COMMIT] | AREA... | FILE::TEST...]`: builds and runs the areas of areas.sh. The last line is the tally.
 set -uo pipefail
 
 ROOT="${ROOT:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)}"
-export ROOT PYTHONDONTWRITEBYTECODE=1
+# Each area is a pytest process, which would otherwise compile the shared modules again.
+export ROOT PYTHONPYCACHEPREFIX="$ROOT/.build/pycache"
+unset PYTHONDONTWRITEBYTECODE
 cd "$ROOT" || exit 1
 # One configuration for unit tests and servers alike, so that each file is compiled once.
 CONFIGURATION="${SPINE_CONFIGURATION:-debug}"
@@ -11,7 +13,7 @@ CONFIGURATION="${SPINE_CONFIGURATION:-debug}"
 export SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH="$((3 * $(nproc)))"
 
 # Areas at a time.
-LANES="${SPINE_TEST_LANES:-$(($(nproc) + 1))}"
+LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
 
 # In seconds. A build that runs beside tests gets only the processor time that they leave.
 BUILD_LIMIT=2400
@@ -26,15 +28,19 @@ BESIDE_LIMIT=4500
 configured=(-c "$CONFIGURATION")
 [ "$CONFIGURATION" != release ] || configured=("${RELEASE_OPTIONS[@]}")
 
+# An area that is named runs whole, unless --changed has named it.
+whole=(--full)
+[ "${1:-}" != --short ] || { whole=(); shift; }
 selected="$(select_areas "$@")"
+# The unit test targets that are named, as a pattern.
+unit_targets="$(printf '%s\n' "$@" | grep -xE '[A-Za-z]+Tests' | paste -sd '|')"
+[[ -n "$unit_targets" && ! " $* " =~ \ (unit|--full)\  ]] || unit_targets='.*'
 # Whether one of these areas, or an area of one of these stages, is selected.
 wanted() {
     local IFS='|'
     awk -v pattern=",($*)," '("," $1 "," $3 ",") ~ pattern { found = 1 } END { exit !found }' <<<"$selected"
 }
 
-# An area that is named runs whole.
-whole=(--full)
 if [ $# -eq 0 ]; then
     whole=()
     select_areas --full | awk '$2 != "-" { print "skipped the area " $1 ": it needs " ($2 == "root" ? "root" : \
@@ -47,13 +53,15 @@ dependencies() {
     bounded "$BUILD_LIMIT" swift package resolve
 }
 
-# The optimised builds are needed last. They run while tests wait for their servers.
+# The optimised builds and their unit tests have no timeouts, so they run while other tests wait for their servers.
 idle=(chrt --idle 0)
 "${idle[@]}" true 2>/dev/null || idle=(nice -n 19)
 
 optimised_builds() {
     single "build (what computes, optimised)" "$BESIDE_LIMIT" "${idle[@]}" \
         env SPINE_PART=computing swift build "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --build-tests --quiet || return
+    ! wanted consensus || UNIT_LIMIT="$BESIDE_LIMIT" unit_tests "consensus and simulator (optimised)" "${idle[@]}" \
+        env SPINE_PART=computing swift test "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --skip-build
     ! wanted planted-bugs || single "build (simulator with planted bugs)" "$BESIDE_LIMIT" "${idle[@]}" \
         swift build "${RELEASE_OPTIONS[@]}" --product simulate "${PLANTED_OPTIONS[@]}" --quiet
 }
@@ -85,6 +93,14 @@ stage() {
     done < <(awk -v stage="$1" '$3 == stage' <<<"$selected")
 }
 
+# unit_group TITLE TARGETS: runs those of the unit test targets that are selected.
+unit_group() {
+    local pattern
+    pattern="$(grep -xE "$unit_targets" <<<"$2" | grep -vxE "$CONSENSUS_TESTS" | paste -sd '|')"
+    [ -z "$pattern" ] || unit_tests "$1 ($CONFIGURATION)" \
+        env SPINE_PART=rest swift test "${configured[@]}" --skip-build --filter "^($pattern)\\."
+}
+
 # Without these, the tests that need them are skipped and say why.
 tools() {
     # In CI nobody would notice that.
@@ -114,7 +130,7 @@ joined dependencies
 if wanted unit apart online last simulator idle-groups planted-bugs; then
     mkdir -p .build
     touch ".build/built-$CONFIGURATION.begun"
-    single "build ($CONFIGURATION, warnings are errors)" "$BUILD_LIMIT" \
+    with_frontend "$CONFIGURATION" single "build ($CONFIGURATION, warnings are errors)" "$BUILD_LIMIT" \
         env SPINE_PART=rest swift build "${configured[@]}" --build-tests --quiet || finish
     # That built the programs too, so `build_binaries` only sets BIN.
     mv ".build/built-$CONFIGURATION.begun" ".build/built-$CONFIGURATION"
@@ -126,7 +142,6 @@ if [[ " $* " == *" --full "* && -z "${SPINE_CONFIGURATION:-}" ]]; then
     single "build (release)" "$PRODUCT_BUILD_SECONDS" env SPINE_PART=rest swift build "${RELEASE_OPTIONS[@]}" --quiet || finish
     mv .build/built-release.begun .build/built-release
     build_binaries release || { tally 0 1 0; finish; }
-    LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
 fi
 joined tools
 ! wanted consensus simulator planted-bugs || beside optimised_builds
@@ -134,10 +149,9 @@ joined tools
 if wanted unit; then
     # Targets that use event loops or clients have timeouts, so they run apart from the others: a few CPU-bound tests can hold
     # every thread of the task pool for longer than that.
-    TALKING="^($(grep -rlE '^(@testable )?import (NIO|SpineFHIR|SpineTesting)' Tests/*Tests | cut -d / -f 2 | sort -u | paste -sd '|'))\\."
-    rest=(env SPINE_PART=rest swift test "${configured[@]}" --skip-build)
-    unit_tests "formats, logs and stores ($CONFIGURATION)" "${rest[@]}" --skip "$TALKING"
-    unit_tests "clients and nodes ($CONFIGURATION)" "${rest[@]}" --filter "$TALKING"
+    talking="$(grep -rlE '^(@testable )?import (NIO|SpineFHIR|SpineTesting)' Tests/*Tests | cut -d / -f 2 | sort -u)"
+    unit_group "formats, logs and stores" "$(basename -a Tests/*Tests | grep -vxF "$talking")"
+    unit_group "clients and nodes" "$talking"
 fi
 
 # Some tests use fixed ports, so without networks of their own they run one at a time.
@@ -148,8 +162,6 @@ together "$LANES" lane
 stage last
 
 if [ -z "${lanes[optimised_builds]:-}" ] || joined optimised_builds; then
-    ! wanted consensus || unit_tests "consensus and simulator (optimised)" \
-        env SPINE_PART=computing swift test "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --skip-build
     stage alone
 fi
 finish
