@@ -212,9 +212,9 @@ def test_overload_suite(binaries, folder):
     figures, printed = bench(binaries, folder, "overload", "--only", "put", "--loads", "2")
     [saturating, overload] = figures
     assert saturating["rate"] > 0 and saturating["refused"] == saturating["unanswered"] == 0, saturating
-    # How many of them are good is a question of speed.
+    # The first requests meet idle servers. How many later ones are good is a question of speed.
     assert overload["load"] == 2 and overload["sent_rate"] > 0, overload
-    assert 0 <= overload["good_rate"] <= overload["sent_rate"], overload
+    assert 0 < overload["good_rate"] <= overload["sent_rate"], overload
     assert "| put" in printed and "2 times that" in printed, printed
 
 

@@ -33,7 +33,6 @@ def test_swift_code_is_the_services():
     assert textwrap.indent(code, " " * 12) in SERVICE.read_text(), f"not in {SERVICE.name}:\n{code}"
 
 
-@pytest.mark.full
 def test_commands_run_as_printed(binaries, folder):
     """The tutorial's commands run and print what it says."""
     if not shutil.which("age-keygen"):

@@ -3,7 +3,6 @@
 import subprocess
 import sys
 
-import pytest
 from Harness import ROOT
 
 
@@ -16,6 +15,5 @@ def test_demo(binaries):
     assert run("demo.py", "--bin", binaries, "--generated-only") == 0
 
 
-@pytest.mark.full
 def test_drill(binaries):
     assert run("drill.py", "--bin", binaries, "--short") == 0
