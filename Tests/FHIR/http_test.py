@@ -5,6 +5,7 @@ import gzip
 import http.client
 import json
 import random
+import socket
 import subprocess
 import time
 from email.utils import parsedate_to_datetime
@@ -68,6 +69,7 @@ class Server:
         finally:
             connection.close()
         assert reply.status == status, (method, path, headers, reply)
+        assert reply.headers.get_all("Cache-Control") == ["no-store"], reply
         return reply
 
     def get(self, path, status=200, **headers):
@@ -225,6 +227,50 @@ def test_a_refused_body_gets_its_status(server):
     server.send(413, "POST", "Binary", large, connection="close")
     server.send(413, "POST", "Binary", iter([large]), connection="close")
     server.send(404, "POST", "Nonsense", large, connection="close")
+
+
+START = b"POST /fhir/Patient HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/fhir+json\r\n"
+MALFORMED = {
+    "a long URL": (b"GET /fhir/Patient?name=" + b"a" * 100_000 + b" HTTP/1.1\r\n\r\n", 414, "81920 bytes"),
+    "a huge URL": (b"GET /fhir/Patient?name=" + b"a" * 8_000_000 + b" HTTP/1.1\r\n\r\n", 414, "_search"),
+    "a long header": (START + b"Cookie: " + b"a" * 100_000 + b"\r\n\r\n", 431, "81920 bytes"),
+    "many headers": (START + b"A: b\r\n" * 1001 + b"\r\n", 431, "1000 fields"),
+    "no HTTP": (b"hello\r\n\r\n", 400, "method"),
+    "a space in the URL": (b"GET /fhir/Patient?name=a b HTTP/1.1\r\n\r\n", 400, "percent-encode"),
+    "Latin-1 in the URL": (b"GET /fhir/Patient?name=\xdc HTTP/1.1\r\nHost: localhost\r\n\r\n", 400, "URL"),
+    "a space in a name": (START + b"A b: c\r\n\r\n", 400, "header"),
+    "a bad length": (START + b"Content-Length: x\r\n\r\n", 400, "Content-Length"),
+    "a bad chunk": (START + b"Transfer-Encoding: chunked\r\n\r\nx\r\n", 400, "chunk"),
+    "another version": (b"GET /fhir/metadata HTTP/2.0\r\n\r\n", 505, "HTTP/1.1"),
+    "HTTP/2's preface": (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 505, "HTTP/1.1")}
+
+
+@pytest.mark.parametrize("fault", MALFORMED)
+def test_malformed_http_gets_its_cause(server, fault):
+    sent, status, cause = MALFORMED[fault]
+    for earlier in ([], [b"GET /fhir/Patient/none HTTP/1.1\r\nHost: localhost\r\n\r\n"]):
+        with socket.create_connection((HOST, server.port), SECONDS) as connection:
+            for request in (*earlier, sent):
+                connection.sendall(request)
+                response = http.client.HTTPResponse(connection)
+                response.begin()
+                reply = Reply(response)
+        assert (reply.status, reply.headers["Cache-Control"]) == (status, "no-store"), reply
+        assert cause in reply.json()["issue"][0]["diagnostics"], reply
+
+
+def test_text_that_is_not_utf8_is_refused(server):
+    """Latin-1, in which Python sends headers, creates no duplicate"""
+    patient = {"resourceType": "Patient", "name": [{"family": "Ünal"}]}
+    server.send(201, "POST", "Patient", patient)
+    for path, body, headers in (
+            ("Patient", patient, {"if_none_exist": "family=Ünal"}), ("Patient", patient, {"if_none_exist": "family=%DCnal"}),
+            ("Patient/_search", b"family=\xdcnal", {"content_type": "application/x-www-form-urlencoded"}),
+            ("Binary", b"x", {"content_type": "text/plain; name=Ü"}),
+            ("Binary", b"x", {"content_type": "text/plain", "x_security_context": "Patient?family=Ünal"})):
+        assert b"not valid UTF-8" in server.send(400, "POST", path, body, **headers).body
+    for criteria in ("family=Ünal".encode(), "family=%C3%9Cnal"):
+        server.send(200, "POST", "Patient", patient, if_none_exist=criteria, user_agent="Ü")
 
 
 def test_if_modified_since_takes_every_date_form(server):

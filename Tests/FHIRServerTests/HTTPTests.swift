@@ -173,11 +173,17 @@ import Testing
             "expected a unique member name, but found a duplicate at line 1, column 11"
         ),
         ("", "expected a value, but the text ends at line 1, column 1"),
-        ("[]", "A resource is a JSON object"),
+        ("[]", "The resource must be a JSON object"),
         (#"{"id":"p"}"#, "The resource has no resourceType"),
         (#"{"resourceType":"Basic","id":"p"}"#, "The resource's resourceType is not Patient"),
-        (#"{"resourceType":"Patient"}"#, "The resource has no id"),
-        (#"{"resourceType":"Patient","id":"q"}"#, "The resource's id is not the URL's"),
+        (
+            #"{"resourceType":"Patient"}"#,
+            "The resource has no id. An update needs the id of its URL"
+        ),
+        (
+            #"{"resourceType":"Patient","id":"q"}"#,
+            "The resource's id differs from the id in the URL. Make them equal"
+        ),
         (#"{"resourceType":"Patient","id":7}"#, "id is not a string"),
         (#"{"resourceType":"Patient","id":"p","meta":7}"#, "meta is not an object"),
     ])

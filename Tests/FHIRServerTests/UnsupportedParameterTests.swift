@@ -121,6 +121,33 @@ import Testing
         }
     }
 
+    @Test(arguments: [false, true])
+    func aResultParameterWithoutItsUnderscoreGetsAWarning(isIndexed: Bool) async throws {
+        try await withFHIR { fhir in
+            if isIndexed { try await fhir.index() }
+            try await fhir.store("Patient/p\nPatient/q\nDocumentReference/d")
+            let header = try #require(HTTPField.Name("Warning"))
+            for item in [
+                "count=1", "format=json", "pretty=true", "summary=true", "total=none",
+                "elements=id",
+            ] {
+                let name = item.prefix { $0 != "=" }
+                for path in ["Patient", "Patient/p", "Patient/_history"] {
+                    let warning = try await fhir.get("\(path)?\(item)").headers[header] ?? ""
+                    #expect(warning.contains("\(name) (did you mean _\(name)?)"), "\(path)")
+                }
+                #expect(try await fhir.ids("Patient?\(item)") == "p q outcome")
+                try await fhir.expect(
+                    "400 GET Patient?\(item) Prefer:handling=strict\n400 DELETE Patient?_id=p&\(item)"
+                )
+            }
+            for item in ["county=5", "count=Kent", "format=urn:x", "sort=-birthdate", "include=*"] {
+                try await fhir.expect("400 GET Patient?\(item)")
+            }
+            #expect(try await fhir.ids("DocumentReference?format=json") == "")
+        }
+    }
+
     @Test(arguments: ["_", "page", "limit", "nocache", "utm_source", "api-key"])
     func anUnrelatedNameIsNoNearMiss(name: String) async throws {
         try await withFHIR { fhir in

@@ -6,6 +6,7 @@ import RecordModel
 import RecordStore
 import ResourceLimits
 import Telemetry
+import WireProtocol
 
 /// The FHIR layer's records, served by a `Store`.
 package struct StoreRecordService: RecordService {
@@ -168,19 +169,20 @@ extension RecordServiceError {
         case .noLeader: self = .unavailable(reason: "no leader is known")
         case .overloaded: self = .unavailable(reason: "too many requests are waiting")
         case .stopping: self = .unavailable(reason: "this node is stopping")
-        case .readTimedOut: self = .unavailable(reason: "no quorum answered in time")
+        case .readTimedOut: self = .unavailable(reason: "the read timed out waiting for a quorum")
         case .storage: self = .unavailable(reason: "this node's storage failed")
         case .untrusted:
-            self = .unavailable(reason: "this node's copy of the records is damaged: ask another")
+            self = .unavailable(
+                reason: "this node's copy of the records is damaged; use another member")
         case .outcomeUnknown:
-            self = .outcomeUnknown(reason: "no answer came in time; the write may be applied yet")
+            self = .outcomeUnknown(reason: "the write timed out, and may still commit")
         case .zonesMissing(let needed):
             self = .outcomeUnknown(
-                reason: "a write waits until it is in \(needed) zones, and members of fewer "
-                    + "answer; it may be applied yet")
+                reason: "a write must reach \(needed) zones, but fewer are "
+                    + "responding; it may still commit")
         case .tooLarge(let bytes, let limit): self = .tooLarge(bytes: bytes, limit: limit)
         case .refused(let refusal): self = .refused(refusal)
-        case .denied: self = .unavailable(reason: "\(error)")
+        case .denied: self = .unavailable(reason: EtcdError(error).message)
         }
     }
 }

@@ -9,7 +9,8 @@ extension SearchClause {
         for text in values {
             let parts = SearchValue.split(text, at: "|").map(SearchValue.unescape)
             if parts.contains(where: { $0.utf8.contains(0) }) {
-                throw .invalidValue(parameter: parameter.code, reason: "U+0000 in a token")
+                throw .invalidValue(
+                    parameter: parameter.code, reason: "a token cannot contain U+0000")
             }
             switch parts.count {
             case 1:

@@ -40,7 +40,9 @@ package final class Resource: Sendable {
     convenience init?(checking record: Record, position: VersionPosition) throws {
         guard ResourceKey(record.key) == nil || record.matchesChecksum else {
             throw SearchError(
-                .damaged, "Revision \(record.modRevision) of this record is not what was written")
+                .damaged,
+                "Revision \(record.modRevision) of this record is corrupt: it fails its checksum. An operator should run spinectl doctor"
+            )
         }
         self.init(record, position: position)
     }

@@ -70,19 +70,23 @@ package struct FHIRFailure: Error, Sendable {
                     + "Read the resource before writing again.")
         case .tooLarge(let bytes, let limit):
             self.init(
-                413, .tooLong, "Not done: \(bytes) bytes to write, the limit is \(limit)")
+                413, .tooLong,
+                "The write is too large: it has \(bytes) bytes, and the limit is \(limit). Send fewer or smaller resources"
+            )
         case .refused(.restoring):
             self.init(
-                503, .transient, "Not done: a recovery point is being restored",
+                503, .transient,
+                "The base is unavailable while a recovery point is being restored. Try again later",
                 retryAfterSeconds: 10)
         case .refused(.closed):
             self.init(
                 503, .transient,
-                "Not done: this base is closed here, as the source or the target of a mirror or of a move into partitions",
+                "This base is closed, because it is the source or target of a mirror or of a move into partitions. Use the active copy, or try again after the move",
                 retryAfterSeconds: 1)
         case .refused(.tooManyChanges):
             self.init(
-                503, .transient, "Not done: too much was written while the search went on",
+                503, .transient,
+                "The search failed because too many records changed while it ran. Try again, or narrow the search",
                 retryAfterSeconds: 1)
         case .refused(.compacted), .refused(.futureRevision):
             self.init(
@@ -90,11 +94,14 @@ package struct FHIRFailure: Error, Sendable {
                 "The revision that the request reads is no longer available: start again from the first page"
             )
         case .refused(.changeTooLarge(let limit)):
-            self.init(413, .tooLong, "Not done: the changes take more than \(limit) bytes")
+            self.init(
+                413, .tooLong,
+                "The write is too large: its changes exceed \(limit) bytes. Split it into smaller requests"
+            )
         case .refused(.noSpace):
             self.init(
                 507, .noStore,
-                "Not done: a member of the record store has no space left; deletions and reads go on"
+                "The write was refused because a member has no space left. Reads and deletions still work. An operator must free or add disk space"
             )
         case .refused(let refusal):
             self.init(500, .exception, "Refused by the record store: \(refusal)")
@@ -137,6 +144,13 @@ package struct FHIRFailure: Error, Sendable {
             }
         default: self.init(422, .processing, "\(error)")
         }
+    }
+
+    static func notUTF8(_ subject: String) -> FHIRFailure {
+        FHIRFailure(
+            400, .value,
+            "\(subject) is not valid UTF-8. Send it as UTF-8; in a URL, a form or If-None-Exist, write Ü as %C3%9C"
+        )
     }
 
     /// The same, told of one entry of a bundle.

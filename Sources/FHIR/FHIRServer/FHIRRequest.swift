@@ -120,7 +120,9 @@ enum Precondition: Hashable, Sendable {
             self = .version(version)
         default:
             throw FHIRFailure(
-                400, .notSupported, "Of a write only If-Match, or If-None-Match: *, is supported")
+                400, .notSupported,
+                "A write takes either If-Match or If-None-Match: *. Send only one, and no ETag in If-None-Match"
+            )
         }
     }
 
@@ -154,7 +156,10 @@ enum Precondition: Hashable, Sendable {
         switch self {
         case .absent: FHIRFailure(412, .conflict, "\(type)/\(id) exists already")
         default:
-            FHIRFailure(412, .conflict, "\(type)/\(id) is not at the version that was asked for")
+            FHIRFailure(
+                412, .conflict,
+                "\(type)/\(id) is not at the version in If-Match. Read it again, and repeat the change with its current ETag"
+            )
         }
     }
 }

@@ -184,7 +184,7 @@ struct FHIRService: Sendable {
     func conflict() -> FHIRFailure {
         FHIRFailure(
             409, .conflict,
-            "Not done: what this write depends on was changed by others "
+            "The write was not applied: concurrent writes changed the resources that it depends on "
                 + "\(limits.conflictRetriesMax + 1) times in a row. Try again")
     }
 }

@@ -66,6 +66,9 @@ package struct ServiceError: Error, Equatable, Sendable {
         self.diagnostics = diagnostics
     }
 
+    /// Ends the refusal of a change that no PDS role allows.
+    package static let administratorRight = "at the FHIR base with the scope system/Patient.u"
+
     package static let reusedRequestID = ServiceError(
         .invalidValue, "The header X-Request-ID was already used for a different request")
 

@@ -25,7 +25,8 @@ struct RuleRequest {
 
     static func file(_ name: String) throws -> String {
         let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        return try String(contentsOf: folder.appendingPathComponent("Rules/" + name), encoding: .utf8)
+        return try String(
+            contentsOf: folder.appendingPathComponent("Rules/" + name), encoding: .utf8)
     }
 
     /// - Parameter variables: the values of further `<name>`s.
@@ -38,7 +39,8 @@ struct RuleRequest {
             case "GET", "POST", "PUT", "PATCH", "DELETE": (method, path) = (word, rest)
             case "raw": body = Array(rest.utf8)
             case "patch": body = try Self.patch("add /multipleBirthInteger 1; " + rest).serialized()
-            case _ where word.hasSuffix(":"): headers[String(word.dropLast())] = rest.isEmpty ? nil : rest
+            case _ where word.hasSuffix(":"):
+                headers[String(word.dropLast())] = rest.isEmpty ? nil : rest
             default: body = try Self.value(text).serialized()
             }
         }
@@ -84,7 +86,9 @@ struct RuleRequest {
         for part in parts.dropFirst() {
             let name = part.prefix { $0.isLetter }
             let rest = part.dropFirst(name.count)
-            marked += rest.hasPrefix("{") ? "{'$':'\(name)',\(rest.dropFirst())" : "{'$':'\(name)'}\(rest)"
+            marked +=
+                rest.hasPrefix("{")
+                ? "{'$':'\(name)',\(rest.dropFirst())" : "{'$':'\(name)'}\(rest)"
         }
         return try resolved(json(marked.replacingOccurrences(of: "'", with: "\"")))
     }
@@ -97,12 +101,15 @@ struct RuleRequest {
         let all = try fragments.get()
         var result: JSONValue = try #require(all[name], "fragments.json lacks \(name)")
         for change in members.dropFirst() {
-            result = try setting(change.name.components(separatedBy: "/")[...], of: result, to: change.value)
+            result = try setting(
+                change.name.components(separatedBy: "/")[...], of: result, to: change.value)
         }
         return result
     }
 
-    private static func setting(_ path: ArraySlice<String>, of parent: JSONValue?, to value: JSONValue) throws -> JSONValue {
+    private static func setting(
+        _ path: ArraySlice<String>, of parent: JSONValue?, to value: JSONValue
+    ) throws -> JSONValue {
         guard let step = path.first else { return value }
         let removes = path.count == 1 && value == .null
         if var items = parent?.array, let index = Int(step), items.indices.contains(index) {

@@ -38,7 +38,8 @@ struct RuleTable {
             case "bodies": try await sendBodies(success: words[1], malformed: words[2])
             default:
                 let sent = try request(Array(fields.dropFirst()))
-                try await send(sent, words[0], code: words[1], naming: words.count > 2 ? words[2] : "")
+                try await send(
+                    sent, words[0], code: words[1], naming: words.count > 2 ? words[2] : "")
             }
         }
     }
@@ -56,10 +57,14 @@ struct RuleTable {
             Array(text.utf8) + [UInt8](repeating: 0x20, count: count - text.utf8.count)
         }
         func nested(_ start: String, _ end: String, _ depth: Int) -> [UInt8] {
-            Array("\(String(repeating: start, count: depth))1\(String(repeating: end, count: depth))".utf8)
+            Array(
+                "\(String(repeating: start, count: depth))1\(String(repeating: end, count: depth))"
+                    .utf8)
         }
         var forms: [(status: String, encode: (String) -> [UInt8])] = []
-        func add(_ status: String, _ encode: @escaping (String) -> [UInt8]) { forms.append((status, encode)) }
+        func add(_ status: String, _ encode: @escaping (String) -> [UInt8]) {
+            forms.append((status, encode))
+        }
         add(success) { Array("\u{FEFF}\($0)".utf8) }
         add(success) { Array("\n\t\($0)\n\n".replacingOccurrences(of: "\n", with: "\r\n").utf8) }
         add(success) { padded($0, to: limit) }
@@ -71,12 +76,16 @@ struct RuleTable {
         add("400") { Array($0.data(using: .utf16) ?? Data()) }
         add("400") { _ in "{\"name\": \"Zo\u{EB}\"}".unicodeScalars.map { UInt8($0.value) } }
         // Every member twice.
-        add("400") { Array("\($0.prefix(upTo: $0.lastIndex(of: "}") ?? $0.endIndex)),\($0.dropFirst())".utf8) }
+        add("400") {
+            Array("\($0.prefix(upTo: $0.lastIndex(of: "}") ?? $0.endIndex)),\($0.dropFirst())".utf8)
+        }
         for (status, encode) in forms {
             var sent = try request()
             let pretty = try JSONParser.parse(sent.body ?? []).serialized(.pretty)
             sent.body = encode(String(decoding: pretty, as: UTF8.self))
-            try await send(sent, status, code: status == "400" ? malformed : nil, naming: status == "413" ? "262144" : "")
+            try await send(
+                sent, status, code: status == "400" ? malformed : nil,
+                naming: status == "413" ? "262144" : "")
         }
     }
 
@@ -91,7 +100,9 @@ struct RuleTable {
         return total
     }
 
-    private mutating func send(_ request: RuleRequest, _ status: String, code: String?, naming cause: String) async throws {
+    private mutating func send(
+        _ request: RuleRequest, _ status: String, code: String?, naming cause: String
+    ) async throws {
         let isOfAPI = !request.path.hasPrefix("/")
         let path = (isOfAPI ? "\(mount)/\(request.path)" : request.path)
             .replacingOccurrences(of: " ", with: "%20").replacingOccurrences(of: "|", with: "%7C")
@@ -99,9 +110,12 @@ struct RuleTable {
         var before: JSONValue?
         if isRefusal, request.method != "GET" { before = try await versionCount() }
         let reply = try await fhir.send(
-            HTTPRequest.Method(request.method) ?? .get, FHIRClient.origin + path, request.headers, bytes: request.body)
+            HTTPRequest.Method(request.method) ?? .get, FHIRClient.origin + path, request.headers,
+            bytes: request.body)
         let text = String(decoding: reply.text, as: UTF8.self)
-        check("\(reply.status)" == status, "status \(reply.status), not \(status): \(text.prefix(600))")
+        check(
+            "\(reply.status)" == status,
+            "status \(reply.status), not \(status): \(text.prefix(600))")
         for name in ["X-Request-ID", "X-Correlation-ID"] where isOfAPI {
             guard let sent = request.headers[name], sent != "?" else { continue }
             check(HTTPField.Name(name).flatMap { reply.headers[$0] } == sent, "\(name) is lost")
@@ -112,16 +126,24 @@ struct RuleTable {
         guard isRefusal else {
             check(cause.isEmpty || text.contains(cause), "the body lacks \(cause): \(text)")
             if let etag = reply.etag { variables["etag"] = etag }
-            if let location = reply.location { variables["id"] = location.components(separatedBy: "/").last }
+            if let location = reply.location {
+                variables["id"] = location.components(separatedBy: "/").last
+            }
             return
         }
-        // The SCR has only FHIR's issue code, and its cause is in `details.text`.
         let details: JSONValue? = issues.first?["details"]
         let coded: String? = details?["coding"]?.array?.first?["code"]?.string
-        let found: String = coded ?? reply.issue.code ?? "none"
-        let message: String = details?["text"]?.string ?? reply.issue.diagnostics ?? ""
+        let found: String = coded ?? "none"
+        var message: String = reply.issue.diagnostics ?? ""
+        if mount.hasPrefix("/summary-care-record") {
+            message = details?["text"]?.string ?? ""
+            let types: [Int: String] = [400: "invalid", 403: "forbidden", 415: "not-supported"]
+            if let type = types[reply.status] { check(reply.issue.code == type, "not \(type)") }
+        }
         check(code == nil || found == code, "the code is \(found): \(message)")
-        check(!message.isEmpty && (cause.isEmpty || message.contains(cause)), "the cause lacks \(cause): \(message)")
+        check(
+            !message.isEmpty && (cause.isEmpty || message.contains(cause)),
+            "the cause lacks \(cause): \(message)")
         checkDescribed(reply, code: coded, request)
         if let before {
             let after = try await versionCount()
@@ -133,8 +155,12 @@ struct RuleTable {
     private func checkDescribed(_ reply: FHIRReply, code: String?, _ request: RuleRequest) {
         let segments = request.path.prefix { $0 != "?" }.split(separator: "/")
         for route in description["paths"]?.object?.members ?? [] {
-            let matches = route.name.split(separator: "/").elementsEqual(segments) { $0 == $1 || $0.hasPrefix("{") }
-            guard matches, let operation = route.value[request.method.lowercased()] else { continue }
+            let matches = route.name.split(separator: "/").elementsEqual(segments) {
+                $0 == $1 || $0.hasPrefix("{")
+            }
+            guard matches, let operation = route.value[request.method.lowercased()] else {
+                continue
+            }
             let described: JSONValue? = operation["responses"]?["\(reply.status)"]
             let type: String = reply.headers[.contentType] ?? ""
             check(described?["content"]?[type] != nil, "openapi.json lacks the status or \(type)")

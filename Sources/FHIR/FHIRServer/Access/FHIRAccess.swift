@@ -21,7 +21,9 @@ struct FHIRAccess: Sendable {
         guard !grant.isUnrestricted else { return }
         do throws(FHIRFailure) {
             guard let requirement = request.requirement else {
-                throw .insufficientScope("No scope allows this request")
+                throw .insufficientScope(
+                    "No scope allows this request, because its method and path are not a FHIR interaction. GET metadata lists them"
+                )
             }
             try require(requirement)
         } catch {
@@ -38,7 +40,9 @@ struct FHIRAccess: Sendable {
         case .isPublic, .perEntry: break
         case .anyScope:
             guard grant.scopes.isEmpty else { return }
-            throw .insufficientScope("This request needs a scope for some resource type")
+            throw .insufficientScope(
+                "This request needs a scope for some resource type, such as \(grant.patient == nil ? "system" : "patient")/Patient.r"
+            )
         case .some(let permissions, nil):
             guard !ResourceType.all.contains(where: { allowsSome(permissions, of: $0) }) else {
                 return

@@ -15,7 +15,7 @@ extension FHIRService {
         guard let audit else {
             throw FHIRFailure(400, .notSupported, "This server keeps no audit log")
         }
-        guard paging.count > 0 else { throw FHIRFailure(400, .value, "_count is 1 or more") }
+        guard paging.count > 0 else { throw FHIRFailure(400, .value, "_count must be 1 or more") }
         audit.note(patients: [patient])
         var filter = AuditFilter()
         (filter.patient, filter.kinds) = (patient, [.read, .write, .denied])

@@ -26,6 +26,8 @@ extension FHIRResponder {
                 case .here(let base):
                     return await serving(base).respond(to: request, from: client)
                 case .elsewhere(let members):
+                    // A member of release 0.3.0 would not check it.
+                    try head.checkEncoding()
                     var forwarded = request.head
                     if let trace = RequestTrace.current {
                         trace.note { ($0.keyspace, $0.isForwarded) = (name, true) }

@@ -52,7 +52,10 @@ final class ForwardedCall: RPCStreamHandler, FHIRConnection {
 
     func send(_ response: Response) async {
         var head = ResponsePart.Head()
-        (head.status, head.headers) = (UInt32(response.status.code), response.headers.forwarded)
+        var headers = response.headers
+        // A member of release 0.3.0 passes the headers on, and does not add this one.
+        headers[.cacheControl] = FHIRResponder.cacheControl
+        (head.status, head.headers) = (UInt32(response.status.code), headers.forwarded)
         head.isStreamed = response.body.contentLength == nil
         head.bodyBytes = UInt64(response.body.contentLength ?? 0)
         writer.write(ResponsePart.with { $0.head = head }.encodedPart)

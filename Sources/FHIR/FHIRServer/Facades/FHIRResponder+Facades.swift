@@ -33,6 +33,7 @@ extension FHIRResponder {
             let routed = try facade.operation(for: request)
             operation = routed
             let handler = try routed.prepare()
+            try head.checkEncoding()
             guard facade.supportsPartitions || service.settings.partitioned == nil else {
                 throw FHIRFailure(
                     .unavailable(

@@ -108,7 +108,10 @@ struct BodyDecoder {
         switch kind {
         case .form:
             try Self.checkEncoding(bytes)
-            return .form(try RequestTarget.items(String(decoding: bytes, as: UTF8.self)))
+            guard let text = String(validating: bytes, as: UTF8.self) else {
+                throw .notUTF8("The form")
+            }
+            return .form(try RequestTarget.items(text))
         case .jsonPatch: return .jsonPatch(try parse(bytes, as: .json))
         case .resource(let format): return .json(try parse(bytes, as: format))
         case .binary(let format, let id):

@@ -12,18 +12,23 @@ struct FHIRChannel: ServerChildChannel {
     let http1: HTTP1Channel
     let security: ServerSecurity?
     let limiter: ConnectionLimiter
+    let metrics: FHIRMetrics
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
-        channel.eventLoop.makeCompletedFuture {
-            try limiter.admit(channel)
+        channel.eventLoop.makeCompletedFuture { () -> String? in
+            let refusal = try limiter.admit(channel, explainsRefusal: true)
             if let security {
                 try channel.pipeline.syncOperations.addHandler(security.makeHandler())
             }
-        }.flatMap {
-            http1.setup(channel: channel, logger: logger)
-        }.flatMapThrowing { value in
+            return refusal
+        }.flatMap { refusal in
+            http1.setup(channel: channel, logger: logger).map { ($0, refusal) }
+        }.flatMapThrowing { (value: Value, refusal: String?) in
             let handlers = channel.pipeline.syncOperations
             let decoder = try handlers.handler(type: ByteToMessageHandler<HTTPRequestDecoder>.self)
+            let failures = EarlyRefusalHandler(metrics: metrics, refusal: refusal)
+            try handlers.addHandler(failures.meter, position: .before(decoder))
+            try handlers.addHandler(failures, position: .after(decoder))
             try handlers.addHandler(RequestHeadHandler(), position: .after(decoder))
             return value
         }

@@ -28,8 +28,12 @@ package func makeFHIRApplication(
                     responder: responder,
                     configuration: .init(
                         additionalChannelHandlers: [DisconnectMonitor()],
-                        idleTimeout: .seconds(Int64(limits.idleTimeoutSeconds)))),
-                security: settings.security, limiter: limiter)
+                        idleTimeout: .seconds(Int64(limits.idleTimeoutSeconds)),
+                        httpDecoderConfiguration: .init(
+                            maxHeaderFieldSize: RequestHead.bytesMax,
+                            maxHeaderListSize: RequestHead.bytesMax,
+                            maxHeaderFieldCount: RequestHead.fieldsMax))),
+                security: settings.security, limiter: limiter, metrics: settings.metrics)
         },
         configuration: ApplicationConfiguration(
             address: settings.socketPath.map { .unixDomainSocket(path: $0) }

@@ -13,6 +13,9 @@ import Telemetry
 struct FHIRResponder: HTTPResponder {
     typealias Context = FHIRRequestContext
 
+    /// Of every response. A cache would serve stale records, without access checks or audit (RFC 9111 §5.2.2.5).
+    static let cacheControl = "no-store"
+
     var service: FHIRService
     let gate: AdmissionGate
     let memory: MemoryBudget
@@ -42,6 +45,7 @@ struct FHIRResponder: HTTPResponder {
 
     func respond(to request: Request, context: Context) async throws -> Response {
         var response = await dispatch(request, context: context)
+        response.headers[.cacheControl] = Self.cacheControl
         if service.settings.isShuttingDown() { response.headers[.connection] = "close" }
         return response
     }
@@ -112,6 +116,7 @@ struct FHIRResponder: HTTPResponder {
                     }
                     let target = try head.target()
                     encoder.apply(target.query)
+                    try head.checkEncoding()
                     return try parse(head, target, base: try baseURL(request.head, client))
                 }
                 interaction = try? parsed.get().interaction

@@ -38,7 +38,9 @@ enum FHIRRoute: Hashable, Sendable {
         }
         let id = try path.popFirst().map { text throws(FHIRFailure) in try Self.id(text) }
         let version = path.count == 2 && path.first == "_history" ? path.last : nil
-        let unknown = FHIRFailure(404, .notFound, "No FHIR interaction has this path")
+        let unknown = FHIRFailure(
+            404, .notFound, "No FHIR interaction has this path. GET metadata lists the interactions"
+        )
 
         if let suffix, suffix.hasPrefix("$") {
             guard path.isEmpty || version != nil else { throw unknown }

@@ -64,14 +64,19 @@ enum PercentCoding {
             } else if byte == UInt8(ascii: "%") {
                 guard let high = rest.popFirst().flatMap(hexadecimal),
                     let low = rest.popFirst().flatMap(hexadecimal)
-                else { throw FHIRFailure(400, .value, "A % in the URL without two hex digits") }
+                else {
+                    throw FHIRFailure(
+                        400, .value,
+                        "A % in the URL is not followed by two hex digits. Write a literal % as %25"
+                    )
+                }
                 bytes.append(high << 4 | low)
             } else {
                 bytes.append(byte)
             }
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {
-            throw FHIRFailure(400, .value, "The URL does not decode to UTF-8")
+            throw .notUTF8("A percent-encoded value")
         }
         return text
     }

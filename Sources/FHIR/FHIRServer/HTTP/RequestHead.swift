@@ -15,6 +15,11 @@ extension HTTPField.Name {
 
 /// A request's line and header fields, read as FHIR reads them.
 struct RequestHead: Sendable {
+    /// Of the URL and the headers' names and values together; more is 414 or 431.
+    static let bytesMax = 80 << 10
+    /// More header fields are 431.
+    static let fieldsMax = 1_000
+
     var methodName: String
     /// nil for methods that FHIR R4 does not use here. HEAD is GET whose body is left out.
     var method: FHIRRequest.Method?
@@ -37,6 +42,24 @@ struct RequestHead: Sendable {
         let target = try RequestTarget(path)
         return Target(path: Array(target.path.dropFirst()), query: target.query)
     }
+
+    /// Prefixes of the headers whose text is matched, stored or returned. The others are either held to an ASCII syntax
+    /// where they are read, or unused, like the Latin-1 that a proxy or `User-Agent` may add.
+    private static let textFields = [
+        "if-", "nhsd-", "content-type", "x-security-context", "x-correlation-id",
+    ]
+
+    /// Refuses text that was not sent as UTF-8. Criteria with a lost letter would match nothing, and create a duplicate.
+    func checkEncoding() throws(FHIRFailure) {
+        if Self.hasLostBytes(path) { throw .notUTF8("The URL") }
+        for field in fields
+        where Self.textFields.contains(where: { field.name.canonicalName.hasPrefix($0) }) {
+            if Self.hasLostBytes(field.value) { throw .notUTF8("The header \(field.name.rawName)") }
+        }
+    }
+
+    /// NIO's decoder replaces bytes that are not UTF-8 with U+FFFD. A client that means U+FFFD can percent-encode it.
+    static func hasLostBytes(_ text: String) -> Bool { text.unicodeScalars.contains("\u{FFFD}") }
 
     /// Whether the path is the mount or lies below it.
     func isUnder(_ mount: String) -> Bool {

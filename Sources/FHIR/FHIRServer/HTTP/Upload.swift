@@ -1,6 +1,7 @@
 import HTTPTypes
 import Hummingbird
 import NIOCore
+import NIOHTTP1
 import NIOPosix
 import ResourceLimits
 
@@ -52,6 +53,8 @@ struct Upload {
         } catch is BodyCollection.TooSlow {
             throw FHIRFailure(
                 408, .timeout, "The body took longer than \(limits.bodySecondsMax) seconds")
+        } catch let error as HTTPParserError where error != .invalidEOFState {
+            throw FHIRFailure(parsing: error)
         } catch {
             throw FHIRFailure(400, .incomplete, "The body ended early")
         }

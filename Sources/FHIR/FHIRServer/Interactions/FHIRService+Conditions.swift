@@ -100,7 +100,7 @@ extension FHIRService {
         if query.after != nil {
             throw FHIRFailure(
                 503, .tooCostly,
-                "Not done: to look through what may match took longer than "
+                "The request was not applied: the search for its criteria took longer than "
                     + "\(limits.searchSecondsMax) seconds. Add a parameter that few resources match"
             )
         }

@@ -63,7 +63,9 @@ extension FHIRService {
             if case .refused(.futureRevision) = error { throw unknown }
             if case .refused(.compacted) = error {
                 throw FHIRFailure(
-                    404, .notFound, "versions of \(type)/\(id) as old as this are no longer kept")
+                    404, .notFound,
+                    "This version of \(type)/\(id) is no longer kept, because the history was compacted. _history lists the remaining versions"
+                )
             }
             throw FHIRFailure(error)
         }

@@ -69,7 +69,8 @@ extension FHIRService {
         guard known.count < limits.conditionalReferencesMax else {
             throw FHIRFailure(
                 413, .tooCostly,
-                "More than \(limits.conditionalReferencesMax) conditional references")
+                "The request has more than \(limits.conditionalReferencesMax) conditional references. Split it"
+            )
         }
         let target = try RequestTarget(reference)
         let type = target.path[0]
@@ -77,7 +78,10 @@ extension FHIRService {
             method: .get, route: .type(type), query: target.query, base: request.base)
         audit?.noteRequest(search, isWrite: true)
         guard let match = try await matches(type, criteria: target.query, search).record else {
-            throw FHIRFailure(412, .notFound, "A conditional reference to a \(type) matches none")
+            throw FHIRFailure(
+                412, .notFound,
+                "A conditional reference matches no \(type). Create that resource first, or correct the criteria"
+            )
         }
         guard !writes.deletions.contains(match.key) else {
             throw FHIRFailure(

@@ -40,11 +40,14 @@ extension FHIRService {
     ) throws(FHIRFailure) -> KeptResource {
         let tree = try KeptResource.checked(sent, type: type)
         guard let named = tree["id"]?.string else {
-            throw FHIRFailure(400, .required, "The resource has no id", expression: "id")
+            throw FHIRFailure(
+                400, .required, "The resource has no id. An update needs the id of its URL",
+                expression: "id")
         }
         if named != id {
             throw FHIRFailure(
-                400, .value, "The resource's id is not the URL's", expression: "id")
+                400, .value, "The resource's id differs from the id in the URL. Make them equal",
+                expression: "id")
         }
         return try KeptResource(sent, type: type, id: id, method: .put)
     }
@@ -100,7 +103,9 @@ extension FHIRService {
         let id = String(decoding: match.key.dropFirst(type.utf8.count + 1), as: UTF8.self)
         if let named, named != id {
             throw FHIRFailure(
-                400, .value, "The resource's id is not that of the match", expression: "id")
+                400, .value,
+                "The resource's id differs from the id of the resource that the criteria match. Correct the id, or leave it out",
+                expression: "id")
         }
         return id
     }

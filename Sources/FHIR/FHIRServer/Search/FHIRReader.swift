@@ -126,6 +126,7 @@ package struct FHIRReader: Sendable {
     }
 
     private func parse(_ text: String, base: String) throws(FHIRFailure) -> FHIRRequest {
+        if RequestHead.hasLostBytes(text) { throw .notUTF8("The URL") }
         let target = try RequestTarget(text)
         let route = try FHIRRoute(target.path)
         switch route {

@@ -160,7 +160,7 @@ extension FHIRService {
         guard ResourceType.all.contains(where: view.isConfined) else { return }
         throw SearchError(
             .forbidden,
-            "Prefer: explain needs permission to search all resources, because a plan counts hidden ones too"
+            "Prefer: explain needs the scope *.s under system/ or user/, without filters, because a plan counts hidden ones too"
         )
     }
 
@@ -173,7 +173,7 @@ extension FHIRService {
             path: path, items: items, request: request, paging: try Paging(items, limits),
             shownTypes: shownTypes, additions: additions)
         guard [nil, "none", "estimate", "accurate"].contains(asked.total) else {
-            throw FHIRFailure(400, .value, "_total is none, estimate or accurate")
+            throw FHIRFailure(400, .value, "_total must be none, estimate or accurate")
         }
         if settings.partitioned != nil { return try await partitionedPage(asked).answer(audit) }
         var start: PageToken.SnapshotPosition?
@@ -216,7 +216,12 @@ extension FHIRService {
                 bytesMax: limits.pageBytesMax)
         try result.show(page?.matches ?? [], including: page?.included ?? [], view)
         let shown = result.matches.count
-        result.total = start?.total
+        func totalKey(_ ignored: Set<QueryItem>) -> CountedTotals.Key {
+            CountedTotals.Key(
+                access, asked, ignoring: ignored, revisions: [0: view.revision], now: Int(view.now))
+        }
+        let known = start == nil ? nil : settings.caches.totals.total(for: totalKey(result.ignored))
+        result.total = known
         if let page, start == nil, paging.offset == 0, page.next == nil {
             result.total = total == "none" ? nil : shown
         } else if result.total == nil, isCountOnly || total == "accurate" || total == "estimate" {
@@ -224,9 +229,12 @@ extension FHIRService {
                 shown == 0 ? 0 : paging.offset + shown,
                 try search.count(of: asked.shownTypes, estimating: total == "estimate"))
         }
+        if let counted = result.total, page?.next != nil {
+            settings.caches.totals.remember(counted, for: totalKey(result.ignored))
+        }
 
         let here = PageToken.SnapshotPosition(
-            revision: view.revision, now: view.now, query: query, total: result.total,
+            revision: view.revision, now: view.now, query: query,
             cursor: .offset(0), offset: start == nil ? paging.offset : start?.offset)
         func token(_ position: PageToken.SnapshotPosition) -> String {
             PageToken(fingerprint: asked.fingerprint, position: .snapshot(position)).text
@@ -240,7 +248,7 @@ extension FHIRService {
         result.plan = request.prefer.explains ? view.plan.description : nil
         // Without a total, the plan tells whether the offset skipped any matches.
         let tellsOfOthers: Bool =
-            result.total.map { $0 > shown && start?.total == nil }
+            result.total.map { $0 > shown && known == nil }
             ?? (result.plan != nil && shown == 0)
         if tellsOfOthers, auditsCounts(of: asked),
             let clues = try countedPatients(result.total ?? search.count(), by: search)

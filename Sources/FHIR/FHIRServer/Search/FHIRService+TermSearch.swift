@@ -24,7 +24,10 @@ extension FHIRService {
         if let token = paging.token {
             let page = try PageToken(token, fingerprint: fingerprint)
             guard case .search(let position, let first) = page.position else {
-                throw FHIRFailure(400, .value, "_page is not from a next link of this request")
+                throw FHIRFailure(
+                    400, .value,
+                    "_page is not from a next link of this request. Follow the link unchanged, or repeat the search without _page"
+                )
             }
             // Fails with 410 if the base has been restored or created again since the first page.
             if let first { _ = try await record(position.key, at: first) }
@@ -95,7 +98,8 @@ extension FHIRService {
         if clauses.count > limits.searchClausesMax {
             throw FHIRFailure(
                 400, .tooCostly,
-                "\(clauses.count) search parameters, the limit is \(limits.searchClausesMax)")
+                "The search has \(clauses.count) search parameters, and the limit is \(limits.searchClausesMax)"
+            )
         }
         return clauses
     }

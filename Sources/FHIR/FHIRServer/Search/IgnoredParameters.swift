@@ -2,14 +2,14 @@ import FHIRCore
 import FHIRSearch
 
 /// Query parameters that an interaction does not use. Those that R4 defines, and near misses of
-/// known ones, are always rejected. Others are rejected with `Prefer: handling=strict` and otherwise
-/// ignored with a warning (FHIR R4 "Search", "Handling errors").
+/// known ones, are rejected unless they could only shape the response. Others are rejected with
+/// `Prefer: handling=strict` and otherwise ignored with a warning (FHIR R4 "Search", "Handling errors").
 struct IgnoredParameters: Sendable {
     /// Names, and characters of each name, that a warning shows.
     private static let namesMax = 10
     private static let nameCharactersMax = 64
 
-    private var names: [String] = []
+    private var names: [(sent: String, meant: String?)] = []
 
     /// - Parameters:
     ///   - items: parameters that the interaction does not use.
@@ -19,15 +19,29 @@ struct IgnoredParameters: Sendable {
             let meant = SearchParameter.nearMiss(item.name, among: codes)
             // Ignoring it would repeat the first page.
             let skips = item.name == "_offset" && item.value != "0"
-            if prefer.isStrict || skips || meant != nil || SearchParameter.isDefinedInR4(item.name)
-            {
+            let isMistake = skips || meant != nil || SearchParameter.isDefinedInR4(item.name)
+            let isHarmless = Self.onlyShapesResponse(item) && !codes.contains(item.name)
+            if prefer.isStrict || isMistake && !isHarmless {
                 throw FHIRFailure(
                     400, .notSupported,
                     "Parameter '\(item.name)' is not supported for this request. "
                         + (meant.map { "Did you mean '\($0)'? " } ?? "")
                         + "GET metadata lists the supported search parameters")
             }
-            names.append(item.name)
+            names.append((item.name, meant))
+        }
+    }
+
+    /// A result parameter without its underscore, whose loss leaves the same matches in the same order. That rules out
+    /// `sort` and `include`. Name and value must fit exactly, because `county=Kent` and `format=urn:x` mean filters.
+    private static func onlyShapesResponse(_ item: QueryItem) -> Bool {
+        switch item.name {
+        case "count": Int(item.value) != nil
+        case "format": ResourceFormat(parameter: item.value) != nil
+        case "summary": ["true", "false", "text", "data", "count"].contains(item.value)
+        case "total": ["none", "estimate", "accurate"].contains(item.value)
+        case "pretty", "elements": true
+        default: false
         }
     }
 
@@ -40,9 +54,10 @@ struct IgnoredParameters: Sendable {
     /// Printable ASCII without quotes, so that it fits an HTTP header. nil if nothing was ignored.
     var warning: String? {
         guard !names.isEmpty else { return nil }
-        let shown = names.prefix(Self.namesMax).map {
-            PercentCoding.encode(
-                String(String.UnicodeScalarView($0.unicodeScalars.prefix(Self.nameCharactersMax))))
+        let shown = names.prefix(Self.namesMax).map { name -> String in
+            let start = name.sent.unicodeScalars.prefix(Self.nameCharactersMax)
+            let hint = name.meant.map { " (did you mean \(PercentCoding.encode($0))?)" } ?? ""
+            return PercentCoding.encode(String(String.UnicodeScalarView(start))) + hint
         }
         let more = names.count > shown.count ? " and \(names.count - shown.count) more" : ""
         return "Ignored unknown parameters: \(shown.joined(separator: ", "))\(more)"

@@ -23,8 +23,6 @@ struct PageToken: Hashable, Sendable {
         var now: Int64 = 0
         /// CRC-32C of the parameters that select the resources.
         var query: UInt32 = 0
-        /// If the first page counted the matches.
-        var total: Int?
         var cursor: Search.Cursor
         /// The matches before the page, if known. Beside `after`, it needs cluster level 3.
         var offset: Int?
@@ -69,7 +67,8 @@ struct PageToken: Hashable, Sendable {
             writer.write(position.revision.rawValue)
             writer.write(position.now)
             writer.write(position.query)
-            writer.write(Int64(position.total ?? -1))
+            // Releases up to 0.3.0 keep the total here, and count again if it is -1.
+            writer.write(Int64(-1))
             switch position.cursor {
             case .after(let last):
                 writer.write(last.revision.rawValue)
@@ -110,7 +109,7 @@ struct PageToken: Hashable, Sendable {
                 let (now, query) = (
                     try reader.read(Int64.self, "now"), try reader.read(UInt32.self, "query")
                 )
-                let total = Int(try reader.read(Int64.self, "total"))
+                _ = try reader.read(Int64.self, "total")
                 let last =
                     version != Self.offsetVersion
                     ? Revision(try reader.read(Int64.self, "last")) : nil
@@ -124,7 +123,7 @@ struct PageToken: Hashable, Sendable {
                 else { throw Self.failure }
                 position = .snapshot(
                     SnapshotPosition(
-                        revision: revision, now: now, query: query, total: total < 0 ? nil : total,
+                        revision: revision, now: now, query: query,
                         cursor: last.map {
                             .after(VersionPosition(revision: $0, subRevision: number))
                         } ?? .offset(Int(number)), offset: offset))
@@ -143,7 +142,9 @@ struct PageToken: Hashable, Sendable {
     }
 
     static let failure = FHIRFailure(
-        400, .value, "_page is not from a next link of this request")
+        400, .value,
+        "_page is not from a next link of this request. Follow the link unchanged, or repeat the search without _page"
+    )
 
     /// Of what a search looks for: the same parameters give the same order of results.
     static func fingerprint(of query: RecordQuery) -> UInt32 {

@@ -14,14 +14,14 @@ struct Paging: Sendable {
         count = limits.pageEntriesDefault
         if let text = items.last(where: { $0.name == "_count" })?.value {
             guard let wanted = Int(text), wanted >= 0 else {
-                throw FHIRFailure(400, .value, "_count is a whole number, 0 or more")
+                throw FHIRFailure(400, .value, "_count must be a whole number, 0 or more")
             }
             count = min(wanted, limits.pageEntriesMax)
         }
         token = items.last { $0.name == "_page" }?.value
         if let text = items.last(where: { $0.name == "_offset" })?.value {
             guard let skipped = Int(text), skipped >= 0 else {
-                throw FHIRFailure(400, .value, "_offset is a whole number, 0 or more")
+                throw FHIRFailure(400, .value, "_offset must be a whole number, 0 or more")
             }
             guard token == nil || skipped == 0 else {
                 throw FHIRFailure(400, .value, "_offset and _page cannot be combined")
@@ -71,7 +71,7 @@ struct ResultShape: Sendable {
         case "text": subset = .text
         case "data": subset = .data
         case "count": isCountOnly = true
-        default: throw FHIRFailure(400, .value, "_summary is true, text, data, count or false")
+        default: throw FHIRFailure(400, .value, "_summary must be true, text, data, count or false")
         }
         let elements = items.filter { $0.name == "_elements" }
             .flatMap { $0.value.split(separator: ",").map { $0.filter { $0 != " " } } }

@@ -20,6 +20,7 @@ package final class FHIRCaches: Sendable {
         (cache: LoadedDefinitions(), from: Revision.none, through: Revision.none))
 
     private let unique = Mutex(UniqueParameters())
+    let totals = CountedTotals()
 
     package init() {}
 

@@ -84,7 +84,7 @@ struct KeptResource: Sendable {
     /// The resource as an object of the type; `id`, when it is there, a string.
     static func checked(_ resource: JSONValue, type: String) throws(FHIRFailure) -> JSONObject {
         guard case .object(let tree) = resource else {
-            throw FHIRFailure(400, .structure, "A resource is a JSON object")
+            throw FHIRFailure(400, .structure, "The resource must be a JSON object")
         }
         guard let named = tree["resourceType"]?.string else {
             throw FHIRFailure(
@@ -109,7 +109,9 @@ struct KeptResource: Sendable {
                 "System and value of search parameter '\(code)' have \(bytes) bytes, the limit is "
                     + "\(SearchTermLayout.tokenBytesMax)")
         case .nulInToken(let code):
-            FHIRFailure(422, .value, "U+0000 in search parameter '\(code)'")
+            FHIRFailure(
+                422, .value,
+                "The value for search parameter '\(code)' contains the character U+0000. Remove it")
         }
     }
 

@@ -21,7 +21,8 @@ struct StoredResource: Sendable {
         guard record.matchesChecksum else {
             throw FHIRFailure(
                 500, .exception,
-                "Revision \(record.modRevision) of this record is not what was written")
+                "Revision \(record.modRevision) of this record is corrupt: it fails its checksum. An operator should run spinectl doctor"
+            )
         }
         guard let tree = Resource.parse(record.value, as: key, revision: record.modRevision) else {
             return nil

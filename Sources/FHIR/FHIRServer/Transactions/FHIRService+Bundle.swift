@@ -9,7 +9,8 @@ extension FHIRService {
         let kind = bundle["type"]?.string
         guard kind == "transaction" || kind == "batch" else {
             throw FHIRFailure(
-                400, .value, "Bundle.type is transaction or batch; others are for POST Bundle",
+                400, .value,
+                "Bundle.type must be transaction or batch. To store another kind of Bundle, POST it to /Bundle",
                 expression: "Bundle.type")
         }
         let sent = bundle["entry"] ?? []
@@ -20,7 +21,8 @@ extension FHIRService {
         if entries.count > limits.bundleEntriesMax {
             throw FHIRFailure(
                 413, .tooCostly,
-                "\(entries.count) entries, the limit is \(limits.bundleEntriesMax)")
+                "The Bundle has \(entries.count) entries, and the limit is \(limits.bundleEntriesMax). Split it"
+            )
         }
         let answers =
             kind == "transaction"
@@ -81,7 +83,8 @@ extension FHIRService {
     private func spentEntry(_ index: Int) -> (index: Int, answer: JSONValue, bytesRead: Int) {
         let failure = FHIRFailure(
             413, .tooCostly,
-            "Not done: the entries before it read more than \(limits.batchReadBytesMax) bytes")
+            "This entry was skipped because earlier entries read more than \(limits.batchReadBytesMax) bytes. Send it in another request"
+        )
         return (index, BundleEntry.response(failure.at(entry: index)), 0)
     }
 

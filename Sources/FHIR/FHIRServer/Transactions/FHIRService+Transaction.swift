@@ -39,8 +39,8 @@ extension FHIRService {
                 answers[entry.index] = BundleEntry.response(
                     FHIRFailure(
                         413, .tooCostly,
-                        "Not done: the entries before it read more than "
-                            + "\(limits.batchReadBytesMax) bytes"
+                        "This entry was skipped because earlier entries read more than "
+                            + "\(limits.batchReadBytesMax) bytes. Send it in another request"
                     ).at(entry: entry.index))
                 continue
             }

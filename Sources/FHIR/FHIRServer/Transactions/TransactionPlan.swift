@@ -56,7 +56,8 @@ struct TransactionPlan: Sendable {
             for query in step.guards where step.writes {
                 guard criteria.insert(query.criteria).inserted else {
                     throw FHIRFailure(
-                        400, .duplicate, "another entry writes by the same criteria"
+                        400, .duplicate,
+                        "another entry has the same criteria. Merge the two entries"
                     ).at(entry: step.entry)
                 }
             }
@@ -64,7 +65,8 @@ struct TransactionPlan: Sendable {
         for step in steps {
             guard case .keep = step.action, deleted.contains(step.identity) else { continue }
             throw FHIRFailure(
-                400, .duplicate, "\(step.identity), which it finds, is deleted by another entry"
+                400, .duplicate,
+                "\(step.identity) matches this entry's criteria, but another entry deletes it"
             ).at(entry: step.entry)
         }
         var identities: Set<String> = []

@@ -24,6 +24,7 @@ struct LocatorAPI: FHIRFacade {
     struct Call: Sendable {
         let request: FacadeRequest
         let requestID: String
+        let side: ServiceGrant.Locator.Side
         /// The ODS code for which the caller acts.
         let organisation: String
         /// The pointer types that it may use; nil for all.
@@ -32,14 +33,18 @@ struct LocatorAPI: FHIRFacade {
         func require(type: String) throws(ServiceError) {
             guard types?.contains(type) == false else { return }
             throw ServiceError(
-                .accessDenied, "The credentials for \(organisation) do not cover this pointer type")
+                .accessDenied,
+                "The credentials for \(organisation) do not cover this pointer type. It must be listed after ?type= in the scope or role spine/nrl.\(side):\(organisation)"
+            )
         }
 
         /// Decided by the id alone, so that it does not reveal whether another organisation's pointer exists.
         func requireOwn(_ id: String) throws(ServiceError) {
             guard Pointer.owner(ofID: id) != organisation else { return }
             throw ServiceError(
-                .accessDenied, "The pointer \(quoted(id)) does not belong to \(organisation)")
+                .accessDenied,
+                "The pointer \(quoted(id)) does not belong to \(organisation). It needs its custodian's ODS code, in the request's header and in the scope or role spine/nrl.producer:ODS-CODE"
+            )
         }
     }
 
@@ -134,7 +139,7 @@ struct LocatorAPI: FHIRFacade {
         }
         let coversAll = isOpen || grants.contains { $0.types == nil }
         return Call(
-            request: request, requestID: requestID, organisation: organisation,
+            request: request, requestID: requestID, side: side, organisation: organisation,
             types: coversAll ? nil : Set(grants.flatMap { $0.types ?? [] }))
     }
 }

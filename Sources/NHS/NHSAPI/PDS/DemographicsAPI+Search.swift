@@ -12,7 +12,8 @@ extension DemographicsAPI {
         let most = query.resultsMax ?? modeMax
         guard most <= modeMax else {
             throw ServiceError(
-                .invalidValue, "Application-restricted access allows only _max-results=1",
+                .invalidValue,
+                "Application-restricted access allows only _max-results=1. More results need the scope or role spine/pds.worker",
                 status: 403)
         }
         return { store, _ in

@@ -64,7 +64,9 @@ extension DemographicsAPI {
         // Before the patch is applied: the outcome of a `test` would reveal what is hidden.
         guard record.confidentiality == .unrestricted else {
             throw ServiceError(
-                .forbiddenUpdate, "Only an administrator can update a restricted patient")
+                .forbiddenUpdate,
+                "Only an administrator can update a restricted patient, \(ServiceError.administratorRight)"
+            )
         }
         guard record.version == expected else {
             throw ServiceError(

@@ -27,7 +27,7 @@ struct NumberBlocksAPI: FHIRFacade {
             guard request.grant.allowsAll([.create, .update], of: "Patient") else {
                 throw ServiceError(
                     .accessDenied,
-                    "Managing blocks needs the scope system/Patient.cu, or write access to keyspace fhir"
+                    "Managing blocks needs the scope system/Patient.cu, or write access to keyspace \(base)"
                 )
             }
             try request.requireNoQuery(.additionalProperties)

@@ -82,7 +82,9 @@ struct FieldRules {
         }
         if Self.status(new) == "2" {
             throw ServiceError(
-                .forbiddenUpdate, "Only an administrator can record a formal death notification")
+                .forbiddenUpdate,
+                "Only an administrator can record a formal death notification, \(ServiceError.administratorRight)"
+            )
         }
         guard time != nil, Self.status(new) == "1" else {
             throw PatientPatch.invalid(

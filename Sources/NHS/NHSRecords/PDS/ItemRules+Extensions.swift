@@ -20,7 +20,9 @@ extension ItemRules {
         switch item["url"]?.string ?? "" {
         case PatientShapes.removal:
             throw ServiceError(
-                .forbiddenUpdate, "Only an administrator can change the removal from registration")
+                .forbiddenUpdate,
+                "Only an administrator can change the removal from registration, \(ServiceError.administratorRight)"
+            )
         case PatientShapes.communication:
             guard let language = item.part("language")?["valueCodeableConcept"]?.firstCode else {
                 throw ServiceError(.missingValue, "Missing value - the language in '\(path)'")

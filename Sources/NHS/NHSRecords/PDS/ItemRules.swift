@@ -63,7 +63,9 @@ struct ItemRules {
             || removed.contains(where: { $0["url"]?.string == PatientShapes.removal })
         {
             throw ServiceError(
-                .forbiddenUpdate, "Only an administrator can remove this \(list.rawValue)")
+                .forbiddenUpdate,
+                "Only an administrator can remove this \(list.rawValue), \(ServiceError.administratorRight)"
+            )
         }
         let kinds = items.map(exclusiveKind)
         for kind in Set(list == .extension ? kinds : changed.map { kinds[$0] }).compactMap({ $0 })

@@ -43,12 +43,26 @@ extension FHIRService {
             (call.mode, lead) = (.all, lead ?? PartitionLayout.first)
         }
         call.namesCounted = auditsCounts(of: asked)
+        var total: Int?
+        if paging.token != nil {
+            total = settings.caches.totals.total(
+                for: .init(access, asked, revisions: token.revisions, now: token.now))
+        }
         let wantsTotal =
-            token.total == nil && token.cursors.isEmpty
-            && (isCountOnly || ["accurate", "estimate"].contains(asked.total))
+            total == nil && (isCountOnly || ["accurate", "estimate"].contains(asked.total))
         // The plan tells whether an offset has skipped any matches.
         if wantsTotal || call.namesCounted && request.prefer.explains && skipped > 0 {
             call.total = asked.total == "estimate" ? .estimate : .accurate
+        }
+        if wantsTotal, !token.cursors.isEmpty {
+            // The page leaves out the partitions that have no more results.
+            let counts = try await PartitionedSearch(
+                call, on: service, lead: lead,
+                into: MergedPage(skipping: 0, count: 0, bytesMax: limits.pageBytesMax)
+            ).replies.values
+            noteSelected(by: Array(counts))
+            total = counts.reduce(0) { $0 + $1.total }
+            call.total = .none
         }
         let search = try await PartitionedSearch(
             call, on: service, lead: lead, cursors: token.cursors,
@@ -75,13 +89,20 @@ extension FHIRService {
             return page
         }
         if !isCountOnly, paging.token == nil, skipped == 0, cursors.isEmpty {
-            token.total = asked.total == "none" ? nil : page.matches.count
-        } else if wantsTotal {
-            token.total = max(
+            total = asked.total == "none" ? nil : page.matches.count
+        } else if wantsTotal, total == nil {
+            total = max(
                 found.isEmpty ? 0 : skipped + page.matches.count,
                 replies.reduce(0) { $0 + $1.total })
         }
-        (page.total, token.revisions) = (token.total, search.service.snapshot.revisions)
+        (page.total, token.revisions) = (total, search.service.snapshot.revisions)
+        if let total, !cursors.isEmpty {
+            settings.caches.totals.remember(
+                total,
+                for: .init(
+                    access, asked, ignoring: page.ignored, revisions: token.revisions,
+                    now: token.now))
+        }
         func link(_ cursors: [Int: Search.Cursor], offset: Int) -> String {
             var linked = token
             (linked.cursors, linked.offset) = (cursors, offset)

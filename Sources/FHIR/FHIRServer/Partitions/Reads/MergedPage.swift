@@ -45,7 +45,6 @@ struct PartitionedPageToken: WireValue {
     var offset = 0
     /// The time of the first page.
     var now = 0
-    var total: Int?
 
     /// - Parameter request: identifies the base and what was asked.
     func text(for request: String) -> String {
@@ -60,7 +59,7 @@ struct PartitionedPageToken: WireValue {
                 ContinuationToken.open($0, for: Bytes(request.utf8))
             }),
             let token = try? Self(wireBytes: bytes),
-            [token.offset, token.now, token.total ?? 0].allSatisfy((0..<1 << 60).contains),
+            [token.offset, token.now].allSatisfy((0..<1 << 60).contains),
             token.cursors.keys.allSatisfy(layout.all.contains),
             token.revisions.values.allSatisfy({ $0 > .none })
         else { throw PageToken.failure }
@@ -69,12 +68,14 @@ struct PartitionedPageToken: WireValue {
 }
 
 extension PartitionedPageToken {
-    func write(to wire: inout ByteWriter) { wire.put(revisions, cursors, offset, now, total) }
+    /// Release 0.3.0 keeps the total in the last field.
+    func write(to wire: inout ByteWriter) { wire.put(revisions, cursors, offset, now, Int?.none) }
 
     init(from wire: inout ByteReader) throws {
         self.init(
             revisions: try wire.take(), cursors: try wire.take(), offset: try wire.take(),
-            now: try wire.take(), total: try wire.takeOptional())
+            now: try wire.take())
+        let _: Int? = try wire.takeOptional()
     }
 }
 

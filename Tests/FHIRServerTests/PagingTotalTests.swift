@@ -1,0 +1,54 @@
+import JSON
+import Primitives
+import Testing
+
+/// A paging link can reach a caller with other scopes, so it says nothing about the total.
+@Suite struct PagingTotalTests {
+    @Test(arguments: [false, true])
+    func eachCallerGetsItsOwnTotal(isPartitioned: Bool) async throws {
+        try await TestPartitions.$count.withValue(isPartitioned ? 4 : nil) {
+            try await withAccess(storing: []) { admin, _ in
+                for index in 0..<7 {
+                    try await admin.store(
+                        "Patient/p\(index) 'gender':'\(index < 2 ? "male" : "female")'")
+                }
+                let confined = admin.with("system/Patient.rs?gender=male", actor: "admin")
+                var next: String? = "Patient?_total=accurate&_count=2&shoe=9"
+                while let url = next {
+                    let page = try await admin.get(url)
+                    #expect(page.body["total"] == 7)
+                    next = page.link("next")
+                    for link in [next, page.link("previous")].compactMap(\.self) {
+                        // A new actor must count again, as another member does.
+                        let recounted = try await admin.with("system/*.rs", actor: link).get(link)
+                        let narrowed = try await confined.get(link)
+                        #expect(recounted.body["total"] == 7)
+                        #expect(narrowed.body["total"] == 2)
+                    }
+                }
+            }
+        }
+    }
+
+    @Test func aTokenHoldsNoTotalAndThatOfAnOlderReleaseIsDisregarded() async throws {
+        try await withAccess { admin, _ in
+            func token(_ query: String) async throws -> String {
+                let link = try await admin.get(query).link("next")
+                return String(link?.split(separator: "=").last ?? "")
+            }
+            let query = "Observation?_count=1&_total=accurate"
+            let counted = try await token(query)
+            let uncounted = try await token("Observation?_count=1")
+            #expect(counted == uncounted)
+
+            var bytes = Array(try #require(Base64.url.decode(counted.utf8)).dropLast(4))
+            var (total, checksum) = (ByteWriter(), ByteWriter())
+            total.write(Int64(5))
+            bytes.replaceSubrange(25..<33, with: total.bytes)
+            checksum.write(CRC32C.checksum(bytes))
+            let old = Base64.url.encode(bytes + checksum.bytes)
+            let page = try await admin.ada.get("\(query)&_page=\(old)")
+            #expect(page.body["total"] == 2)
+        }
+    }
+}
