@@ -1,11 +1,10 @@
 import Logging
-import NIOCore
-import NIOPosix
-import RPC
+import NIOHTTP1
 import Synchronization
 import Testing
 
 @testable import BearerTokens
+@testable import OutgoingHTTP
 
 @Suite struct KeySetThrottlingTests {
     private final class Provider: Sendable {
@@ -16,16 +15,14 @@ import Testing
     @Test func aProviderIsLeftAloneUntilItsRetryAfter() async throws {
         let provider = Provider()
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
-        let server = RPCServer(
-            methods: [:],
-            http1: { _, respond in
-                provider.requests.withLock { $0 += 1 }
-                respond(HTTP1Response(status: 429, headers: [("Retry-After", "60")]))
-            }, group: MultiThreadedEventLoopGroup.singleton, logger: logger)
-        let address = try await server.start(host: "127.0.0.1", port: 0)
         let loader = try KeySetLoader(
-            .url("http://127.0.0.1:\(address.port ?? 0)/keys"), authorities: nil, logger: logger,
-            clock: { provider.now.withLock { $0 } })
+            .url("https://id.example/keys"), authorities: nil, logger: logger,
+            clock: { provider.now.withLock { $0 } },
+            read: {
+                provider.requests.withLock { $0 += 1 }
+                throw KeySetSource.Refusal(
+                    response: HTTPExchange.Response(status: 429, headers: ["Retry-After": "60"]))
+            })
         var counts: [Int] = []
         for seconds in [0, 59, 1] {
             provider.now.withLock { $0 += .seconds(seconds) }
@@ -33,6 +30,5 @@ import Testing
             counts.append(provider.requests.withLock { $0 })
         }
         #expect(counts == [1, 1, 2])
-        await server.stop(within: .zero)
     }
 }

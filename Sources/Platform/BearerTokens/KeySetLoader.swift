@@ -31,7 +31,7 @@ final class KeySetLoader: Sendable {
     }
 
     private let source: KeySetSource
-    private let authorities: String?
+    private let read: @Sendable () async throws -> [UInt8]
     private let logger: Logger
     private let clock: @Sendable () -> ContinuousClock.Instant
     private let state = Mutex(State())
@@ -42,12 +42,15 @@ final class KeySetLoader: Sendable {
 
     /// Blocks. A file must be usable now. A URL is read later, so that a node starts without its
     /// identity provider.
+    ///
+    /// - Parameter read: replaces the reloads from `source`, for a test.
     init(
         _ source: KeySetSource, authorities: String?, logger: Logger,
-        clock: @escaping @Sendable () -> ContinuousClock.Instant
+        clock: @escaping @Sendable () -> ContinuousClock.Instant,
+        read: (@Sendable () async throws -> [UInt8])? = nil
     ) throws(BearerError) {
         self.source = source
-        self.authorities = authorities
+        self.read = read ?? { @Sendable in try await source.read(authorities: authorities) }
         self.logger = logger
         self.clock = clock
         guard case .file(let path) = source else {
@@ -103,7 +106,7 @@ final class KeySetLoader: Sendable {
 
     private func reload() async {
         do {
-            let bytes = try await source.read(authorities: authorities)
+            let bytes = try await read()
             let known = state.withLock { $0.bytes == bytes ? $0.keys?.set : nil }
             install(try known ?? KeySet(bytes), bytes)
         } catch {
