@@ -5,6 +5,7 @@ import FHIRValidation
 import HTTPTypes
 import Hummingbird
 import NIOCore
+import OutgoingHTTP
 import ResourceLimits
 import Telemetry
 
