@@ -46,7 +46,7 @@ def test_empty_value_is_a_value(binaries):
 def test_wildcard_address_needs_an_advertised_url(binaries):
     """Who listens everywhere has to say where it is found."""
     said = refusal(binaries, f"--listen-client-urls=http://0.0.0.0:{free_base_port(1)}")
-    assert "--advertise-client-urls: say" in said, said
+    assert "--advertise-client-urls is required" in said, said
 
 
 def test_lease_drift_is_bounded(binaries):

@@ -72,7 +72,7 @@ def test_terms_and_clauses_match(client):
                 ({"clauses": []}, "1 to 16 clauses"), ({"clauses": [{}]}, "alternatives"),
                 ({"clauses": [{"any_of": [{"name": b"a"}]}]}, "match that is empty"),
                 ({"clauses": [clause((b"", "exact", b"a"))]}, "a term's name"),
-                ({"clauses": GROUP, "limit": 1001}, "up to 1000"),
+                ({"clauses": GROUP, "limit": 1001}, "1 to 1000"),
                 ({"clauses": GROUP, "bytes_max": 1 << 30}, "bytes_max"),
                 ({"clauses": GROUP, "parts": 9}, "parts 9"),
                 ({"clauses": GROUP, "revision": -1}, "revision -1"),

@@ -90,7 +90,7 @@ def test_forwarded_requests_are_authorized_and_audited(site, logins, user):
         assert client.get(key, timeout=30)["count"] == 1
         assert client.records("History", {"key": key})["versions"][0]["actor"] == user.encode()
         assert failure(client.put, b"other/" + key, b"")[0] == failure(client.get, b"other")[0] == DENIED
-        denied = client.begin("Put", {"key": b"other"}, 30).exception()
+        denied = client.begin("DeleteRange", {"key": b"other"}, 30).exception()
         assert denied.details() == "etcdserver: permission denied"
         assert dict(denied.trailing_metadata())["spine-error-detail"].endswith(f"write permission on the requested keys in keyspace {RX}")
     with check(f"{user}: the permission holds in no other keyspace"):
