@@ -76,7 +76,7 @@ def test_terms_and_clauses_match(client):
                 ({"clauses": GROUP, "bytes_max": 1 << 30}, "bytes_max"),
                 ({"clauses": GROUP, "parts": 9}, "parts 9"),
                 ({"clauses": GROUP, "revision": -1}, "revision -1"),
-                ({"clauses": GROUP, "serializable": 1, "max_staleness_milliseconds": 1}, "alone")]:
+                ({"clauses": GROUP, "serializable": 1, "max_staleness_milliseconds": 1}, "not both")]:
             refused(INVALID, text, lambda: client.records("Query", fields))
 
 
