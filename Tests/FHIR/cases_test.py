@@ -104,11 +104,11 @@ def path_of(url):
 
 
 class Ward:
-    """Writes go to one node, and reads to another."""
+    """Writes go to one node, and reads to another if there are several."""
 
     def __init__(self, nodes):
         self.node = nodes[0]
-        self.writer, self.reader = fhir.Server(nodes[0].fhir, SECONDS), fhir.Server(nodes[1].fhir, SECONDS)
+        self.writer, self.reader = fhir.Server(nodes[0].fhir, SECONDS), fhir.Server(nodes[-1].fhir, SECONDS)
 
     def get(self, path):
         return body(self.reader.get(path.replace("|", "%7C")))
@@ -129,8 +129,8 @@ class Ward:
         return ids(self.get("_history?_count=1000"))
 
 
-def load(clusters, base):
-    cluster = clusters.serving().use_base(base)
+def load(clusters, base, nodes):
+    cluster = clusters.serving(nodes=nodes).use_base(base)
     ward = Ward(cluster.nodes)
     if base == "fhir":
         ward.transact("ward.json")
@@ -138,7 +138,9 @@ def load(clusters, base):
         # The ward has several patients.
         for entry in json.loads(case("ward.json"))["entry"]:
             ward.created(ward.writer.put(entry["request"]["url"], entry["resource"]))
-    return cluster
+    yield cluster
+    cluster.assert_running()
+    cluster.kill()
 
 
 @pytest.fixture(scope="module", params=BASES)
@@ -148,12 +150,12 @@ def base(request):
 
 @pytest.fixture(scope="module")
 def read_only_cluster(module_clusters, base):
-    return load(module_clusters, base)
+    yield from load(module_clusters, base, nodes=1)
 
 
 @pytest.fixture(scope="module")
 def cluster(module_clusters, base):
-    return load(module_clusters, base)
+    yield from load(module_clusters, base, nodes=3)
 
 
 @pytest.fixture

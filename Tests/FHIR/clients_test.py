@@ -1,4 +1,4 @@
-"""PyPI's `fhirclient` and `fhirpy`, unchanged, against a cluster of three nodes with strict handling."""
+"""PyPI's `fhirclient` and `fhirpy`, unchanged, against a node with strict handling."""
 
 import os
 import shutil
@@ -74,7 +74,7 @@ def cluster(module_clusters, request):
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(PACKAGES)
         patch.setenv("no_proxy", HOST)
-        yield module_clusters.serving(flags=["--fhir-handling", "strict"]).use_base(request.param)
+        yield module_clusters.serving(nodes=1, flags=["--fhir-handling", "strict"]).use_base(request.param)
 
 
 def test_fhirclient_works_unchanged(cluster):
@@ -140,7 +140,7 @@ def test_fhirpy_works_unchanged(cluster):
     from fhirpy import SyncFHIRClient
     from fhirpy.base.exceptions import MultipleResourcesFound, OperationOutcome, ResourceNotFound
 
-    base = cluster.nodes[1].fhir
+    base = cluster.nodes[0].fhir
     client = SyncFHIRClient(base, requests_config={"timeout": SECONDS})
     patients, weights = client.resources("Patient"), client.resources("Observation")
     with check("fhirpy: reads the CapabilityStatement"):

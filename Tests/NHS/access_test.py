@@ -1,5 +1,7 @@
 """PDS and the NRL with authentication on: access modes, limits, audit events and metrics (docs/reference/nhs-access.md)."""
 
+import functools
+
 import jwt
 import pytest
 from Harness.checks import check
@@ -22,7 +24,7 @@ MALE = [p.replace("/gender", "male")]
 
 class Site:
     def __init__(self, cluster):
-        self.cluster = cluster
+        self.cluster, self.token = cluster, functools.cache(self._new_token)
         harness.wait_indexed(cluster)
         self.node, self.ctl = cluster.nodes[0], Spinectl(cluster.binaries)
         for role in EVERYTHING.split():
@@ -32,7 +34,7 @@ class Site:
         Spinectl(cluster.binaries, {"SPINE_FHIR_TOKEN": self.fhir.token}).ok(
             "pds", "block", "add", pds_create.BLOCK, "--url", self.node.fhir)
 
-    def token(self, scope, subject="local", patient=None):
+    def _new_token(self, scope, subject="local", patient=None):
         return self.ctl.ok("fhir", "token", "--signing-key", self.cluster.fhir_key, "--scope", scope, "--subject", subject,
                            *(["--patient", patient] if patient else [])).stdout.strip()
 

@@ -6,9 +6,14 @@ from NHS import clients, conformance, harness
 
 
 @pytest.fixture(scope="module")
-def node(module_clusters):
-    """One node without authentication."""
-    return harness.start(module_clusters).nodes[0]
+def plain_cluster(module_clusters):
+    """One node with default flags and no authentication."""
+    return harness.start(module_clusters)
+
+
+@pytest.fixture(scope="module")
+def node(plain_cluster):
+    return plain_cluster.nodes[0]
 
 
 @pytest.fixture

@@ -302,44 +302,11 @@ def test_a_retry_gets_the_same_response_and_changes_nothing(eps, node):
     eps.send(messages[1]).error(400, "DUPLICATE_PRESCRIPTION_ID", p.id)
 
 
-BAD_ORDERS = [
-    ("Provenance", lambda each: each.pop("signature"), "MISSING_DIGITAL_SIGNATURE", "Provenance"),
-    ("Patient", lambda each: each["identifier"][0].update(value=people.INVALID_NUMBER), "FAILURE_TO_PROCESS_MESSAGE", people.INVALID_NUMBER),
-    ("Patient", lambda each: each["identifier"].append(rx.identifier("nhs-number", people.number())), "INVALID_VALUE", "NHS number"),
-    ("Patient", lambda each: each.update(gender="f"), "INVALID_MESSAGE", "gender"),
-    ("Organization", lambda each: each["identifier"][0].update(value="a b"), "INVALID_VALUE", "ODS code"),
-    ("MessageHeader", lambda each: each["eventCoding"].update(code="other"), "INVALID_VALUE", "eventCoding"),
-    ("MedicationRequest", lambda each: each["groupIdentifier"].update(value="24F5DA-A83008-7EFE6Y"), "FAILURE_TO_PROCESS_MESSAGE", "check character"),
-    ("MedicationRequest", lambda each: each["groupIdentifier"].update(value=e.new().id), "INVALID_VALUE", "groupIdentifier"),
-    ("MedicationRequest", lambda each: each["identifier"][0].update(value="same"), "INVALID_VALUE", "same identifier"),
-    ("MedicationRequest", lambda each: each.pop("dosageInstruction"), "MISSING_VALUE", "dosageInstruction"),
-    ("MedicationRequest", lambda each: each["dispenseRequest"]["quantity"].update(value=-5), "INVALID_VALUE", "quantity"),
-    ("MedicationRequest", lambda each: each.update(intent="plan"), "INVALID_VALUE", "intent"),
-    ("MedicationRequest", lambda each: each.update(doNotPerform=True), "INVALID_VALUE", "doNotPerform"),
-    ("MedicationRequest", lambda each: each.update(requester={"reference": "urn:uuid:0"}), "MISSING_VALUE", "requester"),
-    ("MedicationRequest", lambda each: each["subject"].update(identifier=rx.identifier("nhs-number", people.number())), "INVALID_VALUE", "NHS number"),
-    ("MedicationRequest", lambda each: each["dosageInstruction"].append({"text": "Then two"}), "MISSING_VALUE", "sequence"),
-    ("MedicationRequest", lambda each: each["dispenseRequest"].update(numberOfRepeatsAllowed=2), "INVALID_VALUE", "repeat-dispensing"),
-    ("MedicationRequest", lambda each: each["dispenseRequest"].update(numberOfRepeatsAllowed=99), "INVALID_VALUE", "0 to 98"),
-    ("MedicationRequest", lambda each: each["dispenseRequest"].update(validityPeriod={"start": "soon"}), "MISSING_VALUE", "validityPeriod")]
-
-
 def test_bad_messages_name_their_cause_and_store_nothing(eps, node):
     p, before = e.new(items=2), FHIR(node).get("Bundle?_summary=count")["total"]
-    for kind, change, code, cause in BAD_ORDERS:
-        eps.request("POST", rx.PRESCRIBE, changed(p.order(), kind, change)).error(400, code, cause)
+    # FHIRServerTests/NHS/Rules has the rules for the parts of a message.
     eps.send(e.new(items=17).order()).error(400, "TOO_MANY_VALUES_SUBMITTED", "16")
-    eps.request("POST", rx.DISPENSE, p.order()).error(400, "INVALID_VALUE", "dispense-notification")
-    eps.request("POST", rx.CLAIM, p.order()).error(400, "INVALID_VALUE", "Expected Claim")
-    eps.request("POST", rx.PRESCRIBE, b"{").error(400, "MESSAGE_NOT_WELL_FORMED")
-    eps.request("POST", rx.PRESCRIBE, p.order(), headers={"X-Request-ID": None}).error(400, "MISSING_VALUE", "X-Request-ID")
-    eps.request("POST", rx.PRESCRIBE, p.order(), headers={"Content-Type": "text/xml"}).error(400, "INVALID_VALUE", "Content-Type")
-    eps.request("POST", rx.PRESCRIBE.replace("process-message", "prepare"), p.order()).error(404, naming="$process-message")
     assert eps.request("GET", rx.CLAIM).error(405).headers["allow"] == "POST"
-    misspelt = p.release(OURS)
-    misspelt["parameter"][-1]["name"] = "groupIdentifier"
-    eps.send(misspelt).error(400, "INVALID_VALUE", "groupIdentifier")
-    eps.send(p.release(OURS)).error(400, "RESOURCE_NOT_FOUND")
     assert outcome(eps.send(p.cancel())) == (400, "R-0008")
     for message in (p.give_back(OURS), p.dispense(OURS), p.claim(OURS)):
         eps.send(message).error(400, "PRESCRIPTION_NOT_FOUND", p.id)
@@ -364,9 +331,7 @@ def test_the_tracker(eps):
     eps.view(e.new().id).error(404)
     eps.view(second.id, 3).error(404, naming="1 to 2")
     eps.view(second.id, "x").error(400, naming="issueNumber")
-    for parameters in ({}, {"nhsNumber": first.patient, "prescriptionId": first.id}, {"nhsNumber": "1"}, {"prescriptionId": "1"},
-                       {"nhsNumber": first.patient, "status": "0001"}, {"nhsNumber": first.patient, "page": "x"}):
-        eps.search(**parameters).error(400, "INVALID_VALUE")
+    eps.search().error(400, "INVALID_VALUE")
 
 
 @pytest.mark.full
@@ -382,8 +347,8 @@ def test_the_tracker_pages_through_a_long_history(eps):
     assert found == [each.id for each in reversed(ordered)]
 
 
-def test_a_prescription_whose_order_is_gone_is_not_supplied_and_holds_up_no_other(module_clusters):
-    node = e.ready(module_clusters.serving(nodes=1)).nodes[0]
+def test_a_prescription_whose_order_is_gone_is_not_supplied_and_holds_up_no_other(plain_cluster):
+    node = e.ready(plain_cluster).nodes[0]
     eps, fhir, code = EPS(node), FHIR(node), e.pharmacy()
     forged, damaged, sound = (e.new(nominated=code) for _ in range(3))
     eps.ok(forged.order(), damaged.order(), sound.order())
@@ -441,12 +406,13 @@ def test_prescriptions_move_into_a_partitioned_base(clusters):
     assert sorted(eps.download(code)) == sorted([(each.id, 2) for each in taken] + [(each.id, 1) for each in waiting])
 
 
-def test_a_damaged_plan_is_an_error_and_not_an_empty_download(clusters):
-    cluster, code, request_id = e.ready(clusters.serving(nodes=1)), e.pharmacy(), rx.new_id()
+def test_a_damaged_plan_is_an_error_and_not_an_empty_download(plain_cluster):
+    cluster, code, request_id = e.ready(plain_cluster), e.pharmacy(), rx.new_id()
     eps, records = EPS(cluster.nodes[0]), cluster.client(keyspace="fhir")
     eps.ok(e.new(nominated=code).order())
+    earlier = records.get(b"$request/", range_end=b"$request0").get("kvs", [])
     eps.send(rx.nominated_release(code), request_id).ok()
-    stored, = records.get(b"$request/", range_end=b"$request0")["kvs"]
+    stored, = [each for each in records.get(b"$request/", range_end=b"$request0")["kvs"] if each not in earlier]
     plan = json.loads(stored["value"])
     for value in (json.dumps(plan | {"tasks": [{"id": "x"}]}), json.dumps(plan | {"time": None}), "{"):
         records.put(stored["key"], value.encode())

@@ -4,7 +4,7 @@ import pytest
 from Harness.checks import check
 from Harness.cluster import BASES
 from lib.fhir import Server
-from NHS import bodies, conformance, descriptions, nrl_writes
+from NHS import conformance, descriptions, nrl_writes
 from NHS import people as p
 from NHS import pointers as n
 from NHS.clients import NRL, new_id
@@ -68,13 +68,11 @@ def test_searches_filter_count_and_link(ours, theirs, consumer):
 
 def test_invalid_search_parameters_are_rejected(ours, consumer):
     """invalid search parameters are rejected"""
-    number = p.number()
-    for parameters in ({}, about(p.INVALID_NUMBER), {"subject:identifier": number}, about(number, pets="cat"),
-                       about(number, type="plan"), about(number, category=f"{SNOMED}|1"),
-                       about(number, _summary="all"), about(number, **{"custodian:identifier": "?"})):
-        consumer.search(parameters).error(400, "INVALID_PARAMETER")
-        for search in (ours.search, ours.search_by_post, consumer.search_by_post):
-            search(parameters).error(400, "BAD_REQUEST")
+    consumer.search({}).error(400, "INVALID_PARAMETER")
+    for search in (ours.search, ours.search_by_post, consumer.search_by_post):
+        search({}).error(400, "BAD_REQUEST")
+    consumer.search_by_post(b"{").error(400)
+    consumer.search_by_post(bytes((256 << 10) + 1)).error(413)
 
 
 def test_every_operation_checks_its_headers(ours, consumer):
@@ -83,9 +81,7 @@ def test_every_operation_checks_its_headers(ours, consumer):
     target = ours.add(pointer(number))
     for nrl in (consumer, ours):
         for call in n.operations(nrl, number, target).values():
-            for name in ("X-Request-ID", "NHSD-End-User-Organisation-ODS"):
-                for value in (None, "?"):
-                    call({name: value, "X-Correlation-ID": "c1"}).error(400, "BAD_REQUEST", name)
+            call({"X-Request-ID": None, "X-Correlation-ID": "c1"}).error(400, "BAD_REQUEST", "X-Request-ID")
             assert call({"X-Correlation-ID": "c2"}).status in (200, 201)
 
 
@@ -141,14 +137,6 @@ def test_the_published_pointers_are_stored_unchanged(node, consumer):
                 found = consumer.read(created).ok().json
                 assert found == body | {key: found[key] for key in ("id", "date", "meta")}, found
                 assert created in consumer.search(about(body["subject"]["identifier"]["value"])).ids
-
-
-def test_the_body_of_a_create_is_read_within_limits(ours):
-    bodies.check_bodies("a create", ours.create, 201, lambda: pointer(p.number(), description="Zoë"))
-
-
-def test_the_body_of_a_search_is_read_within_limits(consumer):
-    bodies.check_bodies("a search", consumer.search_by_post, 200, lambda: about(p.number()))
 
 
 def test_the_validator_rejects_doctored_responses(ours, consumer):

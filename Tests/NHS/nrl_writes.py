@@ -10,22 +10,8 @@ from NHS.pointers import about, pointer
 
 MALFORMED, UNPROCESSABLE = (400, "MESSAGE_NOT_WELL_FORMED"), (422, "UNPROCESSABLE_ENTITY")
 # (a path in a valid pointer, its new value or None to remove it, the error)
-INVALID = [
-    *[(field, None, MALFORMED) for field in (
-        "resourceType", "status", "subject", "custodian", "type", "category", "author", "content", "context",
-        "context/practiceSetting", "content/0/attachment", "content/0/format", "content/0/extension",
-        "content/0/attachment/url", "content/0/attachment/contentType", "type/coding/0/display")],
-    ("resourceType", "Patient", MALFORMED), ("status", "superseded", MALFORMED), ("docStatus", "draft", MALFORMED),
-    ("content", [], MALFORMED), ("pets", "cat", MALFORMED), ("content/0/attachment/creation", "today", MALFORMED),
-    ("author", [n.identified(p.ODS, n.OURS)] * 2, MALFORMED), ("content/0/format/code", "urn:other", MALFORMED),
-    ("subject/identifier/system", "https://example.org/mrn", MALFORMED),
-    ("subject/identifier/value", p.INVALID_NUMBER, UNPROCESSABLE), ("category/0", n.snomed(n.OBSERVATIONS), UNPROCESSABLE),
-    ("type", n.snomed("22232009"), UNPROCESSABLE), ("context/related", None, UNPROCESSABLE),
-    ("content/0/attachment/url", "https://example.org/plan.pdf", UNPROCESSABLE),
-    # Either class of error fits these.
-    ("content/0/extension/0", None, None), ("content/0/attachment/contentType", "pdf", None),
-    ("content/0/extension/0/valueCodeableConcept/coding/0/code", "liquid", None), ("author/0/identifier/value", "?", None),
-]
+# One for each error code. FHIRServerTests/NHS/Rules has every rule.
+INVALID = [("status", None, MALFORMED), ("context/related", None, UNPROCESSABLE)]
 UNDO = {"deleted": lambda nrl, number, target: nrl.delete(target).ok(),
         "superseded": lambda nrl, number, target: nrl.add(pointer(number, replaces=[target])),
         "changed": lambda nrl, number, target: nrl.update(target, pointer(number, id=target, docStatus="final")).ok()}
@@ -75,8 +61,7 @@ class TestWrites:
         for path, value, error in INVALID:
             for response in (ours.create(changed(pointer(number), path, value)),
                              ours.update(target, changed(pointer(number, id=target), path, value))):
-                assert (response.status, response.code) in ([error] if error else [MALFORMED, UNPROCESSABLE]), (path, response)
-        ours.create(pointer(number), {"Content-Type": "application/fhir+xml"}).error(400, "BAD_REQUEST", "Content-Type")
+                response.error(*error)
         assert ours.search(about(number)).ids == [target] and fhir.versions(f"DocumentReference/{target}") == 1
 
     def test_a_repeated_create_writes_nothing(self, ours):

@@ -62,24 +62,22 @@ def test_each_description_is_valid_openapi(node, documents):
                 assert [name for place, name in parameters if place == "path"] == re.findall(r"{(.*?)}", path), path
 
 
-def test_exactly_the_described_methods_are_routed(clusters, documents):
+def test_exactly_the_described_methods_are_routed(plain_cluster, node, documents):
     """The metrics name the operation to which a request was routed, whatever its outcome."""
-    cluster = clusters.serving(nodes=1)
-    node = cluster.nodes[0]
-
     def routed():
-        text = cluster.get(f"{node.client}/metrics", 30).decode()
+        text = plain_cluster.get(f"{node.client}/metrics", 30).decode()
         rows = re.findall(r'(?m)^spine_fhir_requests_total{interaction="([^"]*)".*} (\d+)$', text)
         return sum(int(count) for name, count in rows if name != "other")
 
+    count = routed()
     for mount, document in documents.items():
         for path, methods in document["paths"].items():
             found = set()
             for method in METHODS:
-                before = routed()
                 response = send(node, method, mount + re.sub(r"{.*?}", "9990000026", path))
                 assert response.status < 500, (method, mount, path, response)
-                found |= {method.lower()} if routed() > before else set()
+                before, count = count, routed()
+                found |= {method.lower()} if count > before else set()
             assert found == set(methods), mount + path
 
 

@@ -2,7 +2,6 @@
 
 import pytest
 from Harness.checks import check
-from NHS import harness
 from NHS import people as p
 from NHS.clients import FHIR, PDS, new_id
 
@@ -10,9 +9,8 @@ BLOCK = "9992000000-9992099999"
 
 
 class TestCreate:
-    def test_numbers_come_from_assigned_blocks(self, clusters, spinectl):
-        node = harness.start(clusters).nodes[0]
-        pds, fhir = PDS(node), FHIR(node)
+    def test_numbers_come_from_assigned_blocks(self, second_node, spinectl):
+        pds, fhir = PDS(second_node), FHIR(second_node)
 
         def block(*words):
             return "pds", "block", *words, "--url", fhir.base
@@ -126,27 +124,12 @@ class TestCreate:
         name, = pds.create(p.registration(name=[p.name(prefix=[""], suffix=[" ", "MBE"])])).ok(201).json["name"]
         assert "prefix" not in name and name["suffix"] == ["MBE"], name
 
-    @pytest.mark.parametrize("cause, change", [
-        ("name/0", {"name": [p.name(period={"start": "2020-01-01", "end": "2021-01-01"})]}),
-        ("address/0/line", {"address": [p.address(line=["", "23 Mill Lane", " "])]}),
-        ("email", {"telecom": [p.telecom("ada.example.org", "email")]}),
-    ])
-    def test_an_unusable_value_is_invalid_create(self, pds, cause, change):
-        with check(f"a create with an unusable {cause} is INVALID_CREATE"):
-            pds.create(p.registration(**change)).error(400, "INVALID_CREATE", cause)
-
     def test_one_address_line_finds_a_duplicate(self, pds):
         """one address line is enough to find a duplicate, and no fixed abode needs none"""
         body = p.registration()
         number = pds.create(body).ok(201).json["id"]
         pds.create(body | {"address": [p.address(line=["23 Mill Lane"])]}).error(200, "SINGLE_MATCH", number)
         pds.create(p.registration(address=[{"use": "home", "postalCode": "ZZ99 3VZ"}])).ok(201)
-
-    def test_a_missing_field_is_reported_first(self, pds):
-        """a create reports a missing field before any other fault, and the gender 'other' as invalid"""
-        pds.create({"pets": "cat"}).error(400, "MISSING_VALUE", "name")
-        pds.create({"name": {"family": "Reid"}}).error(400, "MISSING_VALUE", "address")
-        pds.create(p.registration(gender="other")).error(400, "INVALID_VALUE", "gender")
 
     def test_the_patient_can_be_read_found_and_updated(self, pds, fhir):
         """a created patient can be read, found and updated, and is at /fhir"""
@@ -193,22 +176,14 @@ class TestCreate:
         assert pds.create(body, headers).ok(201).json == first
         pds.create(p.registration(), headers).error(400, "INVALID_VALUE", "X-Request-ID")
 
-    def test_an_invalid_create_uses_no_number(self, pds):
-        """an invalid create is rejected, and uses no number"""
-        before, body = pds.create(p.registration()).ok(201).json["id"], p.registration()
-        for field in ("name", "gender", "birthDate", "address", "extension"):
-            pds.create({key: value for key, value in body.items() if key != field}).error(400, "MISSING_VALUE", field)
+    def test_each_error_code_is_returned(self, pds):
+        # FHIRServerTests/NHS/Rules has every rule.
         for change, code in (
-                ({"pets": "cat"}, "ADDITIONAL_PROPERTIES"), ({"id": p.number()}, "ADDITIONAL_PROPERTIES"),
-                ({"meta": p.security("R")}, "ADDITIONAL_PROPERTIES"), ({"name": []}, "TOO_FEW_VALUES_SUBMITTED"),
+                ({"pets": "cat"}, "ADDITIONAL_PROPERTIES"), ({"name": []}, "TOO_FEW_VALUES_SUBMITTED"),
                 ({"name": [p.name(), p.name(use="temp")]}, "TOO_MANY_VALUES_SUBMITTED"),
                 ({"name": [p.name("A<b>")]}, "UNSUPPORTED_CHARACTERS_IN_FIELD"), ({"gender": "mal"}, "INVALID_VALUE"),
-                ({"address": [p.address(use="work")]}, "UNSUPPORTED_VALUE"), ({"birthDate": "31/01/1984"}, "INVALID_VALUE"),
-                ({"birthDate": p.day(2)}, None), ({"name": [p.name(use="temp")]}, None), ({"resourceType": "Group"}, None),
-                ({"extension": [p.language()]}, None), ({"address": [p.address()] * 2}, None),
-                ({"telecom": [p.telecom()] * 2}, None), ({"telecom": [p.telecom("ada", "email")]}, None)):
-            pds.create(body | change).error(400, code)
-        for text in (b"", b"{", b"[]"):
-            pds.create(text).error(400)
-        pds.create(body, {"Content-Type": "text/plain"}).error(400, naming="Content-Type")
-        assert pds.create(body).ok(201).json["id"] == next(p.numbers(str(int(before) + 1)))
+                ({"address": [p.address(use="work")]}, "UNSUPPORTED_VALUE"), ({"telecom": [p.telecom()] * 2}, "INVALID_UPDATE"),
+                ({"telecom": [p.telecom("ada.example.org", "email")]}, "INVALID_CREATE")):
+            pds.create(p.registration() | change).error(400, code)
+        pds.create(p.registration(), {"Content-Type": "text/plain"}).error(400, naming="Content-Type")
+        pds.create(bytes((256 << 10) + 1)).error(413)

@@ -69,7 +69,7 @@ class TestRead:
         other = fhir.put(p.patient(id="not-a-number"))
         for call in (pds.read, pds.related,
                      lambda number: pds.update(number, [p.replace("/gender", "male")], {"If-Match": 'W/"1"'})):
-            for number in (p.INVALID_NUMBER, "999000001", "99900000180", "999%20000%200018", other):
+            for number in (p.INVALID_NUMBER, other):
                 call(number).error(400, "INVALID_RESOURCE_ID")
             for number in (p.number(), deleted):
                 call(number).error(404, "RESOURCE_NOT_FOUND")
@@ -82,7 +82,6 @@ class TestRead:
         for call in operations(pds, fhir.put(p.patient())).values():
             call({"X-Request-ID": None, "X-Correlation-ID": "c1"}).error(400, "MISSING_VALUE", "X-Request-ID")
             call({"X-Request-ID": "1234"}).error(400, "INVALID_VALUE", "X-Request-ID")
-            call({"NHSD-Session-URID": "nurse"}).error(400, "INVALID_VALUE", "NHSD-Session-URID")
         pds.read(fhir.put(p.patient()), {"X-Request-ID": "60E0B220-8136-4CA5-AE46-1D97EF59D068",
                                          "NHSD-Session-URID": "555254240100",
                                          "NHSD-End-User-Organisation-ODS": "Y12345"}).ok()

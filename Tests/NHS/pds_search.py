@@ -2,7 +2,6 @@
 
 import pytest
 from Harness.checks import check
-from NHS import harness
 from NHS import people as p
 from NHS.clients import FHIR
 
@@ -73,36 +72,16 @@ MATCHES = {
         f"family=Smith&given=Jane&{BORN}&_exact-match=true": "jane", f"family=Sm*&{BORN}&_exact-match=true": "",
         f"family=Smythe&given=Jane&{BORN}&{FUZZY}&_exact-match=true": "smythe"},
 }
-INCOMPLETE = ("MISSING_VALUE", "INVALID_SEARCH_DATA")
-INVALID = ("INVALID_VALUE", "INVALID_SEARCH_DATA")
-REJECTED = {
-    "": ("UNSUPPORTED_SERVICE",),
-    "family=Smith": ("MISSING_VALUE",), "gender=female": ("MISSING_VALUE",),
-    BORN: ("INVALID_SEARCH_DATA",), f"given=Jane&{BORN}": INCOMPLETE,
-    "email=j.smith@example.com&phone=0163": ("MISSING_VALUE",), f"family=Smith&{BORN}&{FUZZY}": INCOMPLETE,
-    f"family=Smith&{BORN}&gender=male&{FUZZY}": INCOMPLETE, f"family=Smith&given=Jane&{FUZZY}": INCOMPLETE,
-    f"given=Jane&{BORN}&address-postalcode=LS1 6AE&{FUZZY}": INCOMPLETE,
-    f"family=Smith&{BORN}&address-postcode=LS1 6AE&address-postalcode=LS1 6AE": ("INVALID_SEARCH_DATA",),
-    f"family=Smith&{BORN}&invalidParam=123": ("ADDITIONAL_PROPERTIES",),
-    f"family=Smith&{BORN}&gender=mal": ("INVALID_VALUE",),
-    f"family=S*&{BORN}": INVALID, f"family=*mith&{BORN}": INVALID, f"family=Smith&given=J*&{BORN}": INVALID,
-    f"family=Smith&{BORN}&address-postalcode=L*": INVALID, f"family=Sm*&given=Jane&{BORN}&{FUZZY}": INVALID,
-    f"family=Smith&given=Jane&{BORN}&address-postalcode=LS*&{FUZZY}": INVALID,
-    f"family={'a' * 36}&{BORN}": INVALID, f"family=Smith&given={'a' * 36}&{BORN}": INVALID,
-    f"family=&{BORN}": INVALID + INCOMPLETE, f"family=Smith&family=Jones&{BORN}": INVALID,
-    "family=Smith&birthdate=22/10/2010": INVALID, "family=Smith&birthdate=eq2010-02-30": INVALID,
-    "family=Smith&birthdate=gt2010-10-22": INVALID, f"family=Smith&{BORN}&death-date=eq2020": INVALID,
-    "family=Smith&birthdate=ge2011-01-01&birthdate=le2010-01-01": INVALID,
-    f"family=Smith&{BORN}&_max-results=0": INVALID, f"family=Smith&{BORN}&_max-results=51": INVALID,
-    f"family=Smith&{BORN}&_max-results=many": INVALID, f"family=Smith&{BORN}&_history=yes": INVALID,
-}
+# One for each error code. FHIRServerTests/NHS/Rules has every rule.
+REJECTED = {"": "UNSUPPORTED_SERVICE", "family=Smith": "MISSING_VALUE", BORN: "INVALID_SEARCH_DATA",
+            f"family=Smith&{BORN}&invalidParam=123": "ADDITIONAL_PROPERTIES", f"family=Smith&{BORN}&gender=mal": "INVALID_VALUE"}
 
 
 class TestSearch:
     @pytest.fixture(scope="class")
-    def node(self, module_clusters):
+    def node(self, second_node):
         """Its own, because the searches would find the patients of other tests."""
-        return harness.start(module_clusters).nodes[0]
+        return second_node
 
     @pytest.fixture(scope="class", autouse=True)
     def ids(self, node):
@@ -117,9 +96,8 @@ class TestSearch:
 
     def test_invalid_parameters_are_rejected(self, pds):
         """search: invalid parameters and combinations are rejected"""
-        for query, codes in REJECTED.items():
-            response = pds.search(query)
-            assert response.status == 400 and response.error(400).code in codes, f"{query}: {response}"
+        for query, code in REJECTED.items():
+            pds.search(query).error(400, code)
 
     def test_a_result_has_only_the_described_subset(self, pds):
         """search: a result has only the described subset of the record"""

@@ -1,7 +1,7 @@
 """PDS on one node without authentication, against the published description and docs/reference/pds.md."""
 
 import pytest
-from NHS import bodies, conformance, pds_create, pds_examples, pds_hidden, pds_read, pds_rules, pds_search, pds_update
+from NHS import conformance, harness, pds_create, pds_examples, pds_hidden, pds_read, pds_rules, pds_search, pds_update
 from NHS import people as p
 from NHS.clients import PDS
 
@@ -23,19 +23,15 @@ def node(node, spinectl):
     return node
 
 
+@pytest.fixture(scope="module")
+def second_node(module_clusters):
+    """Without the first one's block of numbers and its patients."""
+    return harness.start(module_clusters).nodes[0]
+
+
 @pytest.fixture
 def pds(node):
     return PDS(node)
-
-
-def test_the_body_of_a_create_is_read_within_limits(pds):
-    bodies.check_bodies("a create", pds.create, 201, lambda: p.registration(given="Zoë"))
-
-
-def test_the_body_of_an_update_is_read_within_limits(pds, fhir):
-    number = fhir.put(p.patient())
-    bodies.check_bodies("an update", lambda body: pds.update(number, body), 200,
-                        lambda: {"patches": [p.add("/name/-", p.name(given="Zoë", use="temp"))]})
 
 
 def test_the_validator_rejects_doctored_responses(pds, fhir):

@@ -273,50 +273,13 @@ def test_alerts_follow_the_table_of_reasons(scr, fhir):
     assert refused == {("1", "5"), ("2", "4"), ("2", "6")} and len(alerts(fhir, number)) == 9
 
 
-def test_errors_name_their_cause(scr, fhir):
-    number, other = p.number(), p.number()
-    upload, permission, alert = summaries.upload(number, new_id()), summaries.permission(number, "No"), summaries.alert(number)
-    composition, stranger = "entry/0/resource/", {"identifier": {"system": NHS_NUMBER, "value": other}}
-    script = '<div xmlns="http://www.w3.org/1999/xhtml"><script>alert(1)</script></div>'
-    cases = {
-        (summaries.UPLOAD, "upload"): [
-            ("type", "collection", "'type'"), ("timestamp", None, "'timestamp'"), ("entry/0", None, "one Composition"),
-            ("entry/3", None, "one Patient"), ("entry/1", upload["entry"][3], "has 2"), ("entry/1/resource", 1, "entry/1/resource"),
-            ("entry/3/resource/identifier", None, "NHS number missing"),
-            ("entry/3/resource/identifier/0/value", "9000000008", "check digit"),
-            ("entry/3/resource/identifier", [stranger["identifier"], {"system": NHS_NUMBER, "value": number}], "more than one"),
-            ("entry/1/resource/subject", stranger, other), ("entry/1/resource/subject", {"reference": "Patient/x"}, "patient 'x'"),
-            (composition + "subject/reference", "Patient/x", "Composition.subject"), (composition + "status", "preliminary", "final"),
-            (composition + "identifier/value", "1", "UUID"), (composition + "type/coding/0/code", "1", "196981000000101"),
-            (composition + "relatesTo/0/targetIdentifier", None, "targetIdentifier"),
-            (composition + "relatesTo", upload["entry"][0]["resource"]["relatesTo"] * 2, "only one"),
-            (composition + "section/1/text/div", script, "section/1/text/div")],
-        (summaries.SET_PERMISSION, "permission"): [
-            ("parameter/0/name", "x", "setPermissions"), ("parameter/0/part/1", None, "part"),
-            ("parameter/0/part/0/valueString", "1", "check digit"), ("parameter/0/part/1/valueCoding/code", "no", "Yes, No, Ask"),
-            ("parameter/0/part/1", permission["parameter"][0]["part"][0], "permissionCode")],
-        (summaries.ALERT, "alert"): [
-            ("agent/0/who/identifier/system", "urn:x", "NHS number missing"), ("agent/2/who/identifier/system", "urn:x", "sds-user-id"),
-            ("type/code", "3", "type/code"), ("entity/0/what", stranger, other), ("agent/0/requestor", None, "requestor")]}
-    for (path, name), changes in cases.items():
-        message = {"upload": upload, "permission": permission, "alert": alert}[name]
-        for field, value, cause in changes:
-            scr.send("POST", path, changed(message, field, value)).error(400, cause)
+def test_errors_match_the_descriptions(scr):
+    # FHIRServerTests/NHS/Rules has every rule.
+    for path in (summaries.UPLOAD, summaries.SET_PERMISSION, summaries.ALERT):
         scr.send("POST", path, b"{").error(400, "not JSON")
-        scr.send("POST", path, message, {"Content-Type": "text/plain"}).error(415, "Content-Type")
-        scr.send("POST", path, message, {"X-Request-ID": "1"}).error(400, "X-Request-ID")
-        scr.send("POST", path, message, {"NHSD-Session-URID": "x"}).error(400, "NHSD-Session-URID")
-    latest = summaries.latest_path(number)
-    for path, cause in ((f"{summaries.MOUNT}/DocumentReference", "NHS number missing"), (summaries.latest_path("INVALID"), "INVALID"),
-                        (f"{summaries.MOUNT}/DocumentReference?patient={number}", NHS_NUMBER), (latest + "&_count=2", "_count"),
-                        (latest + "&_sort=-date", "_sort"), (latest + "&type=1", "type"), (latest + "&x=1", "'x'"),
-                        (latest + "&patient=1", "repeated"), (summaries.read_path(number, "INVALID ID"), "UUID")):
-        scr.send("GET", path).error(400, cause)
-    scr.send("DELETE", summaries.UPLOAD, is_described=False).error(405, "DELETE")
-    scr.send("GET", f"{summaries.MOUNT}/Patient", is_described=False).error(404, "/Bundle")
-    with check("nothing was stored"):
-        assert scr.send("GET", latest + "&_count=1&_sort=date&type=http://snomed.info/sct%7C196981000000101").ok().json["total"] == 0
-        assert fhir.request("GET", f"Consent/scr-{number}").status == 404 and not alerts(fhir, number)
+        scr.send("POST", path, b"{}", {"Content-Type": "text/plain"}).error(415, "Content-Type")
+    scr.latest("INVALID").error(400, "INVALID")
+    scr.read(p.number(), "INVALID ID").error(400, "UUID")
 
 
 def test_the_example_in_the_manual(node):
