@@ -1,8 +1,8 @@
 """Writes the fixtures of stored_data_test.py with the binaries of a release.
 
-    /usr/bin/python3 Tests/Compatibility/make_fixtures.py --bin DIR
+    /usr/bin/python3 Tests/Compatibility/make_fixtures.py --bin DIR VERSION
 
-DIR holds `spined` and `spinectl` built from 998d1de or 960c5a2. The fixtures stand for data that users already have:
+DIR holds `spined` and `spinectl` of that release. The fixtures stand for data that users already have:
 regenerate them to add content, never to make a failing test pass. All patients are invented.
 """
 
@@ -17,9 +17,11 @@ import time
 from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2] / name) for name in ("Cluster", "Tests")]
+from Compatibility.care_writer import FLAGS, CareWriter
+from Compatibility.releases import RELEASES, Release
 from Compatibility.service_writer import USERS, ServiceWriter
-from Compatibility.stored_data import FIXTURES, SECONDS, Json, read_contents, session_write
-from Compatibility.stored_services import read_audit_log, read_services, restore_offline
+from Compatibility.stored_data import SECONDS, Json, read_contents, session_write
+from Compatibility.stored_services import ctl_json, read_audit_log, read_services, restore_offline
 from lib import auth, backups, fhir, processes, records, recovery
 from lib.cluster import LocalCluster, Node
 from lib.secured import SecuredCluster
@@ -184,6 +186,8 @@ def write_in_two_starts(cluster: LocalCluster, writer: Writer, services: Service
     cluster.wait_serving()
     flushed = state_files(writer.node)
     assert any(file.endswith(".sst") for file in flushed), flushed
+    if services:
+        writer.token = services.cluster.login("root")
     writer.connect()
     write_logged(writer)
     if services:
@@ -212,20 +216,35 @@ def make_first(binaries: Path, scratch: Path, fixtures: Path) -> Json:
     return {"plan": plan, "contents": contents}
 
 
-def make_secured(binaries: Path, scratch: Path, fixtures: Path) -> Json:
-    """0.2.0: an encrypted data directory, its sealed repository, and the release's offline restore of that."""
+def write_drill_report(cluster: SecuredCluster, identity: Path) -> str:
+    """Returns its signer."""
+    cluster.ctl("root").ok("drill", "run", "--repository", "/proc/self/cwd/repository", "--identity", identity, "--report-dir", "report")
+    return str(cluster.ctl("root").json("drill", "verify", "report")["signer"])
+
+
+def make_secured(binaries: Path, scratch: Path, release: Release) -> Json:
+    """From 0.2.0: an encrypted data directory, its sealed repository, and the release's offline restore of that."""
     os.chdir(scratch)  # the repository's path is stored, so it is given relative to the server's working directory
-    cluster = SecuredCluster(scratch, binaries, tls=False, nodes=1, token="fixture")
+    fixtures, has_care = release.folder, release.level >= 3
+    cluster = SecuredCluster(scratch, binaries, tls=False, nodes=1, token="fixture", flags=FLAGS if has_care else ())
     node, identity = cluster.nodes[0], cluster.secrets / "identity.txt"
     cluster.start()
     cluster.wait_serving()
+    processes.wait_until(f"cluster level {release.level}",
+                         lambda: ctl_json(cluster, "upgrade", "status")["level"] == release.level, SECONDS)
     cluster.enable_access_control(USERS, two_person=False)
-    services = ServiceWriter(cluster, "/proc/self/cwd/repository", backups.make_identity(identity))
+    services = (CareWriter if has_care else ServiceWriter)(cluster, "/proc/self/cwd/repository", backups.make_identity(identity))
     token = cluster.login("root")
     plan = write_in_two_starts(cluster, Writer(node, token), services) | services.finish()
-    contents = read_contents(node, plan, token) | read_services(cluster, plan)
+    contents = read_contents(node, plan, cluster.login("root")) | read_services(cluster, plan)
     audit = read_audit_log(cluster, scratch / "repository")
+    if has_care:
+        ctl_json(cluster, "snapshot", "create", "point")
     crash(cluster, plan)
+    if has_care:
+        plan["report signer"] = write_drill_report(cluster, identity)
+        archive(scratch / "point", fixtures / "recovery-point.tar.xz", scratch)
+        archive(scratch / "report", fixtures / "drill-report.tar.xz", scratch)
     restored = scratch / "restored" / "data"
     restored.parent.mkdir()
     restore_offline(cluster, scratch / "repository", restored)
@@ -239,17 +258,20 @@ def make_secured(binaries: Path, scratch: Path, fixtures: Path) -> Json:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", type=Path, required=True, help="the binaries of the release")
-    binaries = parser.parse_args().bin.resolve()
+    parser.add_argument("version", choices=RELEASES)
+    options = parser.parse_args()
+    binaries, release = options.bin.resolve(), RELEASES[options.version]
     processes.exit_on_signals()
     version = recovery.spinectl(binaries / "spined", "--version").split()[1].removesuffix("-dev")
-    if version not in FIXTURES:
-        sys.exit(f"{binaries} holds spined {version}; there are fixtures of {' and '.join(FIXTURES)}")
-    FIXTURES[version].mkdir(exist_ok=True)
+    # 0.3.0 calls itself 0.2.0, and is recognised by its cluster level.
+    if version != {"0.3.0": "0.2.0"}.get(release.version, release.version):
+        sys.exit(f"{binaries} holds spined {version}, not {release.version}")
+    release.folder.mkdir(exist_ok=True)
     with processes.scratch() as name:
-        made = (make_first if version == "0.1.0" else make_secured)(binaries, Path(name), FIXTURES[version])
+        made = make_secured(binaries, Path(name), release) if release.level > 1 else make_first(binaries, Path(name), release.folder)
         expected = json.dumps({"written at": int(time.time())} | made, indent=1)
         assert Path(name).name not in expected, "the responses contain a path of this machine"
-    (FIXTURES[version] / "expected.json.xz").write_bytes(lzma.compress(expected.encode()))
+    (release.folder / "expected.json.xz").write_bytes(lzma.compress(expected.encode()))
 
 
 if __name__ == "__main__":

@@ -2,15 +2,12 @@
 
 import json
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import grpc
 from lib import auth, fhir, records
 from lib.cluster import Node
 
-# The fixtures of each release, in a folder named after its commit.
-FIXTURES = {"0.1.0": Path(__file__).resolve().parent / "998d1de", "0.2.0": Path(__file__).resolve().parent / "960c5a2"}
 SECONDS = 30  # the deadline of one request
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 QUERIES = {

@@ -1,4 +1,4 @@
-"""This build opens the data directories and restores the backups that releases 0.1.0 (998d1de) and 0.2.0 (960c5a2) wrote.
+"""This build opens the data directories and restores the backups that each release wrote.
 
 make_fixtures.py wrote them, and each release's responses: `xzcat 998d1de/expected.json.xz` shows them.
 """
@@ -11,7 +11,9 @@ import time
 from pathlib import Path
 
 import pytest
-from Compatibility.stored_data import FIXTURES, SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
+from Compatibility.releases import RELEASES
+from Compatibility.stored_care import read_care, send
+from Compatibility.stored_data import SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
 from Compatibility.stored_services import (
     audit_entries,
     ctl_json,
@@ -25,7 +27,7 @@ from Harness.checks import check
 from lib import auth, fhir, records, reindexing
 from lib.secured import SecuredCluster
 
-SECURED = [release for release in FIXTURES if release != "0.1.0"]
+SECURED = [release for release in RELEASES if release != "0.1.0"]
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).
 NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds", "logins")
 # Searches that release 0.1.0 could not run, and their matches. Deleted resources and old versions do not match.
@@ -75,13 +77,13 @@ class Site:
     """One node, on random ports. A single member never dials the peer URL that its data directory remembers."""
 
     def __init__(self, clusters, release, title):
-        self.title, self.fixtures = f"{release} {title}", FIXTURES[release]
+        self.title, self.fixtures = f"{release} {title}", RELEASES[release].folder
         written = json.loads(lzma.decompress((self.fixtures / "expected.json.xz").read_bytes()))
         self.plan, self.expected, self.audit = written["plan"], written["contents"], written.get("audit")
         sort_matches(self.expected["FHIR searches"])
         clock = set_clock(clusters.folder / "clock", written["written at"] + 86400)
         self.is_secured = release in SECURED
-        options = {"nodes": 1, "wrap": lambda node: clock, "flags": ["--disk-reserve-bytes", "0"]}
+        options = {"nodes": 1, "wrap": lambda node: clock, "flags": ["--disk-reserve-bytes", "0", *self.plan.get("flags", [])]}
         if self.is_secured:
             self.cluster = clusters.new(SecuredCluster, tls=False, **options)
             unpack(self.fixtures / "test-only-keys.tar.xz", self.cluster.folder)
@@ -183,7 +185,9 @@ def check_audit_log(site, audit, *source):
     with check(f"{site.title}: the audit log verifies against the old checkpoint, and has the old entries"):
         trust = ["--signer", audit["signer"], "--checkpoint", audit["checkpoint"], *source]
         assert ctl_json(site.cluster, "audit", "verify", *trust)["ok"]
-        expect_same(audit["entries"], audit_entries(site.cluster, audit["block"], *source))
+        # Each chain of an audit group numbers its own blocks, so new entries can have low numbers.
+        last = max(entry["time"] for entry in audit["entries"])
+        expect_same(audit["entries"], [entry for entry in audit_entries(site.cluster, audit["block"], *source) if entry["time"] <= last])
 
 
 def check_old_requests(site, expected):
@@ -192,6 +196,19 @@ def check_old_requests(site, expected):
             response = national(site.cluster, "POST", request["path"], request["body"], request["id"], site.token)
             assert response.status == 201 and request["created"] in f"{response.headers}{response.body}", response
         expect_same(expected, {path: national_get(site.cluster, path, site.token) for path in expected})
+
+
+def check_care_continues(site, care):
+    with check(f"{site.title}: a repeated EPS or SCR request writes nothing"):
+        for request in care["repeated"]:
+            response = send(site.cluster, site.token, "POST", request["path"], request["body"], request["id"])
+            assert response.status == request["status"], response
+        for area, found in read_care(site.cluster, care, site.token).items():
+            expect_same(site.expected[area], found)
+    with check(f"{site.title}: an old prescription is dispensed, an old summary replaced, and a unique parameter enforced"):
+        for method, path, body, status in care["next"]:
+            response = send(site.cluster, site.token, method, path, body)
+            assert response.status == status, (path, response)
 
 
 def test_the_data_directory_of_the_first_release_opens(clusters):
@@ -224,6 +241,18 @@ def test_a_secured_data_directory_opens(clusters, release):
     check_data_directory(site, {area: responses for area, responses in expected.items() if area not in services})
     check_audit_log(site, site.audit)
     check_old_requests(site, expected["PDS and NRL"])
+    if "care" in site.plan:
+        check_care_continues(site, site.plan["care"])
+
+
+@pytest.mark.parametrize("release", [version for version, release in RELEASES.items() if release.level >= 3])
+def test_a_clear_text_point_and_a_drill_report_verify(spinectl, folder, release):
+    fixtures = RELEASES[release].folder
+    plan = json.loads(lzma.decompress((fixtures / "expected.json.xz").read_bytes()))["plan"]
+    for name in ("recovery-point", "drill-report"):
+        unpack(fixtures / f"{name}.tar.xz", folder)
+    spinectl.ok("snapshot", "verify", folder / "point")
+    spinectl.ok("drill", "verify", folder / "report", "--signer", plan["report signer"])
 
 
 @pytest.mark.parametrize("release", SECURED)

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+from Compatibility.stored_care import read_care
 from Compatibility.stored_data import EVERYTHING, SECONDS, Json, fhir_get, outcome, sort_matches
 from lib import auth, fhir, records, reindexing
 from lib.secured import SecuredCluster
@@ -105,7 +106,7 @@ def read_services(cluster: SecuredCluster, plan: Json) -> dict[str, Json]:
                            "roles": ctl_json(cluster, "role", "list"), "limits": ctl_json(cluster, "auth", "limit"),
                            "audited": {name: audit[name] for name in ("enabled", "reads", "writes", "keep_bytes")}},
         "logins": read_as_service(cluster),
-    }
+    } | (read_care(cluster, plan["care"], token) if "care" in plan else {})
 
 
 def audit_entries(cluster: SecuredCluster, last_block: int, *source: object) -> list[Json]:

@@ -4,16 +4,21 @@ import itertools
 import json
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-# In the releases no other module of the package has a public declaration, so these two expose none.
-PRODUCTS = ("SpineClient", "SpineTesting")
-BASELINES = {commit: Path(__file__).resolve().parent / commit / "swift-api.txt" for commit in ("998d1de", "960c5a2")}
+from Compatibility.releases import Release
+
+# Each with the cluster level of its first release. No other module of the package has a public declaration.
+PRODUCTS = {"SpineClient": 1, "SpineTesting": 1, "SpineFHIR": 3}
 TOOL_SECONDS = 600
 
 Json = dict[str, Any]
+
+
+def products(release: Release) -> list[str]:
+    return [module for module, level in PRODUCTS.items() if level <= release.level]
 
 
 def tool(name: str) -> Path:
@@ -25,18 +30,19 @@ def tool(name: str) -> Path:
 def import_flags(build: Path) -> list[str]:
     """The flags that find the modules of a SwiftPM build, C modules included."""
     commands = json.loads((build / "description.json").read_text())["swiftCommands"].values()
-    words = next(command["otherArguments"] for command in commands if command["moduleName"] == "SpineTesting")
     flags = ["-I", str(build / "Modules")]
-    for word, value in itertools.pairwise(words):
-        if word in ("-Xcc", "-target", "-module-cache-path"):
-            flags += [word, value]
+    for command in commands:
+        if command["moduleName"] in PRODUCTS:
+            for word, value in itertools.pairwise(command["otherArguments"]):
+                if word == "-Xcc" or word in ("-target", "-module-cache-path") and word not in flags:
+                    flags += [word, value]
     return flags
 
 
-def extract(flags: list[str], scratch: Path) -> set[str]:
-    """The facts of all products. The symbol graphs are written to `scratch`."""
+def extract(flags: list[str], scratch: Path, modules: Iterable[str] = PRODUCTS) -> set[str]:
+    """The facts of the modules. The symbol graphs are written to `scratch`."""
     extractor = tool("swift-symbolgraph-extract")
-    for module in PRODUCTS:
+    for module in modules:
         subprocess.run([extractor, "-module-name", module, "-minimum-access-level", "public",
                         "-skip-synthesized-members", "-output-dir", scratch, *flags],
                        check=True, timeout=TOOL_SECONDS)

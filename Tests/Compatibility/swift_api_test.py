@@ -1,4 +1,4 @@
-"""The public Swift API of releases 0.1.0 (998d1de) and 0.2.0 (960c5a2) is still in the modules of the build in --bin.
+"""The public Swift API of each release is still in the modules of the build in --bin.
 
 make_api_baseline.py regenerates a baseline. The comparison is by declaration, so it also rejects a new
 parameter with a default value: add an overload instead.
@@ -6,6 +6,7 @@ parameter with a default value: add an overload instead.
 
 import pytest
 from Compatibility import swift_api
+from Compatibility.releases import RELEASES
 from Harness.checks import check
 
 
@@ -14,11 +15,11 @@ def current(binaries, module_folder):
     return swift_api.extract(swift_api.import_flags(binaries), module_folder)
 
 
-@pytest.mark.parametrize("module", swift_api.PRODUCTS)
-@pytest.mark.parametrize("commit", swift_api.BASELINES)
-def test_a_module_keeps_its_released_api(current, commit, module):
-    with check(f"{module} keeps its API of {commit}"):
-        released = set(swift_api.BASELINES[commit].read_text().splitlines())
+@pytest.mark.parametrize(("version", "module"), [(release.version, module) for release in RELEASES.values()
+                                                 for module in swift_api.products(release)])
+def test_a_module_keeps_its_released_api(current, version, module):
+    with check(f"{module} keeps its API of {version}"):
+        released = set((RELEASES[version].folder / "swift-api.txt").read_text().splitlines())
         before, after = ({fact for fact in facts if fact.startswith(f"{module}.")} for facts in (released, current))
         assert before, f"the baseline has no declaration of {module}"
         breaks = swift_api.breaks(before, after)

@@ -1,19 +1,26 @@
 """A loaded cluster is upgraded one node at a time, rolled back under a hold, and upgraded again.
 
-With --released=DIR the old members run the binaries of the first release (`Cluster/run upgrade-test`
-builds them). Without it they run this build with `--max-cluster-level 1`.
+With --released=DIR the old members run the programs of the release that SPINE_RELEASE names (default: 0.1.0);
+`Cluster/run upgrade-test` builds them. Without it they run this build with `--max-cluster-level`.
 """
 
 import json
+import os
 import threading
 import time
 
 import grpc
 import pytest
+from Compatibility.releases import NEWEST, RELEASES
+from Durability.secured_upgrade import BASE, Clinic, UpgradedCluster
 from Harness.checks import check, skip_check
 from Harness.cluster import log
-from lib import etcd, processes
+from lib import backups, etcd, processes
 from lib.failover import KeyWriter, PatientWriter
+
+RELEASE = RELEASES[os.environ.get("SPINE_RELEASE", "0.1.0")]
+OLD, NEW = RELEASE.level, 3
+needs_lower_level = pytest.mark.skipif(OLD == NEW, reason=f"release {RELEASE.version} has this build's cluster level")
 
 
 @pytest.fixture
@@ -26,7 +33,7 @@ def make_old(cluster, node, released):
     if released:
         cluster.programs[node.name] = released / "spined"
     else:
-        cluster.extra[node.name] = ["--max-cluster-level", "1"]
+        cluster.extra[node.name] = ["--max-cluster-level", str(OLD)]
 
 
 def restart_new(cluster, node):
@@ -101,46 +108,46 @@ class RetryingClient(threading.Thread):
 
 def check_rolling_upgrade(cluster, released):
     n1, n2, n3 = cluster.nodes
-    with check("the level stays 1 while a member is old, and finalize names that member"):
+    with check("the level stays while a member is old, and finalize names that member"):
         restart_new(cluster, n3)
-        wait_status(cluster, 1, False, [1, 1, 3])
+        wait_status(cluster, OLD, False, [OLD, OLD, NEW])
         restart_new(cluster, n2)
-        wait_status(cluster, 1, False, [1, 3, 3])
+        wait_status(cluster, OLD, False, [OLD, NEW, NEW])
         held = upgrade(cluster, "hold")
         assert (held.returncode, held.stderr) == (0, ""), held
         refused = upgrade(cluster, "finalize")
-        assert refused.returncode == 1 and "(n1) supports level 1" in refused.stderr, refused
-        wait_status(cluster, 1, True, [1, 3, 3])
+        assert refused.returncode == 1 and f"(n1) supports level {OLD}" in refused.stderr, refused
+        wait_status(cluster, OLD, True, [OLD, NEW, NEW])
 
     with check("under a hold every member is upgraded and rolled back"):
         restart_new(cluster, n1)
-        wait_status(cluster, 1, True, [3, 3, 3])
-        assert directory_versions(cluster) == ["version 1"] * 3
+        wait_status(cluster, OLD, True, [NEW, NEW, NEW])
+        assert directory_versions(cluster) == [f"version {OLD}"] * 3
         for node in cluster.nodes:
             make_old(cluster, node, released)
             cluster.restart(node)
             cluster.wait_serving()
         for node in cluster.nodes:
             restart_new(cluster, node)
-        wait_status(cluster, 1, True, [3, 3, 3])
+        wait_status(cluster, OLD, True, [NEW, NEW, NEW])
 
     with check("finalize is refused while a member is down"):
         cluster.stop([n3])
-        wait_status(cluster, 1, True, [3, 3, None])
+        wait_status(cluster, OLD, True, [NEW, NEW, None])
         refused = upgrade(cluster, "finalize")
         assert refused.returncode == 1 and "(n3) is unreachable" in refused.stderr, refused
         restart_new(cluster, n3)
-        wait_status(cluster, 1, True, [3, 3, 3])
+        wait_status(cluster, OLD, True, [NEW, NEW, NEW])
 
     with check("finalize raises the level, and every data directory records it"):
         done = upgrade(cluster, "finalize")
         assert done.returncode == 0, done
-        wait_status(cluster, 3, False, [3, 3, 3])
+        wait_status(cluster, NEW, False, [NEW, NEW, NEW])
         processes.wait_until(
-            "the directories", lambda: directory_versions(cluster) == ["version 3"] * 3, 60)
+            "the directories", lambda: directory_versions(cluster) == [f"version {NEW}"] * 3, 60)
 
     with check("a hold that comes too late for a rollback says so"):
-        assert "already at level 3" in upgrade(cluster, "hold").stderr
+        assert f"already at level {NEW}" in upgrade(cluster, "hold").stderr
         assert upgrade(cluster, "finalize").returncode == 0
 
 
@@ -151,7 +158,7 @@ def check_old_release_is_refused(cluster, released):
         make_old(cluster, node, released)
         cluster.start([node])
         processes.wait_until("its exit", lambda: not node.running(), 60)
-        assert "has format version 3" in node.log_tail(), node.log_tail()
+        assert f"has format version {NEW}" in node.log_tail(), node.log_tail()
         restart_new(cluster, node)
 
     with check("the old release cannot join a cluster at level 3; the new one then can"):
@@ -168,9 +175,10 @@ def check_old_release_is_refused(cluster, released):
         cluster.kill([new])
         del cluster.programs[new.name]
         cluster.start([new])
-        wait_status(cluster, 3, False, [3, 3, 3, 3])
+        wait_status(cluster, NEW, False, [NEW, NEW, NEW, NEW])
 
 
+@needs_lower_level
 @pytest.mark.full
 def test_a_loaded_cluster_is_upgraded_and_rolled_back(clusters, released, request):
     cluster = clusters.new()
@@ -202,11 +210,80 @@ def test_a_loaded_cluster_is_upgraded_and_rolled_back(clusters, released, reques
         skip_check("the old release is refused at level 3", "needs its programs: run `Cluster/run upgrade-test`")
 
 
+@needs_lower_level
 def test_the_level_rises_by_itself(clusters, released):
     """without a hold the level rises once the last member is upgraded"""
     cluster = clusters.new()
     make_old(cluster, cluster.nodes[0], released)
     cluster.serve()
-    wait_status(cluster, 1, False, [1, 3, 3])
+    wait_status(cluster, OLD, False, [OLD, NEW, NEW])
     restart_new(cluster, cluster.nodes[0])
-    wait_status(cluster, 3, False, [3, 3, 3])
+    wait_status(cluster, NEW, False, [NEW, NEW, NEW])
+
+
+@pytest.mark.full
+def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, released, request):
+    release = RELEASE if released or "SPINE_RELEASE" in os.environ else NEWEST
+    if release.level < 2:
+        pytest.skip(f"release {release.version} has no authentication or scheduled backups")
+    old = [released] if released else [binaries, "--max-cluster-level", str(release.level)]
+    has_partitions = release.level >= 3
+    flags = ["--eps-base", BASE] if has_partitions else []
+    cluster = clusters.new(UpgradedCluster, flags=flags)
+    repository, identity = clusters.folder / "repository", clusters.folder / "identity.txt"
+
+    with check(f"release {release.version} runs with TLS, users, auditing, encryption and backups"):
+        cluster.use(*old)
+        cluster.start()
+        cluster.wait_serving()
+        cluster.wait_level(release.level)
+        cluster.enable_access_control({}, two_person=False)
+        cluster.admin("keyspace", "create", BASE, *(["--partitions", 3] if has_partitions else []))
+        cluster.admin("audit", "set", "all", "--keyspace", BASE, *(["--groups", 1] if has_partitions else []))
+        cluster.admin("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(identity))
+        trust = ["--identity", identity, "--signer", cluster.wait_archived()["signer"]]
+        first_point = cluster.admin("backup", "list")["points"][0]["sequence"]
+        cluster.admin("upgrade", "hold")
+        clinic = Clinic(cluster, prescribes=has_partitions)
+        request.addfinalizer(clinic.stop.set)
+        clinic.start()
+        clinic.wait_for_every_member()
+        audit = cluster.admin("audit", "verify")
+
+    for step, programs in (("upgrade", [binaries]), ("rollback", old), ("second upgrade", [binaries])):
+        with check(f"clinical work goes on during the {step}"):
+            cluster.use(*programs)
+            for node in cluster.nodes:
+                assert not cluster.stop([node]), f"{node.name} had to be killed"
+                cluster.start([node])
+                cluster.wait_serving()
+                clinic.wait_for_every_member()
+        with check(f"after the {step}, the old spinectl verifies the backups and the audit log"):
+            cluster.use(*old)
+            cluster.wait_level(release.level)
+            cluster.wait_archived()
+            cluster.ctl("root").ok("snapshot", "verify", repository, *trust)
+            assert cluster.admin("audit", "verify", "--signer", audit["signer"], "--checkpoint", audit["checkpoint"])["ok"]
+
+    with check("after finalize, every member has every patient and prescription, and no alarm"):
+        cluster.use(binaries)
+        cluster.admin("upgrade", "finalize")
+        cluster.wait_level(NEW)
+        clinic.wait_for_every_member()
+        clinic.finish()
+        clinic.check(cluster)
+        cluster.wait_archived()
+        assert not cluster.admin("alarm", "list")
+        assert not [node.name for node in cluster.nodes if "CORRUPT" in log(node)]
+        assert not cluster.stop()
+
+    with check("the old release's recovery point and the archive of both restore all of them"):
+        restored = clusters.new(UpgradedCluster, nodes=1, flags=flags)
+        restored.prepare()
+        restored.nodes[0].folder.mkdir()
+        restored.ctl("root").ok("snapshot", "restore", repository, "--point", first_point, "--latest", *trust,
+                                "--data-dir", restored.nodes[0].data, "--encryption-key-file", restored.encryption_key,
+                                "--admin-password-file", restored.password_file("root"))
+        restored.start()
+        restored.wait_serving()
+        clinic.check(restored)
