@@ -42,7 +42,8 @@ jobs:
       - run: Cluster/run image --dir dist
       - run: Cluster/run sbom --dir dist
       - run: Cluster/run checksums --dir dist
-      - run: Cluster/run publish --dir dist --tag "$GITHUB_REF_NAME" --image "ghcr.io/$GITHUB_REPOSITORY"
+      - run: Cluster/run publish --dir dist --tag "$GITHUB_REF_NAME" --image "${IMAGE_REGISTRY:?set this repository variable}/$GITHUB_REPOSITORY"
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
+          IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
