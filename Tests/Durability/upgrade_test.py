@@ -170,7 +170,7 @@ def check_old_release_is_refused(cluster, released):
         make_old(cluster, new, released)
         cluster.start([new])
         processes.wait_until(
-            "the refusal", lambda: "peer protocol version 12" in new.log_tail(1000)
+            "the refusal", lambda: "version 12 of the peer protocol" in new.log_tail(1000)
             and "upgrade that member" in node.log_tail(1000), 60)
         cluster.kill([new])
         del cluster.programs[new.name]
