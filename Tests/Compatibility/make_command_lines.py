@@ -35,12 +35,13 @@ VALUES = {"--keyspace": "default", "--endpoints": "127.0.0.1:2379", "--recipient
           "--object-lock": "none", "--to-revision": "default=3", "--checkpoint": f"3:{HASH}", "--manifest-sha256": HASH,
           "--config-file": "/dev/null", "--fhir-trusted-proxies": "127.0.0.1", "--fhir-time-zone": "UTC",
           "--distrust": f"{SIGNER}@{TIME}", **dict.fromkeys(("--trusted-before", "--to-time", "--incident-time"), TIME),
+          "--keep-bytes": "65536", "--log-format": "json",
           **{f"--{service}-base": "fhir" for service in ("pds", "nrl", "eps", "scr")}}
 GUESSES = ("3", TIME, "10m", "name", "https://host.example", HASH)
 # Options that are accepted only with others.
 COMPANIONS = {"--cert": "--key key.pem", "--key": "--cert cert.pem", "--undo": "fhir-gp --into fhir-new",
               "--from-cert": "--from-key key.pem", "--from-key": "--from-cert cert.pem", "--shard": "people",
-              "--default": "--rate 3", "--remove": "--default", "--from-etcd": "--from old:2379",
+              "--default": "--rate 3", "--remove": "--default",
               "--log": "--repository backups --identity key.txt", "--repository": "--identity key.txt",
               "--identity": "--repository backups", "--encryption-key-file": "--data-dir data",
               "--encryption-key-command": "--data-dir data", "--encryption-key-timeout": "--data-dir data --encryption-key-file key",
@@ -120,6 +121,11 @@ def main() -> None:
         for program in ("spinectl", "spined"):
             dump = json.loads(subprocess.check_output([binaries / program, "--experimental-dump-help"]))
             found |= set(lines(dump["command"], (program,), cache(lambda line: refusal(binaries, list(line), Path(folder)))))
+        # Each line of spined costs the test a process, so they are joined if that is accepted.
+        server = {line for line in found if line[0] == "spined"}
+        joined = ["spined", *(word for line in sorted(server) for word in line[1:])]
+        if not refusal(binaries, joined, Path(folder)):
+            found = found - server | {tuple(joined)}
     target = RELEASES[options.version].folder / "command-lines.jsonl"
     target.parent.mkdir(exist_ok=True)
     target.write_text("".join(json.dumps(line, ensure_ascii=False, separators=(",", ":")) + "\n" for line in sorted(found)))

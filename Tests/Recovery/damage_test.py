@@ -139,7 +139,8 @@ def test_verbs_for_all_keyspaces_ignore_a_keyspace(site):
     assert {"default", "fhir"} <= set(run("snapshot", "create", site.path("point")).stdout.split())
     run("backup", "enable", "--repository", source.repository, "--recipient", site.recipient, "--archive-interval", "1s")
     source.archived()
-    for verb in ("status", "list", "audit", "prune", "now", "disable"):
+    assert "has no lock" in run("backup", "audit", code=1).stdout
+    for verb in ("status", "list", "prune", "now", "disable"):
         run("backup", verb)
     # There is nothing to abort, release or restore, but 64 would mean that the command line is refused.
     for words in (["snapshot", "abort"], ["snapshot", "release"], ["drill", "run", "--repository", site.path("absent"), *site.identity]):
