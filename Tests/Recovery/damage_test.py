@@ -143,7 +143,8 @@ def test_verbs_for_all_keyspaces_ignore_a_keyspace(site):
     for verb in ("status", "list", "prune", "now", "disable"):
         run("backup", verb)
     # There is nothing to abort, release or restore, but 64 would mean that the command line is refused.
-    for words in (["snapshot", "abort"], ["snapshot", "release"], ["drill", "run", "--repository", site.path("absent"), *site.identity]):
+    drill = ["drill", "run", "--repository", site.path("absent"), "--report-dir", site.path("report"), *site.identity]
+    for words in (["snapshot", "abort"], ["snapshot", "release"], drill):
         assert run(*words, code=None).returncode in (0, 1), words
 
 
