@@ -78,6 +78,7 @@ enum Corpus {
         settings.cacheBytes = 1 << 20
         settings.memtableBytes = 4 << 20
         settings.blockBytes = 512
+        settings.partitionBytes = 128
         settings.compression = .none
         settings.deepCompression = .none
         settings.createIfMissing = false

@@ -5,8 +5,10 @@ import Primitives
 struct TableFile {
     enum Part: String, CaseIterable {
         case data = "data block"
-        case index = "index block"
-        case filter = "filter block"
+        case index = "top-level index"
+        case indexPartitions = "index partition"
+        case filter = "top-level filter index"
+        case filterPartitions = "filter partition"
         case rangeDeletions = "block of range deletions"
         case properties = "properties block"
         case metaindex = "metaindex block"
@@ -61,7 +63,17 @@ struct TableFile {
             let name = String(decoding: key, as: UTF8.self)
             if name == "rocksdb.properties" { parts[.properties] = block }
             if name == "rocksdb.range_del" { parts[.rangeDeletions] = block }
-            if name.hasPrefix("fullfilter.") { parts[.filter] = block }
+            if name.hasPrefix("partitionedfilter.") { parts[.filter] = block }
+        }
+        // Partitions precede their top-level block, and the filter precedes the index.
+        if let filter = parts[.filter], let index = parts[.index] {
+            // The entries of an index have no length of the value.
+            at = filter.lowerBound
+            _ = try Self.varint(bytes, &at)
+            let keyBytes = try Self.varint(bytes, &at)
+            at += keyBytes
+            parts[.filterPartitions] = try Self.handle(bytes, &at).lowerBound..<filter.lowerBound
+            parts[.indexPartitions] = filter.upperBound..<index.lowerBound
         }
         let firstOther = parts.filter { $0.key != .data }.values.map(\.lowerBound).min() ?? 0
         if firstOther > 0 { parts[.data] = 0..<firstOther }
