@@ -59,6 +59,7 @@ build_binaries() {
     command -v swift >/dev/null ||
         { echo "swift is not in PATH: install Swift 6.3 (https://www.swift.org/install)" >&2; return 1; }
     BIN="$ROOT/.build/$configuration"
+    [ "$BIN" != "${SPINE_BIN_IN_USE:-}" ] || return 0
     stamp="$ROOT/.build/built-$configuration"
     if [ -x "$BIN/spined" ] && [ -x "$BIN/spinectl" ] && [ -e "$stamp" ] &&
         [ -z "$(find "$ROOT/Sources" "$ROOT/Package.swift" -newer "$stamp" -print -quit)" ] &&

@@ -143,6 +143,8 @@ if [[ " $* " == *" --full "* && -z "${SPINE_CONFIGURATION:-}" ]]; then
     mv .build/built-release.begun .build/built-release
     build_binaries release || { tally 0 1 0; finish; }
 fi
+# Some tests call Cluster/run. After an edit or a commit, that must not replace the programs that others are starting.
+export SPINE_BIN_IN_USE="${BIN:-}"
 joined tools
 ! wanted consensus simulator planted-bugs || beside optimised_builds
 

@@ -87,6 +87,8 @@ def test_building():
             assert code == 0, output
             for build in builds:
                 assert f"[7/9] Compiling build {build}" in output, output
+    with check("the programs of a test run are not built again"):
+        assert run('SPINE_BIN_IN_USE="$ROOT/.build/release" build_binaries release') == (0, "", [])
     with check("a failed build shows the compiler's error"):
         code, output, _ = run("build_binaries release", BROKEN_SOURCE="1")
         assert code == 1 and "no such module" in output and "build of spined and spinectl failed" in output, output
