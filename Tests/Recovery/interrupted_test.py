@@ -259,7 +259,7 @@ def test_each_member_loads_its_own_replicas(site, backup):
 def test_only_the_chosen_keyspaces_are_restored(module_site, backup):
     site, target = module_site, module_site.cluster()
     assert "no keyspace later at that time" in site.ctl.fails(*backup.to_early, "--keyspace", "later", *endpoints(target))
-    assert '"people.2" is none' in site.ctl.fails(*backup.to_latest, "--keyspace", "people.2", *endpoints(target))
+    assert '"people.2" is not such a name' in site.ctl.fails(*backup.to_latest, "--keyspace", "people.2", *endpoints(target))
     assert "no keyspace default" in site.ctl.fails(*backup.to_latest, "--keyspace", "people", "--first", "default", *endpoints(target))
     assert "leaves out default, fhir\n" in site.ctl.ok(*backup.to_latest, "--keyspace", "people, later", *endpoints(target)).stderr
     assert state(site, target) == backup.latest | {"default": backup.latest["fhir"]}
