@@ -8,16 +8,25 @@ FHIRCore FHIRSchema FHIRPath FHIRSearch FHIRValidation FHIRServer ArgumentParser
 
 module=
 [[ ! " $* " =~ \ -module-name\ ([^ ]+) ]] || module="${BASH_REMATCH[1]}"
-[[ "${2:-}" == -c && "$OPTIMISED" == *" $module "* ]] || exec "$SPINE_SWIFT_FRONTEND" "$@"
+[ "${2:-}" = -c ] || exec "$SPINE_SWIFT_FRONTEND" "$@"
+is_hot=
+[[ "$OPTIMISED" != *" $module "* ]] || is_hot=1
 
 words=()
-for word in "$@"; do
-    case "$module $word" in
-    *" -Onone") words+=(-O -assert-config Debug) ;;
-    *" -g") words+=(-gline-tables-only) ;;
-    # With DEBUG it validates the declarations of options many times at each start. CommandLineTests does so once.
-    "ArgumentParser DEBUG") words+=(NDEBUG) ;;
-    *) words+=("$word") ;;
-    esac
+while [ $# -gt 0 ]; do
+    if [[ "$1" == -Onone && -n "$is_hot" ]]; then
+        words+=(-O -assert-config Debug)
+    elif [[ "$1" == -g && -n "$is_hot${SPINE_CI:-}" ]]; then
+        words+=(-gline-tables-only)
+    elif [[ "$1" == -index-store-path && -n "${SPINE_CI:-}" && "$module" != *Tests ]]; then
+        # CI has no editor. SwiftPM discovers tests from their index.
+        shift
+    elif [[ "$1" == DEBUG && "$module" == ArgumentParser ]]; then
+        # With DEBUG it validates the declarations of options many times at each start. CommandLineTests does so once.
+        words+=(NDEBUG)
+    else
+        words+=("$1")
+    fi
+    shift
 done
 exec "$SPINE_SWIFT_FRONTEND" "${words[@]}"
