@@ -257,14 +257,15 @@ let package = Package(
             "FHIRAPI",
             [
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
-                "FHIRCore", "FHIRServer", "Threading",
+                "FHIRCore", "FHIRDatabase", "FHIRServer", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
                 nioCore, log,
             ]),
         .target(
             name: "NHSAPI",
             dependencies: [
-                "AccessModel", "Cryptography", "FHIRCore", "FHIRSearch", "FHIRServer",
+                "AccessModel", "Cryptography", "FHIRCore", "FHIRSearch", "FHIRDatabase",
+                "FHIRServer",
                 "FHIRValidation", "JSON", "NHSRecords", "Primitives", "RecordModel", "RecordStore",
             ],
             swiftSettings: strict),
@@ -274,7 +275,8 @@ let package = Package(
             "WebConsole",
             [
                 "AccessControl", "AccessModel", "AdminAPI", "BackupRepository", "BearerTokens",
-                "CConsoleAssets", "Consensus", "FHIRAPI", "FHIRServer", "JSON", "MultiRaft",
+                "CConsoleAssets", "Consensus", "FHIRAPI", "FHIRDatabase", "FHIRServer", "JSON",
+                "MultiRaft",
                 "Primitives", "RPC", "RecordModel", "Routing", "WireProtocol", nioCore, protobuf,
             ]),
 
@@ -325,9 +327,18 @@ let package = Package(
             ],
             swiftSettings: strict),
         .target(
+            name: "FHIRDatabase",
+            dependencies: [
+                "AccessModel", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
+                "FHIRTerminology", "FHIRValidation", "JSON", "NHSRecords", "Primitives",
+                "RecordModel", "RecordStore", "ResourceLimits", "RPC", "Telemetry", "Threading",
+                "WireProtocol", nioCore, log, protobuf,
+            ],
+            swiftSettings: strict),
+        .target(
             name: "FHIRServer",
             dependencies: [
-                "AccessModel",
+                "AccessModel", "FHIRDatabase",
                 "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
@@ -376,7 +387,8 @@ let package = Package(
         .executableTarget(
             name: "spined",
             dependencies: [
-                "NodeRuntime", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity", "RecordModel",
+                "NodeRuntime", "FHIRDatabase", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity",
+                "RecordModel",
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
@@ -443,7 +455,7 @@ let package = Package(
                 "AccessControl", "AccessModel", "AuditTrail", "BearerTokens", "Cryptography",
                 "JSON", "Primitives", "RecordModel", "RecordStore", "RPC", "SpineTesting",
                 "StoreAPI", "Transfers", "BackupRepository", "ObjectStorage", "FHIRAPI",
-                "FHIRServer", "WireProtocol", nioCore, nioPosix, log,
+                "FHIRDatabase", "FHIRServer", "WireProtocol", nioCore, nioPosix, log,
             ]),
         test(
             "TransportSecurityTests",
@@ -484,7 +496,8 @@ let package = Package(
         .testTarget(
             name: "FHIRServerTests",
             dependencies: [
-                "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
+                "FHIRDatabase", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema",
+                "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", "NHSRecords", "RPC", "Transfers", hummingbirdTesting, "AccessModel",
@@ -551,7 +564,7 @@ let folders: [String: Set<String>] = [
     ],
     "FHIR": [
         "FHIRAPI", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
-        "FHIRServer", "FHIRTerminology", "FHIRValidation",
+        "FHIRDatabase", "FHIRServer", "FHIRTerminology", "FHIRValidation",
     ],
     "NHS": ["NHSAPI", "NHSRecords"],
     "Backup": [

@@ -13,6 +13,7 @@ import Testing
 import WireProtocol
 
 @testable import AccessControl
+@testable import FHIRDatabase
 @testable import FHIRServer
 @testable import SpineTesting
 

@@ -4,6 +4,7 @@ import JSON
 import Synchronization
 import Testing
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 /// Credentials and type scopes, for every route.

@@ -3,6 +3,7 @@ import NIOCore
 import Synchronization
 import Testing
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 @Suite struct AdmissionGateTests {

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 import WireProtocol
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 /// Tests/Keyspaces/fhir_bases_test.py covers the bases and their forwarding on real members.

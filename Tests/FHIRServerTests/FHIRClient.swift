@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRServer
 import HTTPTypes
 import Hummingbird
@@ -53,7 +54,7 @@ struct FHIRClient: Sendable {
     func index(steps: Int = .max, recordsMax: Int = 500) async throws {
         for (records, settings) in partitions?.replicas ?? [(service, settings)] {
             let indexer = FHIRIndexer(
-                records: records, settings: settings, logger: Logger(label: "test"))
+                records: records, settings: settings.database, logger: Logger(label: "test"))
             for _ in 0..<steps {
                 guard try await indexer.step(recordsMax: recordsMax) else { break }
             }
@@ -168,7 +169,7 @@ func withFHIR(_ settings: FHIRServerSettings, _ test: @Sendable (FHIRClient) asy
     let partitions = try TestPartitions.count.map { try TestPartitions($0, settings) }
     let application = try makeFHIRApplication(
         service: service, settings: partitions?.settings ?? settings, logger: Logger(label: "test"),
-        newID: { partitions == nil ? ids.next() : randomResourceID() })
+        newID: { partitions == nil && settings.bases == nil ? ids.next() : randomResourceID() })
     try await application.test(.router) { client in
         try await test(
             FHIRClient(client: client, service: service, settings: settings, partitions: partitions)

@@ -1,6 +1,7 @@
 import RPC
 import Testing
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 @Suite struct ForwardingFailureTests {

@@ -1,6 +1,7 @@
 import JSON
 import Testing
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 extension FHIRClient {
@@ -11,8 +12,10 @@ extension FHIRClient {
 extension FHIRServerSettings {
     fileprivate func sample(_ name: String) -> Double? {
         let prefix = "spine_fhir_\(name) "
-        return metrics.text(indexes: [caches]).split(separator: "\n").first { $0.hasPrefix(prefix) }
-            .flatMap { Double($0.dropFirst(prefix.count)) }
+        return metrics.text(indexes: [database.caches]).split(separator: "\n").first {
+            $0.hasPrefix(prefix)
+        }
+        .flatMap { Double($0.dropFirst(prefix.count)) }
     }
 }
 

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import HTTPTypes

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRServer
 import JSON
 import Synchronization

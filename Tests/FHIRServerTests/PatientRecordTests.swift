@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRServer
 import JSON
 import Synchronization
@@ -39,7 +40,7 @@ import Testing
             }
             #expect(try await admin.ids("Patient/ada/$everything") == "ada outcome")
 
-            // A duplicate of the same person shares the number, and a merged one gives it up.
+            // A duplicate of the same person shares the number, and a merged one shares the record.
             try await admin.store("Patient/twin " + Self.ada)
             for client in [admin.ada, twin] {
                 try await client.expect("200 GET AllergyIntolerance/n")
@@ -47,8 +48,8 @@ import Testing
             try await admin.store(
                 "Patient/twin 'identifier':[\(Self.number)],'link':[{'type':'replaced-by','other':{'reference':'Patient/ada'}}]"
             )
-            #expect(try await admin.ids("Patient/ada/$everything") == "ada n")
-            try await twin.expect("404 GET AllergyIntolerance/n")
+            #expect(try await admin.ids("Patient/ada/$everything") == "ada n twin")
+            try await twin.expect("200 GET AllergyIntolerance/n")
         }
     }
 

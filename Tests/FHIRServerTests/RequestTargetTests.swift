@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 @Suite struct RequestTargetTests {

@@ -7,6 +7,7 @@ import ResourceLimits
 import Synchronization
 import Testing
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 @Suite struct StreamTests {

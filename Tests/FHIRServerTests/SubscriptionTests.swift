@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRServer
 import HTTPTypes
 import JSON
@@ -419,7 +420,7 @@ private struct PatientTopic: TopicProvider {
     let base = FHIRBase.builtInName
     let mount = "/events"
     let contentType = "application/json"
-    let supportsPartitions = false
+    let service = NHSService.pds
 
     func operation(for request: FacadeRequest) throws -> FacadeOperation {
         throw HookError("no route")

@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRServer
 import HTTPTypes
 import JSON
@@ -11,6 +12,7 @@ import Testing
 final class TestGatekeeper: FHIRGatekeeper {
     struct State {
         var audits = false
+        var policy = RecordPolicy.Mode.off
         var admissionDenial: FHIRDenial?
         var expungeDenial: FHIRDenial?
         var recordDenial: FHIRDenial?
@@ -45,11 +47,16 @@ final class TestGatekeeper: FHIRGatekeeper {
         )
         .map(String.init)
         guard parts.count == 3 else { return .failure(FHIRDenial(.unauthenticated, "No token")) }
-        return .success(
-            FHIRAdmission(
-                actor: parts[0],
-                grant: SMARTGrant(scope: parts[2], patient: parts[1].isEmpty ? nil : parts[1]),
-                auditsReads: audits, auditsWrites: audits, ticket: Ticket(self)))
+        var admission = FHIRAdmission(
+            actor: parts[0],
+            grant: SMARTGrant(scope: parts[2], patient: parts[1].isEmpty ? nil : parts[1]),
+            auditsReads: audits, auditsWrites: audits, ticket: Ticket(self))
+        admission.policy = state.withLock(\.policy)
+        return .success(admission)
+    }
+
+    func policyMode() -> Result<RecordPolicy.Mode, FHIRDenial> {
+        .success(state.withLock(\.policy))
     }
 
     func authorizeExpunge(_ admission: FHIRAdmission, resource: String) -> FHIRDenial? {

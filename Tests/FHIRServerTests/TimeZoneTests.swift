@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRServer
 import HTTPTypes
 import JSON

@@ -2,6 +2,7 @@ import NIOCore
 import Primitives
 import Testing
 
+@testable import FHIRDatabase
 @testable import FHIRServer
 
 @Suite struct TrustedProxyTests {

@@ -32,6 +32,19 @@ import Testing
         }
     }
 
+    @Test func onlyTheDatabaseKnowsOfPartitions() throws {
+        let signs = [
+            ".partitioned", ".partitions", "settings.partition", "PartitionLayout",
+            "view.location(",
+        ]
+        for target in ["FHIRServer", "NHSAPI", "NHSRecords"] {
+            for file in try repository.swiftFiles(ofTarget: target) {
+                #expect(
+                    signs.filter { file.text.contains($0) } == [], "\(file.path): ask FHIRDatabase")
+            }
+        }
+    }
+
     @Test func nothingIsLeftOver() throws {
         let files = try everything()
         #expect(files.count > 100)

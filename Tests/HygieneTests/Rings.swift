@@ -69,14 +69,16 @@ enum Rings {
         "Routing": [], "EtcdAPI": ["Routing"], "RecordsAPI": ["Routing"],
         "AccessControl": ["Routing", "AuditTrail", "BackupRepository"],
         "AdminAPI": ["Routing", "BackupRepository", "AccessControl", "AuditTrail"],
-        "FHIRAPI": ["FHIRServer", "AccessControl"],
-        "NHSAPI": ["FHIRServer"],
+        "FHIRAPI": ["FHIRDatabase", "FHIRServer", "AccessControl"],
+        "NHSAPI": ["FHIRDatabase", "FHIRServer"],
         "WebConsole": [
-            "Routing", "AccessControl", "AdminAPI", "BackupRepository", "FHIRAPI", "FHIRServer",
+            "Routing", "AccessControl", "AdminAPI", "BackupRepository", "FHIRAPI", "FHIRDatabase",
+            "FHIRServer",
         ],
     ]
     static let shell: Set<String> = [
-        "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository", "AuditTrail",
+        "NodeRuntime", "SpineClient", "FHIRDatabase", "FHIRServer", "FHIRTools", "BackupRepository",
+        "AuditTrail",
     ]
     /// Above the shell, for executables.
     static let tools: Set<String> = ["RecoveryTools", "OperatorTools", "ProductVersion"]
@@ -97,6 +99,10 @@ enum Rings {
         "SpineClient": [
             "Consensus", "MultiRaft", "PeerProtocol", "StoreAPI", "ReplicatedLog", "RecordStore",
             "StorageEngine",
+        ],
+        "FHIRDatabase": [
+            "Consensus", "ReplicatedLog", "StorageEngine", "Hummingbird", "HTTPTypes", "NIOHTTP1",
+            "OutgoingHTTP",
         ],
         "FHIRServer": ["Consensus", "ReplicatedLog", "StorageEngine"],
         // Whoever tests a service need not install what a server needs.
@@ -140,7 +146,8 @@ enum Rings {
             } else if libraries.contains(target) {
                 ["SpineClient", "RPC", "OutgoingHTTP", "TransportSecurity"]
             } else if shell.contains(target) {
-                edge.union(beneathEdge).union(store)
+                edge.union(beneathEdge).union(store).union(
+                    target == "FHIRServer" ? ["FHIRDatabase"] : [])
             } else {
                 edge.union(beneathEdge).union(store).union(shell).union(apis.keys).union(tools)
             }

@@ -13,8 +13,10 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
     package static let two = ClusterLevel(2)
     /// Adds version 3 of the FHIR index's terms, and keyspaces that start above the revisions of deleted ones.
     package static let three = ClusterLevel(3)
+    /// Adds the record policy, and lookups of a patient's identity in another base.
+    package static let four = ClusterLevel(4)
     /// The highest level that this program supports.
-    package static let latest = three
+    package static let latest = four
 
     /// The semantics level of a log entry whose command needs this cluster level.
     package var semantics: SemanticsLevel { SemanticsLevel(rawValue) }

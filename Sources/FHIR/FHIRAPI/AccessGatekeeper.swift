@@ -1,6 +1,7 @@
 import AccessControl
 import AccessModel
 import BearerTokens
+import FHIRDatabase
 import FHIRServer
 import NIOCore
 import Primitives
@@ -85,6 +86,8 @@ package struct AccessGatekeeper: FHIRGatekeeper {
                 auditDetail: (try? verified?.get().parties) ?? "",
                 ticket: admitted))
     }
+
+    package func policyMode() async -> Result<RecordPolicy.Mode, FHIRDenial> { .success(.off) }
 
     package func authorizeExpunge(_ admission: FHIRAdmission, resource: String) async -> FHIRDenial?
     {

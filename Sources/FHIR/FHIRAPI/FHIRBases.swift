@@ -1,5 +1,6 @@
 import AccessControl
 import BearerTokens
+import FHIRDatabase
 import FHIRServer
 import Primitives
 import RPC
@@ -106,7 +107,7 @@ package final class FHIRBases: FHIRBaseDirectory {
         let direct = StoreRecordService(store: store, keyspace: keyspace) {
             base.partitioned == nil
         }
-        return try await base.patients(numbered: number, in: direct, settings)
+        return try await base.patients(numbered: number, in: direct, settings.database)
             .mapError { EtcdError(14, $0.message) }.get()
     }
 
@@ -125,7 +126,7 @@ package final class FHIRBases: FHIRBaseDirectory {
             else { return gone }
             return .here(own.records, own.base.caches)
         case .elsewhere(let members):
-            return .elsewhere(members.map(ForwardedRequests.connection(to:)))
+            return .elsewhere(members.map(RemotePartition.connection(to:)))
         case .unknown: return gone
         case .unavailable(let reason): return .unavailable(reason: reason)
         }
@@ -181,6 +182,7 @@ package final class FHIRBases: FHIRBaseDirectory {
                 records: StoreRecordService(store: store, keyspace: keyspace) { false },
                 gatekeeper: AccessGatekeeper(
                     access: access, verifier: verifier, keyspace: keyspace), caches: FHIRCaches())
+            base.directory = self
             let groups = map.groups
             base.partitioned = PartitionedBase(
                 partitions: groups.count, incarnation: map.incarnation
@@ -230,6 +232,7 @@ package final class FHIRBases: FHIRBaseDirectory {
             )
         }
         let direct = StoreRecordService(store: store, keyspace: keyspace, isServed: isServed)
+        (base.directRecords, base.directory) = (direct, self)
         // Detached, because a request may be the first to find the replica, and the work is not done for its caller.
         return Served(
             replica: replica, base: base, records: direct,

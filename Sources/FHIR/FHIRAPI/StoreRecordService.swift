@@ -1,10 +1,11 @@
 import Consensus
+import FHIRDatabase
 import FHIRServer
-import StoreAPI
 import Primitives
 import RecordModel
 import RecordStore
 import ResourceLimits
+import StoreAPI
 import Telemetry
 import WireProtocol
 

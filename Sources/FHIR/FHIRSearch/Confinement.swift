@@ -67,14 +67,14 @@ package final class Confinement {
 }
 
 extension SearchView {
-    /// Runs `body` under another confinement; nil for none.
+    /// Runs `body` under another confinement. nil also lifts the screen.
     package func confined<Value>(to other: Confinement?, _ body: () throws -> Value) rethrows
         -> Value
     {
         let outer = confinement
         confinement = other
         defer { confinement = outer }
-        return try body()
+        return try other == nil ? unscreened(body) : body()
     }
 
     /// Whether some or all resources of the type are hidden.
@@ -122,7 +122,7 @@ extension SearchView {
         }
     }
 
-    private func content(of version: RecordVersion) throws -> Resource? {
+    func content(of version: RecordVersion) throws -> Resource? {
         try charge(SearchLimits.resourceWork)
         var put: RecordVersion? = version
         if version.kind == .deletion {
@@ -163,7 +163,9 @@ extension SearchView {
         switch rule.membership {
         case .any: break
         case .patient(let id, let extent):
-            guard let member = patientRecords.criterion(extent, [id], of: type) else { return nil }
+            guard let member = patientRecords.criterion(extent, linkedTo: id, of: type) else {
+                return nil
+            }
             criteria.append(member)
         case .term(let term): criteria.append(Criterion(matches: { $0.terms.contains(term) }))
         }

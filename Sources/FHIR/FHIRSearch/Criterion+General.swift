@@ -103,7 +103,9 @@ extension SearchView {
         let target = LocalReference(type: owner, id: id)
         let criteria = try codes.compactMap { Parameter.standard($0, of: type) }.map { parameter in
             let parser = parser(parameter)
-            let byNumber = owner == "Patient" ? [try patientRecords.numberTest(parser, [id])] : []
+            let byNumber =
+                try owner == "Patient"
+                ? [patientRecords.numberTest(parser, [id])] + mergedTests(parameter, with: id) : []
             return criterion(parameter, .any(of: [parser.local(target)] + byNumber))
         }
         guard type == owner else { return criteria.isEmpty ? nil : .any(of: criteria) }

@@ -53,8 +53,13 @@ extension SearchView {
             chainedPatients[name] = chainedPatients[name]?.intersection(ids) ?? ids
         }
         var filters: [TermFilter]? = [.exact(Term.make(parameter.id, .embedded), isExact: false)]
+        // A patient's identifier finds their whole record, even if the Patient is merged or withheld.
+        var identified: [ValueTest] = []
         for (target, criterion) in inner.sorted(by: { $0.key < $1.key }) where filters != nil {
-            guard isIndexed(parameter), let hits = try findFew(target, criterion),
+            let identifies = target == "Patient" && Screen.identifyingCodes.contains(rest)
+            guard isIndexed(parameter),
+                let hits = try identifies
+                    ? unscreened({ try findFew(target, criterion) }) : findFew(target, criterion),
                 (filters?.count ?? 0) + hits.count <= 3 * limits.innerMatchesMax
             else {
                 filters = nil
@@ -62,8 +67,12 @@ extension SearchView {
             }
             if target == "Patient" { notePatients(hits) }
             for hit in hits {
-                filters? +=
-                    try referenceTest(parameter, to: hit.resource(in: self)).inexact.filters ?? []
+                let found = try unscreened { try hit.resource(in: self) }
+                let tests =
+                    try [referenceTest(parameter, to: found)]
+                    + (identifies ? mergedTests(parameter, with: found.key.id) : [])
+                filters? += tests.flatMap { $0.inexact.filters ?? [] }
+                if identifies { identified += screen == nil ? Array(tests.dropFirst()) : tests }
             }
         }
         // Lookups cannot narrow every criterion. Each partition then reports its own patients.
@@ -97,6 +106,7 @@ extension SearchView {
                         // A stored resource with the same id is another one, unless the entry says so.
                         guard entry.fullURL?.hasPrefix(base + "/") == true else { return false }
                     }
+                    if identified.contains(where: { $0.matches(value) }) { return true }
                     return try resolve(value, among: Array(inner.keys), versioned: false).contains {
                         target in
                         let verdict =
@@ -150,8 +160,10 @@ extension SearchView {
     }
 
     /// The further references that a search value matches: the relative form of another member's URL, and a Patient's
-    /// NHS numbers.
-    func otherForms(of text: String, _ parser: ValueParser) throws -> [ValueTest] {
+    /// NHS numbers and merged records.
+    func otherForms(of text: String, _ parser: ValueParser, of parameter: Parameter) throws
+        -> [ValueTest]
+    {
         let elsewhere = otherBases.first { text.hasPrefix($0 + "/") }
             .flatMap { localReference(String(text.dropFirst($0.count + 1))) }
         var tests = elsewhere.map { [parser.local($0)] } ?? []
@@ -162,8 +174,21 @@ extension SearchView {
             parser.targets.isEmpty || parser.targets.contains("Patient")
         {
             tests.append(try patientRecords.numberTest(parser, [target.id]))
+            tests += try mergedTests(parameter, with: target.id)
         }
         return tests
+    }
+
+    /// Match the references to the Patients that are merged with this one.
+    func mergedTests(_ parameter: Parameter, with id: String) throws -> [ValueTest] {
+        guard parameter.followsMerges else { return [] }
+        let parser = parser(parameter)
+        return try patientRecords.linked(to: id).subtracting([id]).sorted().flatMap {
+            [
+                parser.local(LocalReference(type: "Patient", id: $0)),
+                try patientRecords.numberTest(parser, [$0]),
+            ]
+        }
     }
 
     /// Matches every form of a reference to the resource: relative, absolute, canonical and by NHS number.
@@ -313,5 +338,13 @@ extension SearchView {
             }
         }
         return Array(found.prefix(limit))
+    }
+}
+
+extension Parameter {
+    /// The links between records of people say what was merged, so they are searched as they are written.
+    var followsMerges: Bool {
+        !["Patient", "Person", "Linkage"].contains(type)
+            && (targets.isEmpty || targets.contains("Patient"))
     }
 }

@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRSchema
+import FHIRValidation
 import Primitives
 import RecordModel
 import RecordStore
@@ -175,7 +176,17 @@ extension SearchView {
         case (.reference, nil), (.reference, "Patient"):
             return .any(
                 of: try [parser.parse(value, as: .reference, modifier)]
-                    + otherForms(of: SearchValue.unescape(value), parser))
+                    + otherForms(of: SearchValue.unescape(value), parser, of: parameter))
+        case (.reference, "identifier") where parameter.followsMerges:
+            let parts = parser.parts(value)
+            let others =
+                try parts.count == 2 && parts[0] == NHSNumber.system && NHSNumber.isValid(parts[1])
+                ? patientRecords.otherNumbers(of: parts[1]) : []
+            return .any(
+                of: try [parser.parse(value, as: .reference, modifier)]
+                    + others.sorted().map {
+                        parser.token(system: NHSNumber.system, code: $0, ofReference: true)
+                    })
         case (.string, _) where parameter.isPhonetic:
             if let modifier { throw SearchError.unsupported(modifier, of: parameter.code) }
             let codes = Soundex.codes(of: SearchValue.unescape(value))

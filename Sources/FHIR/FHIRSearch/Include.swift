@@ -104,7 +104,12 @@ extension SearchView {
         let hits =
             try include.source.map { source in
                 let criteria = try links(include, of: source).map {
-                    criterion($0, try referenceTest($0, to: resource))
+                    criterion(
+                        $0,
+                        try .any(
+                            of: [referenceTest($0, to: resource)]
+                                + (resource.key.type == "Patient"
+                                    ? mergedTests($0, with: resource.key.id) : [])))
                 }
                 return try find(source, [.any(of: criteria)], limit: limit, workMax: .max).hits
             } ?? referrers(of: resource.record.key, limit: limit)

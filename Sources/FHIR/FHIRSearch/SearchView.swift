@@ -48,6 +48,9 @@ package final class SearchView {
     }
     /// nil shows all resources.
     package var confinement: Confinement?
+    package var screen: Screen?
+    /// nil if the base's own Patients stand for PDS.
+    package var registry: RegistryReads?
     /// Set for the criteria of a conditional interaction, in which one word of a name must not
     /// select a person.
     package var matchesWholeNames = false
@@ -181,12 +184,13 @@ package final class SearchView {
     ///
     /// - Parameter past: an earlier revision than the view's.
     package func resource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
-        guard confinement != nil else { return try storedResource(key, at: past) }
+        guard confinement != nil || screen != nil else { return try storedResource(key, at: past) }
+        let isLatest = past.map { $0 == ownReader?.revision } ?? isCurrent
         guard let type = ResourceKey(key)?.type, !hides(type),
             let found = try storedResource(key, at: past),
-            try shows(found, isLatest: past.map { $0 == ownReader?.revision } ?? isCurrent)
+            try shows(found, isLatest: isLatest)
         else { return nil }
-        return found
+        return try screened(found, isLatest: isLatest)
     }
 
     /// Disregards the confinement.
@@ -309,6 +313,7 @@ package final class SearchView {
     /// Whether the parameter's index terms hold its sort values.
     func sortsByTerms(_ parameter: Parameter) -> Bool {
         isIndexed(parameter) && !parameter.sortedTags.isEmpty
+            && screen?.mayRedact(parameter) != true
             && (parameter.kind != .date || hasLocalDateTerms)
     }
 

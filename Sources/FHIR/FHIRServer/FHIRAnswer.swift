@@ -1,10 +1,11 @@
 import FHIRCore
+import FHIRDatabase
 import JSON
 import Primitives
 import RecordModel
 
 /// What an interaction gives, whether it goes out by HTTP or as an entry of a bundle.
-struct FHIRAnswer: Sendable {
+struct FHIRAnswer: Sendable, HoldsRecords {
     var status: Int
     var version: Revision?
     var lastModified: HybridTimestamp?

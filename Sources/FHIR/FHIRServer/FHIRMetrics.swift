@@ -1,3 +1,4 @@
+import FHIRDatabase
 import Primitives
 import Synchronization
 import Threading
@@ -6,11 +7,7 @@ import Threading
 ///
 /// `/metrics` is public, so every label value comes from a fixed set.
 package final class FHIRMetrics: Sendable {
-    final class Count: Sendable {
-        private let count = Atomic(0)
-        func add(_ amount: Int = 1) { count.wrappingAdd(amount, ordering: .relaxed) }
-        var value: Int { count.load(ordering: .relaxed) }
-    }
+    typealias Count = DatabaseMetrics.Count
 
     /// The greatest age among several workers' positions.
     final class Lag: Sendable {
@@ -48,15 +45,14 @@ package final class FHIRMetrics: Sendable {
     private let otherRequests = Requests()
     private let facadeRequests = Mutex<[String: Requests]>([:])
     let inFlight = Count()
-    let invalidRejected = Count()
-    let invalidAccepted = Count()
+    private let database: DatabaseMetrics
     let notificationsDelivered = Count()
     let notificationsFailed = Count()
     let subscriptionsFailing = Count()
     let subscriptionLag = Lag()
     let exportFailures = Count()
 
-    init() {}
+    init(_ database: DatabaseMetrics) { self.database = database }
 
     func record(_ interaction: FHIRInteraction?, status: Int, duration: Duration) {
         record(in: interaction.flatMap { requests[$0] } ?? otherRequests, status, duration)
@@ -139,7 +135,27 @@ package final class FHIRMetrics: Sendable {
     ///
     /// - Parameter caches: of each base that the member has a replica of.
     package func text(indexes caches: [FHIRCaches]) -> String {
+        func byRule(_ name: String, _ help: String, _ counts: [RecordPolicy.Rule: Count])
+            -> MetricLine
+        {
+            MetricLine(
+                name: name, help: help, type: "counter",
+                samples: RecordPolicy.Rule.allCases.map {
+                    ("rule=\"\($0.rawValue)\"", "\(counts[$0]?.value ?? 0)")
+                })
+        }
         let others: [MetricLine] = [
+            byRule(
+                "spine_fhir_policy_overrides_total",
+                "Requests that used a right to override a rule of the record policy.",
+                database.overrides),
+            byRule(
+                "spine_fhir_policy_unenforced_total",
+                "Requests that the record policy would have refused or redacted, had it been on.",
+                database.unenforced),
+            .counter(
+                "spine_fhir_emergency_access_total", "Requests that claimed emergency access.",
+                database.emergencyRequests.value),
             .gauge(
                 "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
                 inFlight.value),
@@ -147,8 +163,8 @@ package final class FHIRMetrics: Sendable {
                 name: "spine_fhir_validation_failures_total",
                 help: "Resources in writes that failed validation.", type: "counter",
                 samples: [
-                    (#"action="rejected""#, "\(invalidRejected.value)"),
-                    (#"action="accepted""#, "\(invalidAccepted.value)"),
+                    (#"action="rejected""#, "\(database.invalidRejected.value)"),
+                    (#"action="accepted""#, "\(database.invalidAccepted.value)"),
                 ]),
             .gauge(
                 "spine_fhir_index_ready", "1 if searches can use the index.",

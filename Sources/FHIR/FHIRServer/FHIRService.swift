@@ -1,24 +1,16 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
 
-/// The FHIR interactions over a record store, without HTTP. Each is a file of its own.
+/// The FHIR interactions, as thin handlers over a `Database`. Each is a file of its own.
 struct FHIRService: Sendable {
-    var records: any RecordService
+    var db: Database
     /// A request copies its service many times, and the settings hold dozens of references.
-    private var shared: SharedSettings
-    var newID: @Sendable () -> String
-    var access = FHIRAccess.unrestricted
-    /// nil unless a gatekeeper has admitted the request.
-    var audit: RequestAudit?
-    /// Shared by all the work of one HTTP request; nil for background work.
-    var validationBudget: ValidationBudget?
-    /// For the checks that only warn. The entries of a batch share it.
-    var impliedRulesBudget: ValidationBudget?
-    var snapshot = PartitionSnapshot()
+    private let shared: SharedSettings
 
     private final class SharedSettings: Sendable {
         let settings: FHIRServerSettings
@@ -30,32 +22,19 @@ struct FHIRService: Sendable {
         records: any RecordService, settings: FHIRServerSettings,
         newID: @escaping @Sendable () -> String
     ) {
-        self.records = records
+        db = Database(records: records, settings: settings.database, newID: newID)
         shared = SharedSettings(settings)
-        self.newID = newID
+
     }
 
     var settings: FHIRServerSettings {
         _read { yield shared.settings }
-        set { shared = SharedSettings(newValue) }
+
     }
 
-    /// The same base for no caller: without confinement, auditing and budgets.
-    var anonymous: FHIRService {
-        var service = self
-        (service.access, service.audit, service.snapshot) = (
-            .unrestricted, nil, PartitionSnapshot()
-        )
-        (service.validationBudget, service.impliedRulesBudget) = (nil, nil)
-        return service
-    }
-
-    var limits: FHIRLimits { settings.limits }
-
-    /// Until when a search may go on that begins now. Its client may have gone: the HTTP server does not tell.
-    var searchEnd: ContinuousClock.Instant {
-        ContinuousClock.now + .seconds(limits.searchSecondsMax)
-    }
+    var limits: FHIRLimits { db.limits }
+    var access: FHIRAccess { db.access }
+    var audit: RequestAudit? { db.audit }
 
     func perform(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         audit?.noteRequest(request)
@@ -85,56 +64,17 @@ struct FHIRService: Sendable {
         case (.instance(let type, let id), .delete): return try await delete(type, id, request)
         case (.history(let type, let id), .get): return try await history(type, id, request)
         case (.version(let type, let id, let version), .get):
-            return try await versionRead(type, id, version, request)
+            return try await read(type, id, version: version, request)
         case (.operation, _): return try await operation(request)
         default: throw request.route.methodFailure(request.method.rawValue)
         }
     }
 
-    // The store's errors as failures of the request.
-
-    /// In a partitioned base, it writes to the first partition.
-    func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
-        if settings.partitioned != nil {
-            return try await call(WriteCall(txn: txn), in: PartitionLayout.first)
-        }
-        do { return try await records.execute(txn) } catch { throw FHIRFailure(error) }
-    }
-
-    func record(_ key: Bytes, at revision: Revision? = nil) async throws(FHIRFailure) -> Record? {
-        if let home = settings.partitioned?.layout.directory(of: key).partition {
-            // Most keys are at their home, which saves two runs of a view.
-            let reply = try await call(
-                LookupCall(lookups: [.record(key)], revision: snapshot.revisions[home]), in: home
-            ).replies[0]
-            guard let holders = reply.elsewhere[""], !holders.isEmpty else {
-                return reply.versions.first?.content
-            }
-            let calls = holders.map {
-                ($0, LookupCall(lookups: [.record(key)], revision: snapshot.revisions[$0]))
-            }
-            return try await call(Dictionary(uniqueKeysWithValues: calls)).values.flatMap {
-                $0.replies[0].versions
-            }.first?.content
-        }
-        do { return try await records.record(key, at: revision) } catch { throw FHIRFailure(error) }
-    }
-
-    func lastVersion(of key: Bytes, before: Revision? = nil) async throws(FHIRFailure)
-        -> RecordVersion?
-    {
-        if settings.partitioned != nil {
-            return try await withView { try $0.lastVersion(of: key, before: before) }
-        }
-        do {
-            return try await records.history(of: key, limit: 1, before: before).first
-        } catch {
-            throw FHIRFailure(error)
-        }
-    }
-
-    func query(_ query: RecordQuery) async throws(FHIRFailure) -> QueryResult {
-        do { return try await records.query(query) } catch { throw FHIRFailure(error) }
+    func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
+        try await db.commit(
+            writes, base: request.base,
+            wantsWarnings: request.prefer.returning == .operationOutcome,
+            subscriptions: subscriptionRules)
     }
 
     /// The response to a write of one resource, with the body that the client prefers.
@@ -181,10 +121,4 @@ struct FHIRService: Sendable {
         return answer
     }
 
-    func conflict() -> FHIRFailure {
-        FHIRFailure(
-            409, .conflict,
-            "The write was not applied: concurrent writes changed the resources that it depends on "
-                + "\(limits.conflictRetriesMax + 1) times in a row. Try again")
-    }
 }

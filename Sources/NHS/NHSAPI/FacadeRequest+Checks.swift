@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRServer
 import JSON
 import NHSRecords

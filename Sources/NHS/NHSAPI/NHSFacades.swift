@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRServer
 
 /// The NHS's published APIs, served over the FHIR layer's resources. Each is bound to a base.

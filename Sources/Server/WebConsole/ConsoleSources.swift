@@ -1,4 +1,5 @@
 import AdminAPI
+import FHIRDatabase
 import FHIRServer
 
 /// The services whose data the console shows.

@@ -1,6 +1,7 @@
 import AccessControl
 import AdminAPI
 import EtcdAPI
+import FHIRDatabase
 import FHIRServer
 import Logging
 import NIOPosix

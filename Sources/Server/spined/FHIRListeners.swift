@@ -1,6 +1,7 @@
 import AccessControl
 import BearerTokens
 import FHIRAPI
+import FHIRDatabase
 import FHIRServer
 import Logging
 import NodeRuntime
@@ -100,10 +101,11 @@ struct FHIRListeners {
                 logger[metadataKey: "keyspace"] = "\(name)"
             }
             let settings = common.of(base)
-            let indexer = FHIRIndexer(records: records, settings: settings, logger: logger)
+            let indexer = FHIRIndexer(records: records, settings: settings.database, logger: logger)
             async let indexing: Void = indexer.run()
             async let publishing: Void = { [logger] in
-                await DirectoryBuilder(records: records, settings: settings).run(logger: logger)
+                await DirectoryBuilder(records: records, settings: settings.database).run(
+                    logger: logger)
             }()
             let restored = KeyspaceID(nameOrShard: name).map {
                 RestoreIndexer(store: store, keyspace: $0, zone: settings.zone)

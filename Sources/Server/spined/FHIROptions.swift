@@ -1,6 +1,7 @@
 import ArgumentParser
 import BearerTokens
 import FHIRCore
+import FHIRDatabase
 import FHIRServer
 import Logging
 import NHSAPI

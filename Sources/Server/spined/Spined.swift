@@ -3,6 +3,7 @@ import AdminAPI
 import ArgumentParser
 import EtcdAPI
 import FHIRCore
+import FHIRDatabase
 import FHIRServer
 import Foundation
 import Glibc

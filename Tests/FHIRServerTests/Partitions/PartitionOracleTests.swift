@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import JSON
@@ -178,7 +179,7 @@ import Transfers
             for key in population.keys { try await pair.read("GET " + key) }
             for id in Population.patients { try await pair.read("GET Patient/\(id)/*") }
             let builder = DirectoryBuilder(
-                records: partitions.stores[0], settings: partitions.replicas[0].1)
+                records: partitions.stores[0], settings: partitions.replicas[0].1.database)
             while try await builder.step() {}
             #expect(
                 try partitions.stores.allSatisfy {

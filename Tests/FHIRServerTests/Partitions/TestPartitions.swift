@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import Primitives
@@ -73,7 +74,8 @@ final class TestPartitions: FHIRBaseDirectory {
         }
         let connection: PartitionedBase.Connection = { [self] request throws(RPCClientError) in
             await Task.detached {
-                (try? await servePartitionCall(request, among: self, settings: self.common)) ?? []
+                (try? await servePartitionCall(request, among: self, settings: self.common.database))
+                    ?? []
             }.value
         }
         return .elsewhere([connection])

@@ -1,4 +1,4 @@
-/// A caller's access to the NHS's APIs (docs/reference/nhs-access.md). It allows nothing at
+/// A caller's access to the NHS's APIs (docs/reference/nhs-access.md). It gives no scope at
 /// `/fhir`. A token carries it as scopes, and a user as roles of the same names.
 package struct ServiceGrant: Hashable, Sendable {
     /// The access modes of the Personal Demographics Service.
@@ -38,6 +38,14 @@ package struct ServiceGrant: Hashable, Sendable {
         case reader, writer, application
     }
 
+    /// A right to override rules of the record policy (docs/reference/record-policy.md).
+    package enum RecordRight: String, Sendable, CaseIterable {
+        case restricted = "spine/restricted"
+        case emergency = "spine/emergency"
+        case override = "spine/override"
+    }
+
+    package private(set) var rights: Set<RecordRight> = []
     package private(set) var summaries: Set<SummaryRole> = []
     package private(set) var prescriptions: Set<PrescriptionRole> = []
     package private(set) var demographics: Set<DemographicsMode> = []
@@ -60,6 +68,8 @@ package struct ServiceGrant: Hashable, Sendable {
                 SummaryRole.init)
             {
                 summaries.insert(role)
+            } else if let right = RecordRight(rawValue: name) {
+                rights.insert(right)
             }
         }
     }

@@ -58,7 +58,7 @@ extension SearchView {
             let found,
             partition != partitions?.own, found.modRevision == version, try shows(found)
         else { return nil }
-        return try resource(found, from: partition)
+        return try resource(found, from: partition).flatMap { try screened($0) }
     }
 
     private func locate(_ key: Bytes, _ lookup: Lookup) throws -> (

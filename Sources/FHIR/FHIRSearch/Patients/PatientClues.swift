@@ -40,9 +40,11 @@ package struct PatientClues: Sendable {
     }
 
     /// - Parameter key: nil for content that is not stored.
-    package mutating func add(_ content: JSONObject, key: Bytes?) {
-        let mentions = addMentions(in: content)
-        let type = content["resourceType"]?.string ?? ""
+    package mutating func add(_ content: JSONObject, key: Bytes?) { add(Filing(content), key: key) }
+
+    package mutating func add(_ filing: Filing, key: Bytes?) {
+        let (content, type, mentions) = (filing.tree, filing.type, filing.mentions)
+        add(mentions)
         guard RecordTypes.personal.contains(type) else { return }
         let isAttachment = RecordTypes.attachments.contains(type)
         guard
@@ -73,12 +75,9 @@ package struct PatientClues: Sendable {
     /// Saves reading the resources whose content has been added.
     package mutating func markAsRead(_ keys: some Sequence<Bytes>) { unread.subtract(keys) }
 
-    @discardableResult
-    fileprivate mutating func addMentions(in content: JSONObject) -> PatientMentions {
-        let mentions = PatientMentions(in: content)
+    fileprivate mutating func add(_ mentions: PatientMentions) {
         ids.formUnion(mentions.ids)
         for number in mentions.numbers { add(nhsNumber: number) }
-        return mentions
     }
 }
 
@@ -110,12 +109,12 @@ extension PatientRecords {
             if let content = try content(of: key) { clues.add(content, key: key) }
         }
         for key in clues.targets {
-            if let content = try content(of: key) { clues.addMentions(in: content) }
+            if let content = try content(of: key) { clues.add(Filing(content).mentions) }
         }
         if !withReferrers, !clues.unfiled.isEmpty { omission = "the search index is being built" }
         for key in clues.unfiled where withReferrers {
             for referrer in try referrers(of: key, anyBase: true) ?? [] {
-                clues.addMentions(in: referrer.tree)
+                clues.add(Filing(referrer.tree).mentions)
             }
         }
         let ids = try clues.ids.union(

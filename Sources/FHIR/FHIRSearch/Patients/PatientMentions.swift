@@ -3,7 +3,7 @@ import FHIRValidation
 import JSON
 
 /// The patients that a resource names in any element.
-package struct PatientMentions {
+package struct PatientMentions: Sendable {
     /// The id of a Patient itself, and of each Patient that is referred to, under any base URL.
     package private(set) var ids: Set<String> = []
     /// The NHS numbers of references, and of the Patients inside the resource.

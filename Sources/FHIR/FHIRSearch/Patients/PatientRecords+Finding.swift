@@ -52,6 +52,18 @@ extension PatientRecords {
         return criterion
     }
 
+    /// The same for one patient and the records that are merged with theirs, which are looked up only when needed.
+    func criterion(_ extent: Extent, linkedTo id: String, of type: String) -> Criterion? {
+        guard let own = criterion(extent, [id], of: type) else { return nil }
+        let merged: () throws -> Criterion? = { [unowned self] in
+            let ids = try linked(to: id)
+            return ids.count == 1 ? nil : criterion(extent, ids, of: type)
+        }
+        return Criterion(
+            matches: { try own.matches($0) || merged()?.matches($0) == true },
+            locate: { try (merged() ?? own).located() })
+    }
+
     private func filters(of type: String, for ids: Set<String>) throws -> [TermFilter] {
         func filters(_ parameter: Parameter, isSubject: Bool) throws -> [TermFilter] {
             var parser = view.parser(parameter)

@@ -21,10 +21,10 @@ extension PatientRecords {
     func holders(of number: String) throws -> Set<String> {
         if let known = holdersByNumber[number] { return known }
         let isID = NHSNumber.isValid(number)
-        let registered = isID ? try current(LocalReference(type: "Patient", id: number).key) : nil
+        let registered = isID ? try patient(number) : nil
         let listed = try patients(withIdentifier: "\(NHSNumber.system)|\(number)")
         let claimants = listed.filter { patient in
-            !(patient.tree["link"]?.array ?? []).contains { $0["type"] == "replaced-by" }
+            PatientIdentity.successorLink(in: patient.tree) == nil
         }
         var holders: Set<String> = []
         if let registered {
@@ -58,8 +58,8 @@ extension PatientRecords {
         try claimedNumbers(of: id) != numbers(of: id)
     }
 
-    private func claimedNumbers(of id: String) throws -> Set<String> {
-        let patient = try current(LocalReference(type: "Patient", id: id).key)
+    func claimedNumbers(of id: String) throws -> Set<String> {
+        let patient = try patient(id)
         return (patient.map { PatientMentions.numbers(of: $0.tree) } ?? [])
             .union(NHSNumber.isValid(id) ? [id] : [])
     }
@@ -95,27 +95,26 @@ extension PatientRecords {
     }
 
     /// The ids of the Patients whose present NHS number this is, without those that another has replaced.
-    package func holders(ofNumber number: String) throws -> [String] {
+    func holders(ofNumber number: String) throws -> [String] {
         let found = try patients(withIdentifier: "\(NHSNumber.system)|\(number)")
         // The list may be cut, so a filter could leave a false single holder.
         guard found.count < Self.claimantsMax else { return found.map(\.key.id) }
         // The Patient whose id is the number may be another person.
-        let plausible = try current(Bytes("Patient/\(number)".utf8)).map { _ in
+        let plausible = try patient(number).map { _ in
             try holders(of: number)
         }
         return found.filter { patient in
-            let (identifiers, links): ([JSONValue], [JSONValue]) = (
-                patient.tree["identifier"]?.array ?? [], patient.tree["link"]?.array ?? []
-            )
-            let present: [JSONValue] = identifiers.filter {
-                $0["use"]?.string != "old" && $0["period"]?["end"] == nil
-            }
-            return PatientMentions.numbers(of: JSONObject(["identifier": .array(present)])) == [
-                number
-            ]
-                && !links.contains { $0["type"]?.string == "replaced-by" }
+            Self.presentNumbers(of: patient.tree) == [number]
+                && PatientIdentity.successorLink(in: patient.tree) == nil
                 && plausible?.contains(patient.key.id) != false
         }.map(\.key.id)
+    }
+
+    static func presentNumbers(of patient: JSONObject) -> Set<String> {
+        let present: [JSONValue] = (patient["identifier"]?.array ?? []).filter {
+            $0["use"]?.string != "old" && $0["period"]?["end"] == nil
+        }
+        return PatientMentions.numbers(of: JSONObject(["identifier": .array(present)]))
     }
 
     /// The birth date and the first name agree. Twins share all but the given names.

@@ -18,6 +18,8 @@ package final class PatientRecords {
     /// Absolute references under it are local.
     let base: String
 
+    var patientsByID: [String: Resource?] = [:]
+    var identitiesByPatient: [String: PatientIdentity] = [:]
     var holdersByNumber: [String: Set<String>] = [:]
     var numbersByPatient: [String: Set<String>] = [:]
     var filedByPatient: [String: [Hit]] = [:]
@@ -141,14 +143,14 @@ package final class PatientRecords {
 
     /// Whether a patient may add a link to the resource: it is in their record already and has no other subject, or it is
     /// a Device that belongs to nobody.
-    package func allowsLink(to resource: Resource, from id: String) throws -> Bool {
+    package func allowsLink(to resource: Resource, from ids: Set<String>) throws -> Bool {
         let node = resource.node
-        if node.type.name == "Device", try isShareable(node, with: [id]) { return true }
-        guard try contains(node, [id]) else { return false }
+        if node.type.name == "Device", try isShareable(node, with: ids) { return true }
+        guard try contains(node, ids) else { return false }
         // A participant is not the subject of a resource that is about a group or a place.
         if node.json["subject"] != nil, subjects(of: node).isEmpty { return false }
         return try subjects(of: node).allSatisfy {
-            try !refers($0, to: nil) || refers($0, to: [id])
+            try !refers($0, to: nil) || refers($0, to: ids)
         }
     }
 

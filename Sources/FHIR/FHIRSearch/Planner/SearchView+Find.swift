@@ -9,6 +9,8 @@ package struct Hit {
     package var name: String { String(decoding: key, as: UTF8.self) }
     var entry: DerivedEntry?
     var loaded: Resource?
+    /// `loaded` has passed the view's screen.
+    var isScreened = false
 
     init(_ resource: Resource, in view: SearchView) {
         (position, key, loaded) = (resource.position, resource.record.key, view.retained(resource))
@@ -25,7 +27,15 @@ package struct Hit {
         return hit
     }
 
+    /// With the view's redactions.
     package func resource(in view: SearchView) throws -> Resource {
+        let stored = try stored(in: view)
+        if isScreened, loaded != nil { return stored }
+        // A search returns no hit that is withheld.
+        return try view.screened(stored, isLatest: entry != nil || view.isCurrent) ?? stored
+    }
+
+    fileprivate func stored(in view: SearchView) throws -> Resource {
         guard let resource = try loaded ?? view.storedResource(key), resource.position == position
         else {
             // Every replica has the same index, so reporting this as corruption would only make them all rebuild.
@@ -197,8 +207,9 @@ extension SearchView {
         func passOthers(before position: VersionPosition?) throws -> Bool {
             while let other = others.first, position.map({ precedes(other.position, $0) }) ?? true {
                 others.removeFirst()
-                let resource = try other.resource(in: self)
-                if try shows(resource, isLatest: isCurrent),
+                let stored = try other.stored(in: self)
+                if try shows(stored, isLatest: isCurrent),
+                    let resource = try screened(stored, isLatest: isCurrent),
                     try matches(resource, criteria), try !body(other)
                 {
                     return false
@@ -208,7 +219,9 @@ extension SearchView {
         }
 
         if keys == nil, isIndexed, selection.readsIndex {
-            let isExact = criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }
+            let isExact =
+                screen?.affects(type) != true
+                && criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }
             var candidates = try Candidates(
                 self, type: type, filters: criteria.compactMap(\.filters), in: window,
                 descending: descending, streams: streams)
@@ -216,7 +229,9 @@ extension SearchView {
                 guard try others.isEmpty || passOthers(before: position) else { return nil }
                 if isExact, candidates.passesFilters, let onProvenMatch {
                     onProvenMatch()
-                } else if let hit = try hit(at: position, criteria), try !body(hit) {
+                } else if let hit = try hit(
+                    at: position, criteria, isCounting: onProvenMatch != nil), try !body(hit)
+                {
                     return nil
                 }
                 // The position goes into a page token, so it must not be that of a hidden resource.
@@ -231,7 +246,9 @@ extension SearchView {
         return nil
     }
 
-    func hit(at position: VersionPosition, _ criteria: [Criterion]) throws -> Hit? {
+    func hit(at position: VersionPosition, _ criteria: [Criterion], isCounting: Bool = false) throws
+        -> Hit?
+    {
         try charge(SearchLimits.entryWork)
         plan.entries += 1
         let entry = try reader.derivedEntry(at: position)
@@ -245,10 +262,13 @@ extension SearchView {
             }
         }
         var hit = Hit(entry, at: position)
-        guard !undecided.isEmpty else { return hit }
-        let resource = try hit.resource(in: self)
-        hit.loaded = retained(resource)
-        return try matches(resource, undecided) ? hit : nil
+        guard
+            !undecided.isEmpty || screen?.mustJudge(entry, criteria, isCounting: isCounting) == true
+        else { return hit }
+        let stored = try hit.stored(in: self)
+        guard let resource = try screened(stored, isLatest: true) else { return nil }
+        (hit.loaded, hit.isScreened) = (retained(resource), screen != nil)
+        return try matches(resource, resource === stored ? undecided : criteria) ? hit : nil
     }
 
     /// The terms in the index that pass the filters, if they are few.

@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 
 /// Everything that a client can ask for. A request that is none of these is denied.
 enum FHIRInteraction: String, CaseIterable, Sendable {
@@ -27,20 +28,6 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case export = "$export"
     case exportStatus = "$export-poll-status"
     case exportFile = "$export-file"
-}
-
-/// The scopes without which a request is not started. Within them, it sees only the resources that they cover.
-enum AccessRequirement: Equatable, Sendable {
-    case isPublic
-    /// Credentials. Each entry has its own requirement.
-    case perEntry
-    case anyScope
-    /// The permissions on some resources of the type; nil for at least one type.
-    case some(SMARTPermissions, of: String?)
-    /// The permissions on all resources of the type; nil for all types.
-    case all(SMARTPermissions, of: String?)
-    case expunge
-    case auditLog
 }
 
 extension FHIRRequest {
@@ -106,4 +93,26 @@ extension FHIRRequest {
         default: false
         }
     }
+}
+
+extension FHIRAccess {
+    /// Throws 403 unless the scopes meet the request's requirement.
+    func authorize(_ request: FHIRRequest) throws(FHIRFailure) {
+        guard !grant.isUnrestricted else { return }
+        do throws(FHIRFailure) {
+            guard let requirement = request.requirement else {
+                throw .insufficientScope(
+                    "No scope allows this request, because its method and path are not a FHIR interaction. GET metadata lists them"
+                )
+            }
+            try require(requirement)
+        } catch {
+            var failure = error
+            if let type = request.route.resourceType, let id = request.route.id {
+                failure.deniedResource = "\(type)/\(id)"
+            }
+            throw failure
+        }
+    }
+
 }

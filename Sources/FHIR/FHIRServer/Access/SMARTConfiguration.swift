@@ -1,3 +1,4 @@
+import FHIRDatabase
 import JSON
 
 /// Tells clients about the external authorization server (SMART App Launch 2, "Conformance").

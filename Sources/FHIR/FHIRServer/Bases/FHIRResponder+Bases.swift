@@ -1,3 +1,4 @@
+import FHIRDatabase
 import HTTPTypes
 import Hummingbird
 import Telemetry
@@ -7,7 +8,7 @@ extension FHIRResponder {
     func serving(_ base: FHIRBase) -> FHIRResponder {
         var responder = self
         responder.service = FHIRService(
-            records: base.records, settings: service.settings.of(base), newID: service.newID)
+            records: base.records, settings: service.settings.of(base), newID: service.db.newID)
         return responder
     }
 

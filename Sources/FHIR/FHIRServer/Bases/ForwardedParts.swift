@@ -7,23 +7,6 @@ import WireProtocol
 typealias RequestPart = Spine_V1_ForwardedRequestPart
 typealias ResponsePart = Spine_V1_ForwardedResponsePart
 
-extension SwiftProtobuf.Message {
-    var encodedPart: ByteBuffer {
-        // Encoding fails only for a missing required field, which proto3 lacks, and above 2 GiB.
-        guard let bytes: [UInt8] = try? serializedBytes() else {
-            preconditionFailure("\(Self.protoMessageName) cannot be encoded")
-        }
-        return ByteBuffer(bytes: bytes)
-    }
-
-    init?(part: ByteBuffer) {
-        guard let decoded = try? Self(serializedBytes: Array(part.readableBytesView)) else {
-            return nil
-        }
-        self = decoded
-    }
-}
-
 extension ByteBuffer {
     /// Takes the bytes of one message; nil at the end.
     mutating func readBodyPart() -> Data? {

@@ -1,4 +1,5 @@
 import struct Foundation.Data
+import FHIRDatabase
 import HTTPTypes
 import Hummingbird
 import NIOCore
@@ -52,26 +53,12 @@ package final class ForwardedRequests: Sendable {
         ]
     }
 
-    /// The calling end of `Partition`.
-    package static func connection(to member: RPCClient) -> PartitionedBase.Connection {
-        { bytes throws(RPCClientError) in
-            var metadata = RPCMetadata()
-            if let trace = RequestTrace.current {
-                metadata.add(TraceContext.headerName, trace.context.header)
-            }
-            let reply = try await member.unary(
-                MethodPath.FHIRForwarding.partition,
-                RequestPart.with { $0.body = Data(bytes) }.encodedPart, metadata: metadata)
-            return Array(ResponsePart(part: reply)?.body ?? Data())
-        }
-    }
-
     private func serve(partitionCall message: ByteBuffer, _ reply: RPCReply) async {
         do {
             guard let server = server.withLock({ $0 }),
                 let bytes = try await servePartitionCall(
                     Array(RequestPart(part: message)?.body ?? Data()), among: server.bases,
-                    settings: server.responder.service.settings)
+                    settings: server.responder.service.settings.database)
             else {
                 return reply.fail(RPCStatus(.notFound, "this member does not serve the partition"))
             }

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import RPC
 
 /// What a failed attempt to forward an HTTP request means for the client.

@@ -1,4 +1,5 @@
 import struct Foundation.Data
+import FHIRDatabase
 import HTTPTypes
 import Hummingbird
 import NIOCore

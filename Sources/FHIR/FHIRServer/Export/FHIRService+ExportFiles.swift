@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import Primitives
@@ -8,7 +9,6 @@ import RecordStore
 import Synchronization
 
 extension FHIRService {
-    static let exportChunkBytesMax = 1 << 20
     /// Most clients cannot resume a download, so it waits for a node that is briefly overloaded.
     private static let exportRetriesMax = 20
     private static let exportRetryInterval: Duration = .milliseconds(250)
@@ -20,7 +20,7 @@ extension FHIRService {
         let (job, expiry) = try await exportJob(call, needsHistory: !isCancellation)
         if isCancellation {
             var answer = Self.accepted("The export was cancelled")
-            answer.warning = try await cancelExport(job.id)
+            answer.warning = try await Exports(db).cancel(job.id)
             return answer
         }
         func entry(_ file: String) -> JSONValue {
@@ -58,10 +58,7 @@ extension FHIRService {
         }
         if file != ExportSelection.deletions { try access.require(.some(.search, of: file)) }
         let after = call.values("_after").last?.string
-        var start: any ExportFile =
-            try await settings.partitioned == nil
-            ? PlainExportFile(file, of: job, after: after, self)
-            : PartitionedExportFile(file, of: job, after: after, self)
+        var start = try await Exports(db).open(file, of: job, after: after)
         // The first chunk is read now, while a failure can still be reported with its cause.
         let first = try await nextChunk(of: &start)
         let download = Download((start, first))
@@ -86,7 +83,7 @@ extension FHIRService {
             }
             download.state.withLock { [file] in $0 = (file, []) }
             // A member of release 0.2.0 could not continue from one.
-            if call.request.prefer.checkpoints, records.status.clusterLevel >= .three,
+            if call.request.prefer.checkpoints, db.clusterLevel >= .three,
                 let checkpoint = file.checkpoint
             {
                 lines += "{\"checkpoint\":\"\(checkpoint)\"}\n".utf8
@@ -105,25 +102,12 @@ extension FHIRService {
 
     private func nextChunk(of file: inout any ExportFile) async throws -> Bytes {
         for _ in 0..<Self.exportRetriesMax {
-            do { return try await file.read(self) } catch {
+            do { return try await file.read(db) } catch {
                 guard error.status == 503 else { throw error }
             }
             try await Task.sleep(for: Self.exportRetryInterval)
         }
-        return try await file.read(self)
-    }
-
-    /// - Returns: a warning for the client.
-    func cancelExport(_ id: String) async throws(FHIRFailure) -> String? {
-        guard let all = settings.partitioned?.layout.all else {
-            _ = try await execute(
-                TxnRequest(success: [Self.deletion(ExportJob.keyPrefix + id.utf8)]))
-            return await updateExportHold()
-        }
-        // The first partition comes last, so that the client can try again.
-        let others = try await call(CancelExportCall(id: id), inEach: all.dropFirst())
-        return try await call(CancelExportCall(id: id), in: PartitionLayout.first)
-            ?? others.values.compactMap(\.self).first
+        return try await file.read(db)
     }
 
     /// The job that `_jobId` names, and when it expires. Another caller's job is unknown.
@@ -133,32 +117,7 @@ extension FHIRService {
         guard let id = call.values("_jobId").last?.string, ResourceID.isValid(id) else {
             throw ExportJob.unknown
         }
-        guard settings.partitioned != nil else {
-            return try await exportJob(id, needsHistory: needsHistory)
-        }
-        let reply = try await self.call(
-            ExportJobCall(id: id, needsHistory: needsHistory), in: PartitionLayout.first)
-        return (reply.job, UInt64(reply.expiry))
+        return try await Exports(db).job(id, needsHistory: needsHistory)
     }
 
-    func exportJob(_ id: String, needsHistory: Bool) async throws(FHIRFailure) -> (
-        job: ExportJob, expiry: UInt64
-    ) {
-        try await withView { view in
-            guard let record = try view.reader.record(ExportJob.keyPrefix + id.utf8),
-                try exportExpiry(record) > view.reader.newestTimestamp.microseconds,
-                let job = ExportJob(id: id, decoding: record.value)
-            else { throw ExportJob.unknown }
-            guard
-                access.grant.isUnrestricted
-                    || job.owner.map({ sameScalars($0, access.owner) }) == true
-            else {
-                var failure = ExportJob.unknown
-                failure.isDeniedByScope = true
-                throw failure
-            }
-            if needsHistory { try job.checkHistory(view.reader) }
-            return (job, exportExpiry(record))
-        }
-    }
 }

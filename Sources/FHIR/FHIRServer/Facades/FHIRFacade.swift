@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import HTTPTypes
 import JSON
 
@@ -11,7 +12,7 @@ package protocol FHIRFacade: Sendable {
     var mount: String { get }
     /// The FHIR base that holds its resources.
     var base: String { get }
-    var supportsPartitions: Bool { get }
+    var service: NHSService { get }
     /// Of all its responses.
     var contentType: String { get }
     /// Its OpenAPI document, to which the server adds `servers` and `info.version`.
@@ -82,4 +83,9 @@ package struct FacadeResponse: Sendable {
         self.body = body
         self.headers = headers
     }
+}
+
+extension FHIRFacade {
+    /// PDS allocates numbers and orders its events within one Raft group.
+    var needsOneGroup: Bool { service == .pds }
 }

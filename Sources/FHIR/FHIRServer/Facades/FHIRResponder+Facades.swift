@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRSearch
 import HTTPTypes
 import Hummingbird
@@ -34,18 +35,18 @@ extension FHIRResponder {
             operation = routed
             let handler = try routed.prepare()
             try head.checkEncoding()
-            guard facade.supportsPartitions || service.settings.partitioned == nil else {
-                throw FHIRFailure(
-                    .unavailable(
-                        reason:
-                            "this API needs a base without partitions, and \(facade.base) has them")
-                )
+            if facade.needsOneGroup {
+                try service.db.settings.requireOneGroup(
+                    else: FHIRFailure(
+                        .unavailable(
+                            reason:
+                                "this API needs a base without partitions, and \(facade.base) has them"
+                        )))
             }
-            var unconfined = admitted
-            unconfined.access = FHIRAccess(grant: .unrestricted, actor: admitted.access.actor)
+            audit?.review?.ignoreReads()
             body = try await receiveBody(head, &upload)
             result = try await FHIRCaller.$current.withValue(caller) {
-                try await run(handler, ResourceStore(service: unconfined, base: base), body)
+                try await run(handler, ResourceStore(service: admitted, base: base), body)
             }
         } catch {
             result = Self.response(of: facade, for: error)
@@ -89,7 +90,7 @@ extension FHIRResponder {
             method: head.methodName,
             path: Array(target.path.dropFirst(facade.mount.utf8.count { $0 == UInt8(ascii: "/") })),
             query: target.query.map { ($0.name, $0.value) },
-            base: BaseURL.root(of: base, mount: facade.base) + facade.mount, grant: access.grant,
+            base: FHIRBase.root(of: base, mount: facade.base) + facade.mount, grant: access.grant,
             actor: access.actor,
             fields: head.fields)
     }

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import HTTPTypes
 import Hummingbird
 import JSON
@@ -19,7 +20,7 @@ extension FHIRResponder {
         var document = facade.openAPI.object ?? JSONObject()
         var response: Response
         do throws(FHIRFailure) {
-            let url = BaseURL.root(of: try baseURL(request.head, client)) + facade.mount
+            let url = FHIRBase.root(of: try baseURL(request.head, client)) + facade.mount
             var info = document["info"]?.object ?? JSONObject()
             info["version"] = .string(service.settings.softwareVersion)
             document["info"] = .object(info)

@@ -1,4 +1,6 @@
+import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import Primitives
@@ -47,6 +49,14 @@ package struct ResourceStore: Sendable {
             writes.compares += (version.map(Precondition.version) ?? .absent).compares(key)
         }
 
+        /// The patient's records must be unchanged, if they are in this base.
+        package mutating func require(_ patient: PatientIdentity?) {
+            for (id, version) in patient?.versions ?? [:] {
+                writes.observed += Precondition.version(version).compares(
+                    KeptResource.key("Patient", id))
+            }
+        }
+
         /// No key under the prefix may have been put after the revision.
         package mutating func require(prefix: Bytes, unchangedSince revision: Revision) {
             writes.compares.append(
@@ -55,9 +65,22 @@ package struct ResourceStore: Sendable {
         }
     }
 
-    let service: FHIRService
+    /// How often a write starts again because a record that it depends on has changed.
+    package static let attemptsMax = 20
+
+    /// A service applies its own rules of access, so this is neither confined nor screened.
+    private let service: FHIRService
+    private let caller: Database
     /// The URL of `/fhir`.
     let base: String
+
+    init(service: FHIRService, base: String) {
+        var own = service
+        own.db = service.db.acting(
+            for: FHIRAccess(grant: .unrestricted, actor: service.access.actor), audit: service.audit
+        )
+        (self.service, caller, self.base) = (own, service.db, base)
+    }
 
     /// Microseconds since 1970, by this node's clock.
     package var now: UInt64 { wallClockMicroseconds() }
@@ -66,14 +89,11 @@ package struct ResourceStore: Sendable {
     package var zone: LocalZone { service.settings.zone }
 
     /// A FHIR id that is never returned twice.
-    package func newID() -> String { service.newID() }
+    package func newID() -> String { service.db.newID() }
 
     /// The same for a resource that is filed under an NHS number.
     package func newID(prefix: String, for number: String) -> String {
-        let id = prefix + service.newID()
-        return service.settings.partitioned.map {
-            $0.layout.id(like: id, in: $0.layout.home(of: number))
-        } ?? id
+        service.db.newID(prefix: prefix, for: number)
     }
 
     /// Runs `body` on the newest state, after one read-index round. It may be run twice.
@@ -82,7 +102,7 @@ package struct ResourceStore: Sendable {
     package func read<Value: Sendable>(_ body: @escaping @Sendable (SearchView) throws -> Value)
         async throws -> Value
     {
-        try await service.withView(base: base) { view -> Result<Value, any Error> in
+        try await service.db.withView(base: base) { view -> Result<Value, any Error> in
             do {
                 return .success(try body(view))
             } catch  where !(error is SearchError || error is RecordReadFailure) {
@@ -97,28 +117,18 @@ package struct ResourceStore: Sendable {
     /// - Parameter page: the `next` of the previous page.
     package func search(
         _ type: String, _ parameters: [(name: String, value: String)], page: String? = nil
-    ) async throws(FHIRFailure) -> (resources: [JSONValue], next: String?) {
-        let scope = SearchScope(type: type)
+    ) async throws(FHIRFailure) -> (resources: [Resource], next: String?) {
         let items: [QueryItem] =
             parameters.map { QueryItem(name: $0.name, value: $0.value) }
             + (page.map { [QueryItem(name: "_page", value: $0)] } ?? [])
-        var request = FHIRRequest(method: .get, route: .search(scope), query: items, base: base)
-        request.prefer.isStrict = true
-        var unaudited = service
-        unaudited.audit = nil
-        let bundle = try await unaudited.search(scope, request).body
-        let link = bundle?["link"]?.array?.first { $0["relation"] == "next" }?["url"]?.string
-        let next = try RequestTarget.items(link?.drop { $0 != "?" }.dropFirst() ?? "")
-        return (
-            (bundle?["entry"]?.array ?? []).filter { $0["search"]?["mode"] == "match" }
-                .compactMap { $0["resource"] },
-            next.first { $0.name == "_page" }?.value
-        )
+        let found = try await service.db.acting(for: service.access).search(
+            SearchsetRequest(.type(type), items, base: base, service.limits))
+        return (found.matches, found.next)
     }
 
     /// For an API that members of release 0.2.0 lack: they would answer its forwarded requests with 404.
     package func requireLevelThree() throws(FHIRFailure) {
-        guard service.records.status.clusterLevel < .three else { return }
+        guard service.db.clusterLevel < .three else { return }
         throw FHIRFailure(
             .unavailable(reason: "this API needs cluster level 3 (spinectl upgrade status)"))
     }
@@ -137,16 +147,26 @@ package struct ResourceStore: Sendable {
         service.audit?.note(clues, isWrite: true)
     }
 
-    /// As below, for a resource that `search` has returned.
-    package func noteRead(_ resource: JSONValue) {
-        guard let type = resource["resourceType"]?.string, let id = resource["id"]?.string else {
-            return
-        }
-        service.audit?.noteRead(KeptResource.key(type, id), resource.object)
-    }
-
     /// Notes for the audit log that the response discloses a resource.
     package func noteRead(_ resource: Resource) { service.audit?.noteRead(resource) }
+
+    /// Patient data that a service is about to disclose, without the fields that the record policy hides from its caller.
+    package func shown(_ json: JSONValue, of patient: PatientIdentity?) -> JSONValue {
+        caller.shown(json, of: patient)
+    }
+
+    /// What PDS knows of a number; nil if it does not hold it. In a view, use `PatientRecords.identity(ofNumber:)`.
+    package func identity(of number: String) async throws(FHIRFailure) -> PatientIdentity? {
+        try await service.db.identity(of: number)
+    }
+
+    /// `Database.transact`, which passes on the errors of the attempt as they are.
+    package func transact<Value>(_ attempt: () async throws -> Value?) async throws -> Value {
+        try await service.db.transact(retries: Self.attemptsMax - 1) {
+            () -> Result<Value, any Error>? in
+            do { return try await attempt().map { .success($0) } } catch { return .failure(error) }
+        }.get()
+    }
 
     /// - Returns: the version of all that was written; nil if a condition failed and nothing was.
     package func commit(_ changes: Changes) async throws(FHIRFailure) -> Revision? {

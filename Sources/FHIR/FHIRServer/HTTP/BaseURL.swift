@@ -1,3 +1,4 @@
+import FHIRDatabase
 import HTTPTypes
 
 /// The URL at which a client reaches the service, which links and `Location` start with.
@@ -46,13 +47,6 @@ package enum BaseURL {
         }
         let port = authority.port.map { ":\($0)" } ?? ""
         return "\(scheme)://\(authority.host)\(port)\(prefix)/\(mount)"
-    }
-
-    /// The URL below which `/fhir`, the other bases and the facades are mounted: the base without `/fhir`, or else its origin.
-    static func root(of base: String, mount: String = FHIRBase.builtInName) -> String {
-        let parts = base.split(separator: "/", omittingEmptySubsequences: false)
-        let isMounted = parts.count > 3 && parts[parts.count - 1] == mount
-        return parts.prefix(isMounted ? parts.count - 1 : 3).joined(separator: "/")
     }
 
     private static func invalid(_ subject: String, _ form: String) -> FHIRFailure {

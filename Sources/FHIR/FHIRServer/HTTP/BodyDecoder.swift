@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRValidation
 import Gzip
 import HTTPTypes

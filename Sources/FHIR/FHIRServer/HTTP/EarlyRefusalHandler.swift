@@ -1,3 +1,4 @@
+import FHIRDatabase
 import JSON
 import NIOCore
 import NIOHTTP1

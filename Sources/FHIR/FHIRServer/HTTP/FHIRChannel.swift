@@ -1,3 +1,4 @@
+import FHIRDatabase
 import HummingbirdCore
 import Logging
 import NIOCore

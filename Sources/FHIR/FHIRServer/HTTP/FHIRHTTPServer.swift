@@ -1,3 +1,4 @@
+import FHIRDatabase
 import Hummingbird
 import HummingbirdCore
 import Logging
@@ -43,20 +44,6 @@ package func makeFHIRApplication(
             try? await channel.eventLoop.submit { try limiter.attach(toListener: channel) }.get()
             await onServerRunning(channel)
         }, logger: logger)
-}
-
-/// A version 4 UUID (RFC 9562), which is a FHIR id.
-@Sendable package func randomResourceID() -> String {
-    let high = UInt64.random(in: 0 ... .max) & ~0xF000 | 0x4000
-    let low = UInt64.random(in: 0 ... .max) & ~(0b11 << 62) | 0b10 << 62
-    var id: [UInt8] = []
-    id.reserveCapacity(36)
-    for index in 0..<32 {
-        if index == 8 || index == 12 || index == 16 || index == 20 { id.append(UInt8(ascii: "-")) }
-        let digit = UInt8((index < 16 ? high : low) >> (60 - index % 16 * 4) & 0xF)
-        id.append(digit + (digit < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10))
-    }
-    return String(decoding: id, as: UTF8.self)
 }
 
 /// The FHIR server as a program runs it: started once, stopped once.

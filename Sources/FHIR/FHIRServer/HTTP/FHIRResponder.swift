@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRValidation
 import HTTPTypes
@@ -76,10 +77,9 @@ struct FHIRResponder: HTTPResponder {
         let head = RequestHead(request.head)
         let requestID = head.requestID ?? randomResourceID()
         var metered = self
-        metered.service.validationBudget = ValidationBudget(limit: limits.validationStepsMax)
-        metered.service.impliedRulesBudget = ValidationBudget(limit: limits.validationStepsMax)
-        // The views of a partitioned base run in the request's task, not on a read thread.
-        var response = await EventLoopExecutor.leave(unless: service.settings.partitioned == nil) {
+        metered.service.db.validationBudget = ValidationBudget(limit: limits.validationStepsMax)
+        metered.service.db.impliedRulesBudget = ValidationBudget(limit: limits.validationStepsMax)
+        var response = await EventLoopExecutor.leave(unless: service.db.runsViewsOnReadThreads) {
             await metered.serve(request, head, requestID: requestID, client)
         }
         addCommonHeaders(to: &response, head, requestID: requestID)
@@ -159,12 +159,14 @@ struct FHIRResponder: HTTPResponder {
         guard let gatekeeper = service.settings.gatekeeper else { return self }
         var admitted = self
         if request?.requirement == .isPublic {
-            admitted.service.access = FHIRAccess(grant: .nothing, actor: nil)
+            admitted.service.db = service.db.acting(for: FHIRAccess(grant: .nothing, actor: nil))
             return admitted
         }
         var asked = head.admissionRequest(peer: peer, requestID: requestID)
         asked.patients = { (request.map(PatientClues.init) ?? PatientClues(head)).ids.sorted() }
-        admitted.service = try await service.admitting(
+        asked.emergencyReason = head.fields[.emergencyReason]
+        asked.isConsole = head.fields[.console] != nil
+        admitted.service.db = try await service.db.admitting(
             asked, through: gatekeeper, findsPatient: request != nil)
         return admitted
     }

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSchema
 
 /// What a path below the base names.
@@ -145,22 +146,5 @@ enum FHIRRoute: Hashable, Sendable {
         case .history(let type, _), .operation(_, let type, _, _): type
         case .search(let scope), .compartment(let scope): scope.type
         }
-    }
-}
-
-/// The resources that a search is over.
-struct SearchScope: Hashable, Sendable {
-    struct Compartment: Hashable, Sendable {
-        var type: String
-        var id: String
-    }
-
-    /// nil for all types.
-    var type: String?
-    var compartment: Compartment?
-
-    /// Below the base, for links.
-    var path: String {
-        compartment.map { "/\($0.type)/\($0.id)/\(type ?? "*")" } ?? type.map { "/" + $0 } ?? ""
     }
 }

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import Gzip
 import Hummingbird
 import NIOCore

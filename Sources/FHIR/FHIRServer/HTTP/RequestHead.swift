@@ -1,6 +1,7 @@
-import NIOCore
 import FHIRCore
+import FHIRDatabase
 import HTTPTypes
+import NIOCore
 
 extension HTTPField.Name {
     /// FHIR R4 "RESTful API", conditional create.
@@ -113,4 +114,10 @@ struct RequestHead: Sendable {
     }
 
     private static let requestIDBytesMax = 200
+}
+
+extension HTTPField.Name {
+    static let emergencyReason = Self("X-Emergency-Reason")!
+    /// On a request that the console forwards. It only takes rights away, so any client may send it.
+    static let console = Self("X-Spine-Console")!
 }

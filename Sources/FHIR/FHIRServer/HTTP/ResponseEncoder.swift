@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRValidation
 import Gzip
 import HTTPTypes

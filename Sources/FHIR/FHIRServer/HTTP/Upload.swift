@@ -1,3 +1,4 @@
+import FHIRDatabase
 import HTTPTypes
 import Hummingbird
 import NIOCore

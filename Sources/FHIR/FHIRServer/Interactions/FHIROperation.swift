@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRTerminology
 import JSON
@@ -215,23 +216,6 @@ struct OperationCall: Sendable {
         }
     }
 
-    /// The resource that the URL names.
-    func instance(in view: SearchView) throws -> Resource {
-        let key = KeptResource.key(type ?? "", id ?? "")
-        let name = String(decoding: key, as: UTF8.self)
-        if view.isConfined(type ?? "") { _ = try view.newestVersion(key) }
-        if let version {
-            guard let revision = EntityTag.version(version),
-                let found = try view.resource(key, version: revision)
-            else { throw FHIRFailure(404, .notFound, "\(name) has no such version") }
-            return found
-        }
-        if let found = try view.resource(key) { return found }
-        if try view.lastVersion(of: key) == nil {
-            throw FHIRFailure(404, .notFound, "\(name) is not known")
-        }
-        throw FHIRFailure(410, .deleted, "\(name) was deleted")
-    }
 }
 
 extension FHIRService {
@@ -247,7 +231,8 @@ extension FHIRService {
 
     /// The resource that the URL names, for an operation whose response discloses it.
     func readInstance(_ call: OperationCall, in view: SearchView) throws -> Resource {
-        let resource = try call.instance(in: view)
+        let resource = try db.instance(
+            call.type ?? "", call.id ?? "", version: call.version, in: view)
         audit?.noteRead(resource)
         return resource
     }
@@ -260,12 +245,13 @@ extension FHIRService {
         _ body:
             @escaping @Sendable (Terminology, OperationParameters, JSONValue?) throws -> JSONValue
     ) async throws(FHIRFailure) -> FHIRAnswer {
-        try await withView(base: call.request.base, for: .read) { view in
+        try await db.withView(base: call.request.base, for: .read) { view in
             let instance = call.id == nil ? nil : try readInstance(call, in: view).rendered
             return FHIRAnswer(
                 status: 200,
                 body: try body(
-                    meteredTerminology(view), OperationParameters(call.parameters), instance))
+                    Validation(db).meteredTerminology(view), OperationParameters(call.parameters),
+                    instance))
         }
     }
 }

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSchema
 import FHIRSearch
 import JSON
@@ -26,7 +27,8 @@ extension FHIRService {
             return FHIRAnswer(status: 200, body: terminologyCapabilities(request))
         }
         // Clients ask for it before anything else, so it is served without a quorum, and even without the store.
-        let custom = (try? await withView(linearizable: false) { try $0.customParameters() }) ?? []
+        let custom =
+            (try? await db.withView(linearizable: false) { try $0.customParameters() }) ?? []
         let general = Parameter.general.map { code, kind -> JSONValue in
             ["name": .string(code), "type": .string(kind.rawValue)]
         }

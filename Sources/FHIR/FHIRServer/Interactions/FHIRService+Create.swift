@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import JSON
 import RecordModel
 
@@ -7,7 +8,7 @@ extension FHIRService {
     /// resource is ignored.
     func create(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         let sent = try request.resource()
-        for _ in 0...limits.conflictRetriesMax {
+        return try await db.transact {
             var guards: [WriteGuard] = []
             if let criteria = try request.createCriteria() {
                 let matches = try await matches(type, criteria: criteria, request)
@@ -18,9 +19,8 @@ extension FHIRService {
                 }
                 guards = [matches.stillAll]
             }
-            if let answer = try await create(sent, type, request, guards) { return answer }
+            return try await create(sent, type, request, guards)
         }
-        throw conflict()
     }
 
     /// nil when the new id was taken, by a client that chose it, or a guard did not hold.
@@ -28,7 +28,7 @@ extension FHIRService {
         _ sent: JSONValue, _ type: String, _ request: FHIRRequest, _ guards: [WriteGuard]
     ) async throws(FHIRFailure) -> FHIRAnswer? {
         var resource = try KeptResource(
-            sent, type: type, id: naming([sent]).newID(), method: request.method)
+            sent, type: type, id: db.newIDs(for: [sent]).next(), method: request.method)
         resource.hasNewID = true
         let committed = try await commit(
             WriteSet(

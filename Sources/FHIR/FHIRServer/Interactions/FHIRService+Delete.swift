@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import RecordModel
 
 extension FHIRService {
@@ -35,7 +36,7 @@ extension FHIRService {
         _ type: String, _ request: FHIRRequest
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let precondition = try Precondition(request)
-        for _ in 0...limits.conflictRetriesMax {
+        return try await db.transact {
             let matches = try await matches(type, criteria: request.query, request)
             guard let match = matches.record else {
                 try precondition.checkWithoutMatch(type)
@@ -52,7 +53,7 @@ extension FHIRService {
             if applied.result.succeeded {
                 return Self.deleted(applied.result.results.first, applied)
             }
+            return nil
         }
-        throw conflict()
     }
 }

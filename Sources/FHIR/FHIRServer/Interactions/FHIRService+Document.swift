@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import RecordModel
@@ -13,7 +14,7 @@ extension FHIRService {
                 400, .notSupported, "$document does not persist: POST its result to Bundle")
         }
         let base = call.request.base
-        return try await withView(base: base, for: .read) { view in
+        return try await db.withView(base: base, for: .read) { view in
             let contents = try DocumentContents(of: readInstance(call, in: view), in: view)
             if let missing = contents.unresolved.first {
                 throw FHIRFailure(

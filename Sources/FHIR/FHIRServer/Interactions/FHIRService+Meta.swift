@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import RecordModel
@@ -11,7 +12,7 @@ extension FHIRService {
     /// `$meta`: an instance's `meta`, or the profiles, security labels and tags in use.
     func meta(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
         try call.allow(only: [])
-        return try await withView(for: call.id == nil ? .search : .read) { view in
+        return try await db.withView(for: call.id == nil ? .search : .read) { view in
             guard call.id == nil else {
                 return Self.returning(meta: try readInstance(call, in: view).rendered["meta"])
             }
@@ -53,7 +54,7 @@ extension FHIRService {
             a.string != nil ? a == b : a["system"] == b["system"] && a["code"] == b["code"]
         }
         let precondition = try Precondition(call.request)
-        for _ in 0...limits.conflictRetriesMax {
+        return try await db.transact {
             let record = try await current(type, id)
             guard precondition.isMet(by: record) else { throw precondition.failure(type, id) }
             var tree = try KeptResource.rendered(record).object ?? JSONObject()
@@ -76,13 +77,12 @@ extension FHIRService {
                 WriteSet(
                     compares: Precondition.version(record.modRevision).compares(record.key),
                     resources: [resource]), call.request)
-            guard committed.succeeded else { continue }
+            guard committed.succeeded else { return nil }
             let applied = committed.applied
             return Self.returning(
                 meta: KeptResource.rendered(
                     resource.tree, version: applied.revision, timestamp: applied.timestamp)["meta"])
         }
-        throw conflict()
     }
 
     private static func returning(meta: JSONValue?) -> FHIRAnswer {

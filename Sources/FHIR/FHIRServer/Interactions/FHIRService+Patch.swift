@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import struct Foundation.Data
 import FHIRCore
 import FHIRPath
@@ -56,7 +57,7 @@ extension FHIRService {
     /// FHIR R4 "RESTful API", patch and conditional patch. After a concurrent write it is applied to the new version.
     func patch(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         let patch = try ResourcePatch(request)
-        for _ in 0...limits.conflictRetriesMax {
+        return try await db.transact {
             let (record, guards) = try await patchTarget(type, request)
             let id = try Self.identity(record, type: type, agreesWith: nil)
             let resource = try KeptResource(
@@ -67,8 +68,8 @@ extension FHIRService {
                     resources: [resource], guards: guards),
                 request)
             if committed.succeeded { return written(200, committed, request) }
+            return nil
         }
-        throw conflict()
     }
 
     /// The version to patch, which meets the request's precondition.
@@ -84,7 +85,7 @@ extension FHIRService {
             guard let match = matches.record else {
                 throw FHIRFailure(404, .notFound, "No \(type) matches the criteria")
             }
-            if isConfined([.read, .update], type) {
+            if db.isConfined([.read, .update], type) {
                 // The search was confined by other scopes than those of the patch.
                 _ = try await current(type, try Self.identity(match, type: type, agreesWith: nil))
             } else {
@@ -103,21 +104,8 @@ extension FHIRService {
     ///
     /// - Throws: 410 if the resource was deleted, and 404 if it never existed or is hidden.
     func current(_ type: String, _ id: String) async throws(FHIRFailure) -> Record {
-        let key = KeptResource.key(type, id)
-        let newest: RecordVersion?
-        if isConfined([.read, .update], type) {
-            newest = try await withView(for: [.read, .update]) { try $0.newestVersion(key) }
-        } else if let record = try await record(key) {
-            audit?.noteRead(record)
-            return record
-        } else {
-            newest = try await lastVersion(of: key)
-        }
-        guard let newest else { throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known") }
-        if case .put(let record) = newest.kind {
-            audit?.noteRead(record)
-            return record
-        }
-        throw FHIRFailure(410, .deleted, "\(type)/\(id) was deleted", version: newest.modRevision)
+        let record = try await db.read(type, id, for: [.read, .update])
+        audit?.noteRead(record)
+        return record
     }
 }

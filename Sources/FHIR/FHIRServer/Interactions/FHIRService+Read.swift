@@ -1,90 +1,22 @@
-import RecordStore
-import FHIRSearch
 import AccessModel
 import FHIRCore
+import FHIRDatabase
+import FHIRSearch
 import Primitives
 import RecordModel
+import RecordStore
 
 extension FHIRService {
-    /// FHIR R4 "RESTful API", read: 410 for what was deleted, 404 for what never was.
-    func read(
-        _ type: String, _ id: String, _ request: FHIRRequest
-    ) async throws(FHIRFailure) -> FHIRAnswer {
-        let key = KeptResource.key(type, id)
-        if isConfined(.read, type) {
-            return try await withView(for: .read) {
-                try content($0.newestVersion(key), type, id, request)
+    /// FHIR R4 "RESTful API", read and vread.
+    func read(_ type: String, _ id: String, version: String? = nil, _ request: FHIRRequest)
+        async throws(FHIRFailure) -> FHIRAnswer
+    {
+        let record =
+            if let version { try await db.read(type, id, version: version) } else {
+                try await db.read(type, id)
             }
-        }
-        if let record = try await record(key) {
-            return try await EventLoopExecutor.leave(toParse: [record]) { () throws(FHIRFailure) in
-                try content(record, request)
-            }
-        }
-        guard let newest = try await lastVersion(of: key) else {
-            throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
-        }
-        return try content(newest, type, id, request)
-    }
-
-    /// FHIR R4 "RESTful API", vread.
-    func versionRead(
-        _ type: String, _ id: String, _ version: String, _ request: FHIRRequest
-    ) async throws(FHIRFailure) -> FHIRAnswer {
-        let unknown = FHIRFailure(404, .notFound, "\(type)/\(id) has no such version")
-        guard let revision = EntityTag.version(version), revision.rawValue < .max else {
-            throw unknown
-        }
-        if isConfined(.read, type) {
-            let key = KeptResource.key(type, id)
-            return try await withView(for: .read) { view in
-                guard let found = try view.lastVersion(of: key, before: revision.next),
-                    found.modRevision == revision, try view.shows(found)
-                else { throw FHIRFailure.concealed(key) }
-                return try content(found, type, id, request)
-            }
-        }
-        if settings.partitioned != nil {
-            guard
-                let found = try await lastVersion(
-                    of: KeptResource.key(type, id), before: revision.next),
-                found.modRevision == revision
-            else { throw unknown }
-            return try await EventLoopExecutor.leave(toParse: [found.content].compactMap { $0 }) {
-                () throws(FHIRFailure) in
-                try content(found, type, id, request)
-            }
-        }
-        let found: RecordVersion?
-        do {
-            found = try await records.version(
-                of: KeptResource.key(type, id), modRevision: revision)
-        } catch {
-            if case .refused(.futureRevision) = error { throw unknown }
-            if case .refused(.compacted) = error {
-                throw FHIRFailure(
-                    404, .notFound,
-                    "This version of \(type)/\(id) is no longer kept, because the history was compacted. _history lists the remaining versions"
-                )
-            }
-            throw FHIRFailure(error)
-        }
-        guard let found else { throw unknown }
-        return try await EventLoopExecutor.leave(toParse: [found.content].compactMap { $0 }) {
-            () throws(FHIRFailure) in
-            try content(found, type, id, request)
-        }
-    }
-
-    private func content(
-        _ version: RecordVersion, _ type: String, _ id: String, _ request: FHIRRequest
-    ) throws(FHIRFailure) -> FHIRAnswer {
-        switch version.kind {
-        // Of a read: a record that was written after it had not been found.
-        case .put(let record): return try content(record, request)
-        case .deletion:
-            throw FHIRFailure(
-                410, .deleted, "\(type)/\(id) was deleted", version: version.modRevision)
+        return try await EventLoopExecutor.leave(toParse: [record]) { () throws(FHIRFailure) in
+            try content(record, request)
         }
     }
 

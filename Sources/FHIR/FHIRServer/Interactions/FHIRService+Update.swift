@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import JSON
 import RecordModel
 
@@ -60,18 +61,16 @@ extension FHIRService {
         let named = try KeptResource.checked(sent, type: type)["id"]?.string
         if let named { _ = try FHIRRoute([type, named]) }
         let precondition = try Precondition(request)
-        for _ in 0...limits.conflictRetriesMax {
+        return try await db.transact {
             let matches = try await matches(type, criteria: request.query, request)
             guard let match = matches.record else {
                 try precondition.checkWithoutMatch(type)
                 // Without a match the client's id is used when it gave one.
                 guard let named else {
-                    let answer = try await create(sent, type, request, [matches.stillAll])
-                    if let answer { return answer }
-                    continue
+                    return try await create(sent, type, request, [matches.stillAll])
                 }
                 let resource = try KeptResource(sent, type: type, id: named, method: .put)
-                if try await visibleRecord(type, named, asOf: matches.stillAll, for: .update)
+                if try await db.recordInScope(type, named, asOf: matches.stillAll, for: .update)
                     != nil
                 {
                     throw FHIRFailure(
@@ -82,7 +81,7 @@ extension FHIRService {
                         compares: Precondition.absent.compares(resource.key),
                         resources: [resource], guards: [matches.stillAll]), request)
                 if committed.succeeded { return written(201, committed, request) }
-                continue
+                return nil
             }
             let id = try Self.identity(match, type: type, agreesWith: named)
             guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
@@ -92,8 +91,8 @@ extension FHIRService {
                     compares: Precondition.version(match.modRevision).compares(resource.key),
                     resources: [resource], guards: [matches.stillAll]), request)
             if committed.succeeded { return written(200, committed, request) }
+            return nil
         }
-        throw conflict()
     }
 
     /// The id of a matched record, which the client's own must be when it gave one.

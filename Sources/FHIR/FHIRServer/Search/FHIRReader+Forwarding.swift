@@ -1,3 +1,4 @@
+import FHIRDatabase
 import HTTPTypes
 import Hummingbird
 import NIOCore
@@ -50,6 +51,7 @@ extension FHIRReader {
         var fields = HTTPFields()
         fields[.accept] = "application/fhir+json"
         fields[.prefer] = "handling=strict"
+        fields[.console] = "1"
         fields[.authorization] = authorization
         let head = HTTPRequest(
             method: .get, scheme: nil, authority: "localhost", path: path, headerFields: fields)

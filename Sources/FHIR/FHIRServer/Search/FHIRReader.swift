@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import JSON
 import NIOCore
 import ResourceLimits
@@ -42,17 +43,20 @@ package struct FHIRReader: Sendable {
         gatekeeper: any FHIRGatekeeper, authorization: String?, peer: SocketAddress?
     ) async -> Response {
         let requestID = randomResourceID()
-        let asked = FHIRAdmissionRequest(
+        var asked = FHIRAdmissionRequest(
             authorization: authorization, peer: peer, requestID: requestID, method: "GET",
             path: String(target.prefix { $0 != "?" }), declaredBodyBytes: 0)
+        asked.isConsole = true
         do throws(FHIRFailure) {
             // If no member takes the request, the replicas may have moved, or the keyspace may be gone.
             for confirming in [false, true] {
                 switch await bases.locate(name, confirming: confirming) {
                 case .here(let base):
-                    let service = try await FHIRService(
+                    var service = FHIRService(
                         records: base.records, settings: settings.of(base), newID: randomResourceID
-                    ).admitting(asked, through: gatekeeper, findsPatient: true)
+                    )
+                    service.db = try await service.db.admitting(
+                        asked, through: gatekeeper, findsPatient: true)
                     let caller = FHIRCaller(
                         peer: peer, requestID: requestID, admission: service.audit?.admission)
                     return await FHIRCaller.$current.withValue(caller) {

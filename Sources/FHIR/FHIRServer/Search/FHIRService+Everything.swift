@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSchema
 import FHIRSearch
 import JSON
@@ -11,97 +12,8 @@ extension FHIRService {
             only: Paging.names.union(ResultShape.names).union([
                 "_total", "_type", "_since", "start", "end",
             ]))
-        let items = try call.queryItems()
-        var rest = items
-        let types = try Self.takeTypes(from: &rest)
-        if let types { _ = try access.searchableTypes(types) }
-        let path = ["", call.type, call.id, "$everything"].compactMap(\.self).joined(separator: "/")
-        let isEncounter = call.type == "Encounter"
-        let searched = Self.searchedTypes(showing: types, isEncounter: isEncounter)
-        let isNarrowed = items.contains { ["_since", "start", "end"].contains($0.name) }
-
-        let additions: SearchsetRequest.Additions = { view, page in
-            let ids =
-                isEncounter
-                ? try view.patientRecords.owners(of: call.instance(in: view))
-                : try call.patients(in: view)
-            let found = try view.patientRecords.included(for: page, of: ids) { type in
-                !isEncounter && (type == "Patient" || !isNarrowed && searched.contains(type))
-            }
-            let isDisputed =
-                try call.type == "Patient"
-                && call.id.map(view.patientRecords.hasDisputedNumber) == true
-            return (
-                found.filter { types?.contains($0.key.type) != false },
-                isDisputed
-                    ? "Resources that are filed only by this patient's NHS number are left out, because a different Patient has it too"
-                    : nil
-            )
-        }
         return try await searchset(
-            path: path, items, call.request, shownTypes: types, additions: additions
-        )
+            .everything(call.type ?? "", id: call.id), call.queryItems(), call.request)
     }
 
-    private static func searchedTypes(showing types: [String]?, isEncounter: Bool) -> [String] {
-        let encounterTypes = Schema.r4.compartment(code: "Encounter")?.parameters ?? [:]
-        // Attachments are matches, because a page of matches can end early when they are large.
-        let matched =
-            isEncounter
-            ? Set(encounterTypes.keys).union(["Encounter"])
-            : RecordTypes.filed.union(RecordTypes.attachments)
-        // Any other resource, such as a Practitioner, is reached only through the matches.
-        let included = RecordTypes.shared.subtracting(RecordTypes.attachments)
-        let isWithin = types?.allSatisfy { matched.contains($0) && !included.contains($0) }
-        return (isWithin == true ? types : nil) ?? matched.sorted()
-    }
-
-    static func parseEverything(_ route: FHIRRoute, _ items: inout [QueryItem], _ view: SearchView)
-        throws -> Search
-    {
-        let call = try OperationCall(FHIRRequest(method: .get, route: route, base: view.base))
-        let isEncounter = call.type == "Encounter"
-        var search = Search(
-            view,
-            types: searchedTypes(showing: try takeTypes(from: &items), isEncounter: isEncounter))
-        let ids = try call.patients(in: view)
-        try search.restrict { type in
-            guard !isEncounter else {
-                return try view.compartment("Encounter", id: call.id ?? "", of: type)
-            }
-            let extent: PatientRecords.Extent =
-                RecordTypes.attachments.contains(type) ? .whole : .filed
-            return view.patientRecords.criterion(extent, ids, of: type)
-        }
-        for item in items {
-            switch item.name {
-            case "_since":
-                do {
-                    _ = try search.addFilter("_lastUpdated", "ge" + item.value)
-                } catch let error as SearchError {
-                    throw FHIRFailure(
-                        400, .value, error.message.replacing("_lastUpdated", with: "_since"))
-                }
-            case "start", "end":
-                try search.narrow {
-                    try view.careDate(item.value, isStart: item.name == "start", of: $0)
-                }
-            default: break
-            }
-        }
-        items = []
-        return search
-    }
-}
-
-extension OperationCall {
-    /// The instance's id, or the ids of a Group's active patients; nil at the level of a type or the system.
-    func patients(in view: SearchView) throws -> Set<String>? {
-        guard id != nil else { return nil }
-        let resource = try instance(in: view)
-        guard type == "Group" else { return [resource.key.id] }
-        let members = (resource.tree["member"]?.array ?? []).filter { $0["inactive"] != true }
-        return Set(
-            try members.flatMap { try view.patientRecords.patients(named: $0["entity"] ?? .null) })
-    }
 }

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 
 extension FHIRService {
@@ -15,15 +16,7 @@ extension FHIRService {
         guard codes.contains("patient") || codes.contains("subject") else {
             throw FHIRFailure(400, .required, "$lastn needs the parameter patient or subject")
         }
-        try checkCount(of: items)
-        return try await searchset(path: "/Observation/$lastn", items, call.request)
+        return try await searchset(.lastN, items, call.request)
     }
 
-    static func parseLastN(_ items: inout [QueryItem], _ view: SearchView) throws -> Search {
-        let max = items.first { $0.name == "max" }.flatMap { Int($0.value) } ?? 1
-        var search = Search(view, types: ["Observation"])
-        items = try items.filter { try $0.name != "max" && !search.add($0.name, $0.value) }
-        try search.keepLatestObservations(max: max)
-        return search
-    }
 }

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRValidation
 import JSON
@@ -26,13 +27,15 @@ extension FHIRService {
         }
         let patient = try KeptResource.checked(sent, type: "Patient")
         // The Patient need not be valid, but a detail that cannot be read would not count against a match.
-        if let fault = Self.validator.validate(sent, warnings: false, budget: budget).errors.first(
+        if let fault = Validation.validator.validate(
+            sent, warnings: false, budget: Validation(db).budget
+        ).errors.first(
             where: { [.structure, .tooCostly].contains($0.code) })
         {
             throw FHIRFailure(400, .structure, "\(fault.location): \(fault.message)")
         }
         let (match, base) = (try PatientMatch(patient), call.request.base)
-        return try await withView(base: base) { view in
+        return try await db.withView(base: base) { view in
             let candidates = try match.candidates(in: view)
             // The total, and the absence of a certain match, tell of candidates that are not returned.
             var clues = PatientClues()

@@ -1,75 +1,25 @@
-import AccessModel
 import FHIRCore
-import FHIRSchema
+import FHIRDatabase
 import FHIRSearch
 import JSON
-import Primitives
 import RecordModel
 
 extension FHIRService {
-    /// FHIR R4 "Search" on a type, a compartment or the system. All pages read the revision of the first.
+    /// FHIR R4 "Search" on a type, a compartment or the system.
     func search(_ scope: SearchScope, _ request: FHIRRequest) async throws(FHIRFailure)
         -> FHIRAnswer
     {
-        let items = request.parameters
-        try checkCount(of: items)
-        let paging = try Paging(items, limits)
-        // While the index is being built, the records' own terms answer the searches that they can.
-        let others = items.filter { !Paging.names.contains($0.name) }
-        var fallback: (type: String, ignored: IgnoredParameters)?
-        if settings.partitioned == nil, let type = scope.type, scope.compartment == nil,
-            paging.count > 0,
-            !isConfined(.search, type),
-            (try? clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
-                != nil,
-            let ignored = try? IgnoredParameters(
-                others.filter { !SearchClause.implements($0.name, of: type) }, request.prefer,
-                type: type)
-        {
-            fallback = (type, ignored)
-        }
-        let isTermPage = paging.token.map(PageToken.isOfTermSearch)
-        // Record terms miss the later words of a name, so they are the last resort for one.
-        let needsWords = others.contains { SearchClause.needsWords($0.name, of: scope.type ?? "") }
-        let prefersTerms =
-            !settings.caches.isIndexReady && fallback?.ignored.warning == nil && !needsWords
-            && !request.prefer.explains
-        if !(isTermPage ?? prefersTerms) || fallback == nil {
-            do {
-                return try await searchset(path: scope.path, items, request)
-            } catch
-                where error.status == 503 && fallback != nil && paging.token == nil
-                && !settings.caches.isIndexReady
-            {
-                // A parameter that a SearchParameter defines must not be ignored as unknown.
-                let type = scope.type ?? ""
-                let hasCustom = try await withView { view in
-                    try others.contains {
-                        try view.parameter(
-                            String($0.name.prefix { $0 != ":" && $0 != "." }), of: type)?.isCustom
-                            == true
-                    }
-                }
-                if hasCustom { throw error }
-            }
-        }
-        guard let fallback else { preconditionFailure("a search was neither run nor refused") }
-        var answer = try await termSearch(fallback.type, request)
-        answer.warning = fallback.ignored.warning
-        if let warning = answer.warning, var bundle = answer.body?.object {
-            bundle["entry"] = .array((bundle["entry"]?.array ?? []) + [Self.outcomeEntry(warning)])
-            answer.body = .object(bundle)
-        }
-        if needsWords { answer.warning = answer.warning ?? Self.nameStartsWarning }
-        return answer
+        try await searchset(.resources(scope), request.parameters, request)
     }
 
-    func checkCount(of items: [QueryItem]) throws(FHIRFailure) {
-        guard items.count <= limits.queryItemsMax else {
-            throw FHIRFailure(
-                400, .tooCostly,
-                "A search may have at most \(limits.queryItemsMax) parameters of all kinds")
-        }
+    /// One page, as a Bundle.
+    func searchset(_ target: SearchTarget, _ items: [QueryItem], _ request: FHIRRequest)
+        async throws(FHIRFailure) -> FHIRAnswer
+    {
+        var asked = try SearchsetRequest(target, items, base: request.base, limits)
+        (asked.isStrict, asked.explains) = (request.prefer.isStrict, request.prefer.explains)
+        asked.namesPatient = { !PatientClues(request).ids.isEmpty }
+        return try await db.search(asked).answer(audit)
     }
 
     static func outcomeEntry(
@@ -84,177 +34,65 @@ extension FHIRService {
         ]
     }
 
-    /// - Parameter items: the parameters to apply; afterwards, the unknown ones.
-    func parseSearch(_ route: FHIRRoute, _ items: inout [QueryItem], _ view: SearchView) throws
-        -> Search
-    {
-        switch route {
-        case .operation("lastn", _, _, _): try Self.parseLastN(&items, view)
-        case .operation("everything", _, _, _): try Self.parseEverything(route, &items, view)
-        case .search(let scope), .compartment(let scope): try parse(&items, scope, view)
-        default: try parse(&items, SearchScope(type: route.resourceType), view)
-        }
-    }
+}
 
-    private func parse(_ items: inout [QueryItem], _ scope: SearchScope, _ view: SearchView)
-        throws -> Search
-    {
-        let types =
-            try scope.type.map { [$0] } ?? access.searchableTypes(Self.takeTypes(from: &items))
-        var search = Search(view, types: types)
-        if let owner = scope.compartment {
-            try search.restrict { try view.compartment(owner.type, id: owner.id, of: $0) }
-        }
-        items = try items.filter { item in
-            // These values are the defaults.
-            if item == QueryItem(name: "_contained", value: "false")
-                || item == QueryItem(name: "_containedType", value: "container")
-                // fhirpy's `count()` sends this with `_count=0`, which counts exactly.
-                || item == QueryItem(name: "_totalMethod", value: "count")
-            {
-                return false
-            }
-            return try !search.add(item.name, item.value)
-        }
-        return search
-    }
-
-    /// Removes `_type` from the parameters; nil if there is none.
-    static func takeTypes(from items: inout [QueryItem]) throws(FHIRFailure) -> [String]? {
-        let values = items.filter { $0.name == "_type" }.flatMap {
-            $0.value.split(separator: ",", omittingEmptySubsequences: false)
-        }
-        items.removeAll { $0.name == "_type" }
-        if let unknown = values.first(where: { !ResourceType.exists($0) }) {
-            throw FHIRFailure(400, .value, "_type: '\(unknown)' is not a resource type of FHIR R4")
-        }
-        return values.isEmpty ? nil : Set(values.map(String.init)).sorted()
-    }
-
-    /// A chain that selects a few patients, by name for example, asks about them even if nothing matches.
-    func chainedPatients(in view: SearchView) -> [String] {
-        view.chainedPatients.values.filter { $0.count <= limits.auditedCountPatientsMax }.flatMap(
-            \.self)
-    }
-
-    /// A filter can name one patient and count the resources of another.
-    func auditsCounts(of asked: SearchsetRequest) -> Bool {
-        audit?.admission.auditsReads == true
-            && (PatientClues(asked.request).ids.isEmpty
-                || asked.items.contains { $0.name == "_filter" })
-    }
-
-    /// A count of a few patients' resources says something about those patients, however they were selected. A count over
-    /// more is a statistic, and gives nil.
-    func countedPatients(_ count: Int, by search: Search) throws -> PatientClues? {
-        guard count <= limits.auditedCountMax else { return nil }
-        var clues = PatientClues()
-        try search.forEachMatch { resource in
-            clues.add(resource.tree, key: resource.record.key)
-            return clues.ids.count <= limits.auditedCountPatientsMax
-        }
-        return clues.ids.count <= limits.auditedCountPatientsMax ? clues : nil
-    }
-
-    static func checkMayExplain(_ view: SearchView) throws {
-        guard ResourceType.all.contains(where: view.isConfined) else { return }
-        throw SearchError(
-            .forbidden,
-            "Prefer: explain needs the scope *.s under system/ or user/, without filters, because a plan counts hidden ones too"
-        )
-    }
-
-    /// One page of the search that the request's route names, as a Bundle.
-    func searchset(
-        path: String, _ items: [QueryItem], _ request: FHIRRequest, shownTypes: [String]? = nil,
-        additions: SearchsetRequest.Additions? = nil
-    ) async throws(FHIRFailure) -> FHIRAnswer {
-        let asked = SearchsetRequest(
-            path: path, items: items, request: request, paging: try Paging(items, limits),
-            shownTypes: shownTypes, additions: additions)
-        guard [nil, "none", "estimate", "accurate"].contains(asked.total) else {
-            throw FHIRFailure(400, .value, "_total must be none, estimate or accurate")
-        }
-        if settings.partitioned != nil { return try await partitionedPage(asked).answer(audit) }
-        var start: PageToken.SnapshotPosition?
-        if let token = asked.paging.token {
-            guard
-                case .snapshot(let position) = try PageToken(token, fingerprint: asked.fingerprint)
-                    .position
-            else { throw PageToken.failure }
-            start = position
-        }
-        let level = records.status.clusterLevel
-        return try await withView(base: request.base, at: start?.revision) { [start] view in
-            try plainPage(asked, from: start, level, view).answer(audit)
-        }
-    }
-
-    private func plainPage(
-        _ asked: SearchsetRequest, from start: PageToken.SnapshotPosition?, _ level: ClusterLevel,
-        _ view: SearchView
-    ) throws -> SearchsetPage {
-        let (request, paging, total, selecting) = (
-            asked.request, asked.paging, asked.total, asked.selecting
-        )
-        if request.prefer.explains { try Self.checkMayExplain(view) }
-        view.now = start?.now ?? view.now
-        var unknown = selecting
-        let search = try parseSearch(request.route, &unknown, view)
-        audit?.note(patients: chainedPatients(in: view))
-        var result = try SearchsetPage(asked, types: search.types, unknown: unknown, view)
-        let query = CRC32C.checksum(
-            Bytes(PercentCoding.encode(selecting.filter { !result.ignored.contains($0) }).utf8))
-        guard start == nil || start?.query == query else { throw PageToken.failure }
-
-        let isCountOnly = result.shape.isCountOnly || paging.count == 0
-        let page =
-            isCountOnly
-            ? nil
-            : try search.page(
-                from: start?.cursor ?? .offset(paging.offset), count: paging.count,
-                bytesMax: limits.pageBytesMax)
-        try result.show(page?.matches ?? [], including: page?.included ?? [], view)
-        let shown = result.matches.count
-        func totalKey(_ ignored: Set<QueryItem>) -> CountedTotals.Key {
-            CountedTotals.Key(
-                access, asked, ignoring: ignored, revisions: [0: view.revision], now: Int(view.now))
-        }
-        let known = start == nil ? nil : settings.caches.totals.total(for: totalKey(result.ignored))
-        result.total = known
-        if let page, start == nil, paging.offset == 0, page.next == nil {
-            result.total = total == "none" ? nil : shown
-        } else if result.total == nil, isCountOnly || total == "accurate" || total == "estimate" {
-            result.total = max(
-                shown == 0 ? 0 : paging.offset + shown,
-                try search.count(of: asked.shownTypes, estimating: total == "estimate"))
-        }
-        if let counted = result.total, page?.next != nil {
-            settings.caches.totals.remember(counted, for: totalKey(result.ignored))
-        }
-
-        let here = PageToken.SnapshotPosition(
-            revision: view.revision, now: view.now, query: query,
-            cursor: .offset(0), offset: start == nil ? paging.offset : start?.offset)
-        func token(_ position: PageToken.SnapshotPosition) -> String {
-            PageToken(fingerprint: asked.fingerprint, position: .snapshot(position)).text
-        }
-        if let page {
-            result.next = here.next(after: page, of: search, level: level).map(token)
-            result.previous = here.previous(count: paging.count, limits.search, level: level).map {
-                (token($0), min(paging.count, here.offset ?? 0))
+extension SearchsetPage {
+    fileprivate func answer(_ audit: RequestAudit?) -> FHIRAnswer {
+        var answer = FHIRAnswer(status: 200)
+        var entries: [JSONValue] = []
+        for (resources, mode) in [(matches, "match"), (added.included, "include")] {
+            for resource in resources {
+                audit?.noteRead(resource)
+                answer.bytesRead += resource.record.value.count
+                entries.append([
+                    "fullUrl": .string(
+                        "\(asked.base)/\(resource.key.type)/\(resource.key.id)"),
+                    "resource": shape.apply(to: resource.rendered, isIncluded: mode == "include"),
+                    "search": ["mode": .string(mode)],
+                ])
             }
         }
-        result.plan = request.prefer.explains ? view.plan.description : nil
-        // Without a total, the plan tells whether the offset skipped any matches.
-        let tellsOfOthers: Bool =
-            result.total.map { $0 > shown && known == nil }
-            ?? (result.plan != nil && shown == 0)
-        if tellsOfOthers, auditsCounts(of: asked),
-            let clues = try countedPatients(result.total ?? search.count(), by: search)
-        {
-            audit?.note(clues, isWrite: false)
+        if let warning { entries.append(FHIRService.outcomeEntry(warning)) }
+        if let gap = added.warning { entries.append(FHIRService.outcomeEntry(gap, .incomplete)) }
+        var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
+        if let total { bundle["total"] = .number(String(total)) }
+        let used = asked.items.filter {
+            !["_count", "_page", "_offset"].contains($0.name) && !ignored.contains($0)
         }
-        return result
+        bundle["link"] = asked.paging.links(
+            asked.base + asked.path, used, next: next, previous: previous)
+        if !entries.isEmpty { bundle["entry"] = .array(entries) }
+        (answer.body, answer.warning) = (.object(bundle), warning ?? caveat)
+        answer.headers["X-Search-Plan"] = plan
+        return answer
     }
+
+}
+
+extension Paging {
+    /// `Bundle.link`: what was answered, and where it goes on.
+    func links(
+        _ url: String, _ used: [QueryItem], next: String?,
+        previous: (token: String, count: Int)? = nil
+    )
+        -> JSONValue
+    {
+        func link(_ relation: String, _ place: QueryItem?, size: Int? = nil) -> JSONValue {
+            let items: [QueryItem?] = [
+                QueryItem(name: "_count", value: String(size ?? count)), place,
+            ]
+            let query = PercentCoding.encode(used + items.compactMap(\.self))
+            return ["relation": .string(relation), "url": .string("\(url)?\(query)")]
+        }
+        func page(_ token: String) -> QueryItem { QueryItem(name: "_page", value: token) }
+        let own = offset > 0 ? QueryItem(name: "_offset", value: String(offset)) : token.map(page)
+        var links = [link("self", own)]
+        if let next { links.append(link("next", page(next))) }
+        if next != nil || own != nil { links.append(link("first", nil)) }
+        if let previous {
+            links.append(link("previous", page(previous.token), size: previous.count))
+        }
+        return .array(links)
+    }
+
 }

@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import Primitives

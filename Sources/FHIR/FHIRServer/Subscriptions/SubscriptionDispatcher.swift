@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import Logging
 import Primitives
@@ -11,7 +12,8 @@ package struct SubscriptionDispatcher: Sendable {
     private static let workerInterval: Duration = .milliseconds(50)
     private static let retryInterval: Duration = .seconds(1)
 
-    private let service: FHIRService
+    private let replica: Partition
+    private let settings: FHIRServerSettings
     private let client: any HookClient
     private let logger: Logger
 
@@ -19,7 +21,8 @@ package struct SubscriptionDispatcher: Sendable {
         records: any RecordService, settings: FHIRServerSettings, client: any HookClient,
         logger: Logger
     ) {
-        service = FHIRService(records: records, settings: settings, newID: randomResourceID)
+        replica = Database(records: records, settings: settings.database).replica
+        self.settings = settings
         self.client = client
         self.logger = logger
     }
@@ -28,10 +31,10 @@ package struct SubscriptionDispatcher: Sendable {
     package func run() async {
         var workers: [String: Task<Void, Never>] = [:]
         let loop = LeaderLoop(every: Self.interval, startsAtOnce: true) {
-            service.records.status.ledTerm
+            replica.records.status.ledTerm
         }
         await loop.run(remembering: RecordServiceStatus?.none) { listedAt in
-            let status = service.records.status
+            let status = replica.records.status
             guard status != listedAt, let ids = await list() else { return }
             listedAt = status
             for id in workers.keys where !ids.contains(id) {
@@ -48,34 +51,34 @@ package struct SubscriptionDispatcher: Sendable {
 
     /// - Returns: nil if the store is unavailable, or was restored and has not been released.
     private func list() async -> Set<String>? {
-        do { try await service.adoptSubscriptions() } catch {
+        do { try await replica.adoptSubscriptions() } catch {
             logger.log(
                 level: error.status == 500 ? .warning : .debug,
                 "failed to copy the Subscriptions of partition 1; retrying",
                 metadata: ["cause": "\(error.diagnostics)"])
             return nil
         }
-        let ids = try? await service.alone.withView(linearizable: false) {
-            try SubscriptionCursor.ids(in: $0.reader)
+        let ids = try? await replica.withReader(linearizable: false) {
+            (try SubscriptionCursor.ids(in: $0), 0)
         }
         guard ids?.isEmpty == false else { return ids }
-        return await service.records.mayNotify() ? ids : nil
+        return await replica.records.mayNotify() ? ids : nil
     }
 
     private func serve(_ id: String) async {
         var worker = SubscriptionWorker(
-            id: id, records: service.records, settings: service.settings, client: client,
+            id: id, records: replica.records, settings: settings, client: client,
             logger: logger)
-        let failing = service.settings.metrics.subscriptionsFailing
+        let failing = settings.metrics.subscriptionsFailing
         var counted = 0
-        let lag = service.settings.metrics.subscriptionLag
+        let lag = settings.metrics.subscriptionLag
         let lagKey = randomResourceID()
         defer {
             failing.add(-counted)
             lag.set(nil, of: lagKey)
         }
         while !Task.isCancelled {
-            let status = service.records.status
+            let status = replica.records.status
             do {
                 guard status.isLeader else {
                     await wait(whileStatusIs: status, until: nil)
@@ -102,7 +105,7 @@ package struct SubscriptionDispatcher: Sendable {
         whileStatusIs status: RecordServiceStatus, until deadline: ContinuousClock.Instant?
     ) async {
         while (try? await Task.sleep(for: Self.workerInterval)) != nil {
-            if service.records.status != status { return }
+            if replica.records.status != status { return }
             if let deadline, deadline <= .now { return }
         }
     }

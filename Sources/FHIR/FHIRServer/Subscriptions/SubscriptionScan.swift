@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import Primitives
@@ -69,7 +70,8 @@ struct SubscriptionScan: Sendable {
                 } else if let record = version.content {
                     let search = try compiled ?? hook.search(in: view)
                     compiled = search
-                    if let resource = Resource(record, position: change.position),
+                    if let stored = Resource(record, position: change.position),
+                        let resource = try view.screened(stored),
                         try search.wouldMatch(resource), try view.shows(version)
                     {
                         notification = Notification(

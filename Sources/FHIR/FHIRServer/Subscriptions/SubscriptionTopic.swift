@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import Primitives
@@ -68,12 +69,11 @@ extension FHIRServerSettings {
     func topic(for criteria: String) throws(FHIRFailure) -> SubscriptionTopic? {
         for case let provider as any TopicProvider in facades {
             guard let topic = try provider.topic(for: criteria) else { continue }
-            guard partitioned == nil, partition == nil else {
-                throw FHIRFailure(
+            try database.requireOneGroup(
+                else: FHIRFailure(
                     422, .notSupported,
                     "Subscription.criteria: these events need a base without partitions",
-                    expression: "Subscription.criteria")
-            }
+                    expression: "Subscription.criteria"))
             return topic
         }
         return nil

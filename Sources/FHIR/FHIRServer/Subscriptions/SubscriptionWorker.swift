@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import Glibc
 import JSON
@@ -51,7 +52,8 @@ package struct SubscriptionWorker: Sendable {
     }
 
     private let id: String
-    private let service: FHIRService
+    private let replica: Partition
+    private let server: FHIRServerSettings
     private let client: any HookClient
     private let logger: Logger
     private var progress: Progress?
@@ -60,7 +62,7 @@ package struct SubscriptionWorker: Sendable {
     private var backoff: Backoff?
     private var saveAt: ContinuousClock.Instant?
 
-    private var settings: SubscriptionSettings { service.settings.subscriptions }
+    private var settings: SubscriptionSettings { server.subscriptions }
 
     /// The last attempt to find or deliver a notification failed.
     var isFailing: Bool { backoff != nil }
@@ -72,7 +74,8 @@ package struct SubscriptionWorker: Sendable {
         client: any HookClient, logger: Logger
     ) {
         self.id = id
-        service = FHIRService(records: records, settings: settings, newID: randomResourceID)
+        replica = Database(records: records, settings: settings.database).replica
+        server = settings
         self.client = client
         self.logger = logger
     }
@@ -125,7 +128,9 @@ package struct SubscriptionWorker: Sendable {
 
     /// - Returns: nil if there is no cursor.
     private func read(at now: ContinuousClock.Instant) async throws(FHIRFailure) -> Reading? {
-        try await service.withView { [self] view -> Reading? in
+        let mode =
+            try await server.gatekeeper?.policyMode().mapError { FHIRFailure($0) }.get() ?? .off
+        return try await replica.withView { [self] view -> Reading? in
             guard let record = try view.reader.record(SubscriptionCursor.key(id), at: nil) else {
                 return nil
             }
@@ -149,7 +154,7 @@ package struct SubscriptionWorker: Sendable {
                     start = max(start, progress.position)
                 }
                 view.base = cursor.base
-                let hook = try RestHook(subscription.treeWithSecrets, service.settings)
+                let hook = try RestHook(subscription.treeWithSecrets, server)
                 if let right = hook.topic?.right {
                     // A write with the status `error` keeps the cursor, and its criteria are not checked.
                     guard SubscriptionGrants.include(right, in: subscription.record) else {
@@ -160,12 +165,14 @@ package struct SubscriptionWorker: Sendable {
                     }
                 } else {
                     view.confinement = SubscriptionGrants.confinement(
-                        of: subscription.record, base: service.settings.baseURL)
+                        of: subscription.record, base: server.baseURL)
+                    view.screen = SubscriptionGrants.screen(
+                        of: subscription.record, mode, replica.db)
                 }
                 reading.scan = .success(
                     try SubscriptionScan(
                         hook, from: start, delivered: delivered,
-                        root: BaseURL.root(of: cursor.base, mount: service.settings.mount), in: view
+                        root: FHIRBase.root(of: cursor.base, mount: server.mount), in: view
                     ))
             } catch let failure as FHIRFailure {
                 reading.scan = .failure(failure)
@@ -194,7 +201,7 @@ package struct SubscriptionWorker: Sendable {
                 return false
             }
             guard try await send(notification.request, subscription, clock) else { return false }
-            service.settings.metrics.notificationsDelivered.add()
+            server.metrics.notificationsDelivered.add()
             if let id = notification.unfinished {
                 delivered.append(id)
             } else {
@@ -221,13 +228,13 @@ package struct SubscriptionWorker: Sendable {
     )
         async throws(FHIRFailure) -> String?
     {
-        guard let gatekeeper = service.settings.gatekeeper else { return nil }
+        guard let gatekeeper = server.gatekeeper else { return nil }
         let owners = SubscriptionGrants.owners(of: subscription.record)
         switch await gatekeeper.admitNotification(for: owners, needing: right) {
         case .failure(let denial) where denial.kind == .forbidden: return denial.message
         case .failure(let denial): throw FHIRFailure(denial)
         case .success(let admission):
-            let audit = RequestAudit(gatekeeper, admission, on: service)
+            let audit = RequestAudit(gatekeeper, admission, on: replica.db)
             audit.noteRead(notification.version.key, notification.tree)
             audit.noteRead(subscription)
             let withheld = await audit.flush(
@@ -255,7 +262,7 @@ package struct SubscriptionWorker: Sendable {
             cause = "The request to the endpoint failed: \(error.cause)"
         }
         guard !Task.isCancelled else { return false }
-        service.settings.metrics.notificationsFailed.add()
+        server.metrics.notificationsFailed.add()
         if let response, !OutgoingClient.Service.subscription.retries(status: response.status) {
             cause +=
                 ", so the Subscription was switched off. To resume, write it with a working endpoint and the status requested"
@@ -292,7 +299,7 @@ package struct SubscriptionWorker: Sendable {
     ) async throws(FHIRFailure) {
         let stored = subscription.treeWithSecrets
         // Each partition has a worker, and only the one that reported an error may replace it.
-        let prefix = service.settings.partition.map { "Partition \($0): " } ?? ""
+        let prefix = replica.messagePrefix
         if status != "off", stored["status"] == "error", let reported = stored["error"]?.string,
             reported.hasPrefix("Partition "), !reported.hasPrefix(prefix)
         {
@@ -313,7 +320,7 @@ package struct SubscriptionWorker: Sendable {
             compares: Precondition.version(subscription.record.modRevision).compares(resource.key),
             success: [.put(resource.put)])
         if status == "off" { txn.success.append(.deleteRange(SubscriptionCursor.deletion(id))) }
-        let applied = try await service.execute(txn)
+        let applied = try await replica.db.execute(txn)
         guard applied.result.succeeded else { return }
         backoff?.version = applied.revision
         // The cause may quote the criteria, so it is not logged.
@@ -331,9 +338,7 @@ package struct SubscriptionWorker: Sendable {
             progress.epoch == reading.cursorRecord.createRevision,
             progress.position > cursor.position
         {
-            let put = SubscriptionCursor.put(
-                id, base: cursor.base, position: progress.position, starts: cursor.starts,
-                epoch: service.settings.partition.map { _ in cursor.epoch })
+            let put = replica.put(cursor, of: id, at: progress.position)
             guard try await changeCursor(reading, .put(put)) else { return }
         }
         saveAt = nil
@@ -353,7 +358,7 @@ package struct SubscriptionWorker: Sendable {
                 Compare(
                     range: .key(key), relation: .less, target: .modRevision(reading.revision.next)))
         }
-        return try await service.alone.execute(TxnRequest(compares: compares, success: [operation]))
+        return try await replica.execute(TxnRequest(compares: compares, success: [operation]))
             .result.succeeded
     }
 }

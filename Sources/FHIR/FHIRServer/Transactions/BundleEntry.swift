@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import JSON
 import Primitives
 import RecordModel

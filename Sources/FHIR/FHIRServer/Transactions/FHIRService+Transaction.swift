@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import JSON
 import RecordModel
 
@@ -23,15 +24,9 @@ extension FHIRService {
             do { try access.authorize(entry.request) } catch { throw error.at(entry: entry.index) }
         }
         var answers = [JSONValue](repeating: .null, count: entries.count)
-        do {
-            try await naming(sent.compactMap { $0["resource"] }).write(
-                entries, request, &answers, mayRenew: true)
-        } catch {
-            guard let partition = error.neededPartition else { throw error }
-            var renewed = naming(in: partition)
-            // The same resources are validated again.
-            (renewed.validationBudget, renewed.impliedRulesBudget) = (nil, nil)
-            try await renewed.write(entries, request, &answers, mayRenew: false)
+        try await db.withNewIDs(for: sent.compactMap { $0["resource"] }) {
+            ids throws(FHIRFailure) in
+            try await write(entries, request, &answers, ids)
         }
         var bytesRead = 0
         for entry in entries where entry.isRead {
@@ -53,22 +48,23 @@ extension FHIRService {
 
     private func write(
         _ entries: [BundleEntry], _ request: FHIRRequest, _ answers: inout [JSONValue],
-        mayRenew: Bool
+        _ source: NewIDs
     ) async throws(FHIRFailure) {
         // Over all attempts, so that a resource keeps the id that others refer to.
-        let ids = entries.map { $0.request.method == .post ? newID() : "" }
-        for _ in 0...limits.conflictRetriesMax {
-            let steps = try await steps(entries, ids)
-            var plan = try await plan(entries, steps)
+        let ids = entries.map { $0.request.method == .post ? source.next() : "" }
+        let _: Bool = try await db.transact {
+            let steps = try await self.steps(entries, ids, source)
+            var plan = try await self.plan(entries, steps)
             var (writes, order) = try plan.writes()
-            if let fewer = try await keepingUnchanged(writes, steps) {
-                plan = try await self.plan(entries, fewer)
+            let unchanged = try await db.unchanged(among: writes)
+            if !unchanged.isEmpty {
+                plan = try await self.plan(entries, plan.steps(keeping: unchanged))
                 (writes, order) = try plan.writes()
             }
-            writes.mayRenew = mayRenew
+            writes.ids = source
             let committed = order.isEmpty ? nil : try await commit(writes, request)
             // What the plan was made from has changed: it is made anew.
-            if committed?.succeeded == false { continue }
+            if committed?.succeeded == false { return nil }
             for step in plan.steps {
                 if case .keep(let record) = step.action {
                     var answer = try found(record, status: 200, request)
@@ -81,7 +77,7 @@ extension FHIRService {
                         FHIRAnswer(status: 204), base: request.base, withBody: false)
                 }
             }
-            guard let committed else { return }
+            guard let committed else { return true }
             var terse = request
             terse.prefer.returning =
                 request.prefer.returning == .representation ? .representation : .minimal
@@ -99,9 +95,8 @@ extension FHIRService {
                 answers[step.entry] = BundleEntry.response(
                     answer, base: request.base, withBody: true)
             }
-            return
+            return true
         }
-        throw conflict()
     }
 
     /// Finds out what every writing entry writes, and what its references stand for.
@@ -134,11 +129,12 @@ extension FHIRService {
         guard let key = ResourceKey(Array(name.utf8)), let version,
             EntityTag.version(version) != nil
         else { return false }
-        return try await visibleRecord(key.type, key.id, for: .read) != nil
+        return try await db.recordInScope(key.type, key.id, for: .read) != nil
     }
 
     /// The steps in the order of their entries. An entry whose criteria name others is planned after them.
-    private func steps(_ entries: [BundleEntry], _ ids: [String]) async throws(FHIRFailure)
+    private func steps(_ entries: [BundleEntry], _ ids: [String], _ source: NewIDs)
+        async throws(FHIRFailure)
         -> [TransactionPlan.Step]
     {
         let writes = entries.filter { !$0.isRead }
@@ -158,7 +154,7 @@ extension FHIRService {
                         throw FHIRFailure(
                             400, .multipleMatches, "A value in its criteria names several entries")
                     }
-                    steps[entry.index] = try await step(resolved, newID: ids[entry.index])
+                    steps[entry.index] = try await step(resolved, newID: ids[entry.index], source)
                 } catch {
                     throw error.at(entry: entry.index)
                 }
@@ -175,7 +171,7 @@ extension FHIRService {
     }
 
     private func step(
-        _ entry: BundleEntry, newID: String
+        _ entry: BundleEntry, newID: String, _ source: NewIDs
     ) async throws(FHIRFailure) -> TransactionPlan.Step {
         let request = entry.request
         var step = TransactionPlan.Step(
@@ -208,7 +204,7 @@ extension FHIRService {
             step.action = .delete
             step.compares = try await checked(request, type, id)
         case (.type(let type), .put):
-            try await conditionalUpdate(type, request, &step)
+            try await conditionalUpdate(type, request, &step, source)
         case (.type(let type), .delete):
             let precondition = try Precondition(request)
             let matches = try await matches(type, criteria: request.query, request)
@@ -238,7 +234,7 @@ extension FHIRService {
     }
 
     private func conditionalUpdate(
-        _ type: String, _ request: FHIRRequest, _ step: inout TransactionPlan.Step
+        _ type: String, _ request: FHIRRequest, _ step: inout TransactionPlan.Step, _ source: NewIDs
     ) async throws(FHIRFailure) {
         let sent = try request.resource()
         let named = try KeptResource.checked(sent, type: type)["id"]?.string
@@ -255,11 +251,11 @@ extension FHIRService {
             step.compares = Precondition.version(match.modRevision).compares(match.key)
         } else {
             try precondition.checkWithoutMatch(type)
-            step.id = named ?? newID()
+            step.id = named ?? source.next()
             let key = KeptResource.key(type, step.id)
             step.hasNewID = named == nil
             if named != nil,
-                try await visibleRecord(type, step.id, asOf: matches.stillAll, for: .update)
+                try await db.recordInScope(type, step.id, asOf: matches.stillAll, for: .update)
                     != nil
             {
                 throw FHIRFailure(
@@ -278,7 +274,7 @@ extension FHIRService {
         let precondition = try Precondition(request)
         if precondition == .none { return [] }
         let key = KeptResource.key(type, id)
-        let stored = try await visibleRecord(
+        let stored = try await db.recordInScope(
             type, id, for: request.method == .delete ? .delete : .update)
         guard precondition.isMet(by: stored) else {
             throw precondition.failure(type, id)

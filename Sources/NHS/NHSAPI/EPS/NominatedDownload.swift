@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import JSON
@@ -90,7 +91,7 @@ struct NominatedDownload {
         repeat {
             let found = try await store.search(
                 "Task", search + [("_count", "\(count)")], page: page)
-            for task in found.resources where plan.candidates.count < count {
+            for task in found.resources.map(\.rendered) where plan.candidates.count < count {
                 // Anyone with SMART scopes can put the queue's identifier on a Task of their own.
                 guard
                     let id = task["groupIdentifier"]?["value"]?.string.flatMap(PrescriptionID.init),

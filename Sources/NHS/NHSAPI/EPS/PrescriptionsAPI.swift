@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRServer
 import JSON
 import NHSRecords
@@ -9,7 +10,7 @@ struct PrescriptionsAPI: FHIRFacade {
 
     let side: Side
     let base: String
-    let supportsPartitions = true
+    let service = NHSService.eps
     let mount: String
     let contentType = "application/fhir+json"
 

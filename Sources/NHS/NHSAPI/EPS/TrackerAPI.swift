@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import FHIRValidation
@@ -12,7 +13,7 @@ struct TrackerAPI: FHIRFacade {
     private static let pageCount = 200
 
     let base: String
-    let supportsPartitions = true
+    let service = NHSService.eps
     let mount = "/clinical-prescription-tracker"
     let contentType = "application/fhir+json"
 
@@ -128,8 +129,9 @@ struct TrackerAPI: FHIRFacade {
             "Task", Prescription.search(patient: patient) + order, page: page)
         var view = TrackerView(now: store.milliseconds, newID: randomResourceID)
         var prescriptions: [Prescription] = []
-        for task in found.resources {
-            store.noteRead(task)
+        for resource in found.resources {
+            store.noteRead(resource)
+            let task = JSONValue.object(resource.tree)
             if let prescription = Prescription(task: task), prescription.patient == patient {
                 prescriptions.append(prescription)
             } else {

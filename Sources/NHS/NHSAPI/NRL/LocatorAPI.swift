@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import NHSRecords
@@ -10,7 +11,7 @@ import RecordModel
 struct LocatorAPI: FHIRFacade {
     let side: ServiceGrant.Locator.Side
     let base: String
-    let supportsPartitions = true
+    let service = NHSService.nrl
     let mount: String
     let contentType = "application/fhir+json;version=1"
 

@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRServer
 import FHIRValidation
 import NHSRecords
@@ -11,7 +12,7 @@ struct DemographicsAPI: FHIRFacade {
     static let path = "/personal-demographics/FHIR/R4"
 
     let base: String
-    let supportsPartitions = false
+    let service = NHSService.pds
     let mount = Self.path
     let contentType = "application/fhir+json"
     /// Creates on this node run one at a time, because each changes the record of the block in use.

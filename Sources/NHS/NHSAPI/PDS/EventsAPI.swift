@@ -1,6 +1,7 @@
 import AccessModel
 import Cryptography
 import FHIRCore
+import FHIRDatabase
 import FHIRServer
 import JSON
 import NHSRecords
@@ -15,7 +16,7 @@ struct EventsAPI: TopicProvider {
     private static let source = "uk.nhs.personal-demographics-service"
 
     let base: String
-    let supportsPartitions = false
+    let service = NHSService.pds
     let mount = "/multicast-notification-service"
     let contentType = "application/json"
 

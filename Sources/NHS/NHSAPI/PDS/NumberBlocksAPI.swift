@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRServer
 import JSON
 import NHSRecords
@@ -6,7 +7,7 @@ import NHSRecords
 /// The operators' side of PDS, which `spinectl pds block` calls. Each response lists all blocks.
 struct NumberBlocksAPI: FHIRFacade {
     let base: String
-    let supportsPartitions = false
+    let service = NHSService.pds
     let mount = "/personal-demographics/number-blocks"
     let contentType = "application/json"
 

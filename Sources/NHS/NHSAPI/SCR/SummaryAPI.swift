@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRDatabase
 import FHIRServer
 import JSON
 import NHSRecords
@@ -6,7 +7,7 @@ import NHSRecords
 /// The Summary Care Record (docs/reference/scr.md): routes, access, headers and errors.
 struct SummaryAPI: FHIRFacade {
     let base: String
-    let supportsPartitions = true
+    let service = NHSService.scr
     let mount = "/summary-care-record/FHIR/R4"
     let contentType = "application/fhir+json"
 

@@ -12,7 +12,7 @@ package enum PatientView {
     }
 
     /// The extensions that say nothing about where a patient is.
-    private static let unlocated = [
+    package static let unlocated = [
         PatientShapes.deathNotification, PatientShapes.communication,
         PatientShapes.contactPreference,
     ]
@@ -71,14 +71,8 @@ package enum PatientView {
 
     /// The NHS number of the record that replaces this one, from `Patient.link`.
     package static func successor(of stored: JSONObject) throws(ServiceError) -> String? {
-        guard let link = stored["link"]?.array?.first(where: { $0["type"] == "replaced-by" })
-        else { return nil }
-        var number = link["other"]?["identifier"]?["value"]?.string
-        switch link["other"]?["reference"]?.string.map({ ReferenceTarget($0) }) {
-        case .relative("Patient", let id, _)?, .absolute(_, "Patient", let id, _)?: number = id
-        default: break
-        }
-        guard let number, NHSNumber.isValid(number) else {
+        guard let link = PatientIdentity.successorLink(in: stored) else { return nil }
+        guard let number = PatientIdentity.target(of: link), NHSNumber.isValid(number) else {
             throw ServiceError(
                 .invalidated, "The record has been replaced by one that has no NHS number")
         }

@@ -1,0 +1,90 @@
+import AccessModel
+import FHIRSearch
+import NIOCore
+
+extension Database {
+    /// The base for the caller of a request.
+    ///
+    /// - Parameter findsPatient: replace a token's NHS number with the id of the Patient that has it.
+    package func admitting(
+        _ request: FHIRAdmissionRequest, through gatekeeper: any FHIRGatekeeper, findsPatient: Bool
+    ) async throws(FHIRFailure) -> Database {
+        var admission = try await gatekeeper.admit(request).mapError {
+            FHIRFailure($0, hasCredentials: request.authorization != nil)
+        }.get()
+        if findsPatient, admission.grant.namesPatientByNumber, let number = admission.grant.patient,
+            admission.grant.scopes.contains(where: { $0.context == .patient })
+        {
+            let caller = FHIRCaller(
+                peer: request.peer, requestID: request.requestID, admission: admission)
+            let found = await FHIRCaller.$current.withValue(caller) { [admission] in
+                await patient(numbered: number, request, admission, gatekeeper)
+            }
+            admission.grant.identifyPatient(as: try found.get())
+        }
+        var access = FHIRAccess(grant: admission.grant, actor: admission.actor)
+        access.policy = RecordPolicy.Caller(
+            admission.grant, admission.policy, administers: !request.isConsole)
+        let reason = admission.grant.isUnrestricted ? nil : request.emergencyReason
+        if let reason {
+            do { try Self.checkEmergency(reason, access) } catch {
+                let denial = FHIRAuditEvent(
+                    interaction: "emergency", isWrite: false, isDenied: true, status: error.status,
+                    resources: [], patients: request.patients())
+                await FHIRCaller.$current.withValue(
+                    FHIRCaller(
+                        peer: request.peer, requestID: request.requestID, admission: admission)
+                ) { [admission] in
+                    _ = await gatekeeper.record(denial, admission)
+                }
+                throw error
+            }
+            access.policy.rights.insert(.restricted)
+            settings.metrics.emergencyRequests.add()
+        }
+        // An override is audited even in a base that is not.
+        if !access.policy.rights.isEmpty {
+            (admission.auditsReads, admission.auditsWrites) = (true, true)
+        }
+        return acting(
+            for: access,
+            audit: RequestAudit(
+                gatekeeper, admission, on: acting(for: access), emergencyReason: reason))
+    }
+
+    private static func checkEmergency(_ reason: String, _ access: FHIRAccess) throws(FHIRFailure) {
+        guard access.grant.services.rights.contains(.emergency), access.policy.kind != .patient
+        else {
+            throw .insufficientScope(
+                "X-Emergency-Reason needs the scope or role spine/emergency, which a patient's app cannot use"
+            )
+        }
+        guard reason.utf8.count <= 200, reason.count(where: \.isLetter) >= 5 else {
+            throw FHIRFailure(
+                400, .value, "X-Emergency-Reason must state the reason, in 5 letters to 200 bytes")
+        }
+    }
+
+    /// It is looked up for each request, so that the correction of a wrong number ends the access at once.
+    private func patient(
+        numbered number: String, _ request: FHIRAdmissionRequest, _ admission: FHIRAdmission,
+        _ gatekeeper: any FHIRGatekeeper
+    ) async -> Result<String, FHIRFailure> {
+        let ids: Set<String>
+        do {
+            ids = try await withView { try $0.patientRecords.patients(ofToken: number) }
+        } catch { return .failure(error) }
+        if ids.count == 1, let id = ids.first { return .success(id) }
+        _ = await gatekeeper.record(
+            FHIRAuditEvent(
+                interaction: "unknown", isWrite: false, isDenied: true, status: 403, resources: [],
+                patients: ids.union([number] + request.patients().prefix(4)).sorted()), admission)
+        return .failure(
+            FHIRFailure(
+                403, .forbidden,
+                ids.isEmpty
+                    ? "No Patient in this base has the token's NHS number as its only current one"
+                    : "Several Patients in this base have the token's NHS number, so its record is withheld until they are merged"
+            ))
+    }
+}

@@ -1,0 +1,187 @@
+import AccessModel
+import NIOCore
+
+/// Authenticates, throttles and audits the requests of a FHIR server. The server itself enforces the scopes.
+package protocol FHIRGatekeeper: Sendable {
+    /// Called once for each HTTP request, before its body is read. It is not called for `metadata`,
+    /// `.well-known/smart-configuration` or a CORS preflight.
+    func admit(_ request: FHIRAdmissionRequest) async -> Result<FHIRAdmission, FHIRDenial>
+
+    /// Called after the scope check, and before anything is erased.
+    ///
+    /// - Parameter resource: `Type/id`.
+    func authorizeExpunge(_ admission: FHIRAdmission, resource: String) async -> FHIRDenial?
+
+    /// Called before each notification of a Subscription, whose owners may have lost their rights since they wrote it.
+    ///
+    /// - Parameters:
+    ///   - owners: its creator and its last writer; none if it was written while authentication was off.
+    ///   - right: the role that a topic requires; nil if the owners must be able to read the base.
+    /// - Returns: `forbidden` stops the notifications and shows the message. Any other denial only delays them.
+    func admitNotification(for owners: [String], needing right: String?) async -> Result<
+        FHIRAdmission, FHIRDenial
+    >
+
+    /// For notifications. A request has the mode in its admission.
+    func policyMode() async -> Result<RecordPolicy.Mode, FHIRDenial>
+
+    /// Called before the response is sent, and before each chunk of an export file.
+    ///
+    /// - Returns: a denial to withhold the data of a read, if it must not leave unrecorded. For a write, which has
+    ///   been applied, only `unrecorded` counts. The result is ignored for denials.
+    func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) async -> FHIRDenial?
+
+    /// The newest entries of the audit log that match and concern this base, newest first.
+    func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int) async
+        -> Result<LoggedEntries, FHIRDenial>
+}
+
+/// The head of an HTTP request.
+package struct FHIRAdmissionRequest: Sendable {
+    /// The `Authorization` header. It must not be logged.
+    package var authorization: String?
+    package var peer: SocketAddress?
+    package var requestID: String
+    package var method: String
+    /// As sent, without the query, which may hold search values.
+    package var path: String
+    /// `Content-Length`; nil for a chunked body.
+    package var declaredBodyBytes: Int?
+    /// Computes the ids of the patients that the URL names, for the audit entry of a refusal.
+    package var patients: @Sendable () -> [String] = { [] }
+    /// `X-Emergency-Reason`.
+    package var emergencyReason: String?
+    /// The console cannot write, so nobody administers patients there.
+    package var isConsole = false
+
+    package init(
+        authorization: String?, peer: SocketAddress?, requestID: String, method: String,
+        path: String, declaredBodyBytes: Int?
+    ) {
+        (self.authorization, self.peer, self.requestID) = (authorization, peer, requestID)
+        (self.method, self.path, self.declaredBodyBytes) = (method, path, declaredBodyBytes)
+    }
+
+    /// The credentials, if their scheme is `Bearer` (RFC 6750 §2.1).
+    package var bearerToken: String? {
+        guard let bytes = authorization?.utf8,
+            String(decoding: bytes.prefix(7), as: UTF8.self).lowercased() == "bearer "
+        else { return nil }
+        return String(bytes.dropFirst(7).drop { $0 == 0x20 })
+    }
+}
+
+/// The caller of one admitted request.
+package struct FHIRAdmission: Sendable {
+    /// Owns the export jobs and Subscriptions that the request creates.
+    package var actor: String?
+    package var grant: SMARTGrant
+    package var auditsReads: Bool
+    package var auditsWrites: Bool
+    package var policy = RecordPolicy.Mode.off
+    /// For each audit entry of the request.
+    package var auditDetail: String
+    /// The gatekeeper's own state. Each store call of the request finds it in `FHIRCaller.current`. It is released once
+    /// the response has been produced, or its stream has ended.
+    package var ticket: (any AnyObject & Sendable)?
+
+    package init(
+        actor: String?, grant: SMARTGrant, auditsReads: Bool = false, auditsWrites: Bool = false,
+        auditDetail: String = "",
+        ticket: (any AnyObject & Sendable)? = nil
+    ) {
+        self.actor = actor
+        self.grant = grant
+        self.auditsReads = auditsReads
+        self.auditsWrites = auditsWrites
+        self.auditDetail = auditDetail
+        self.ticket = ticket
+    }
+}
+
+/// A gatekeeper's refusal.
+package struct FHIRDenial: Error, Equatable, Sendable {
+    package enum Kind: Equatable, Sendable {
+        /// 401, with `WWW-Authenticate`.
+        case unauthenticated
+        /// 403.
+        case forbidden
+        /// 429.
+        case throttled(retryAfterSeconds: Int)
+        /// 503.
+        case unavailable
+        /// 504: a write's audit entry is not durable yet.
+        case unrecorded
+    }
+
+    package var kind: Kind
+    /// Sent to the client.
+    package var message: String
+
+    package init(_ kind: Kind, _ message: String) {
+        self.kind = kind
+        self.message = message
+    }
+}
+
+/// Reads, writes or denials of one request. It holds identifiers, never contents or search values.
+package struct FHIRAuditEvent: Equatable, Sendable {
+    /// A code of R4's `restful-interaction`, `bundle`, or an operation such as `$everything`.
+    package var interaction: String
+    package var isWrite: Bool
+    /// The scopes did not allow it. The status is 403, or 404 where 403 would reveal that a resource exists.
+    package var isDenied: Bool
+    package var status: Int
+    /// `Type/id` of the resources that were returned, changed or asked for in vain, sorted.
+    package var resources: [String]
+    /// The ids of the patients that the request asked about, and of those whose records hold the resources, sorted.
+    package var patients: [String]
+    /// The host of a notification's endpoint.
+    package var destination: String?
+    /// Why `patients` may be incomplete.
+    package var omission: String?
+    /// The rules of the record policy that the caller's rights have overridden, sorted.
+    package var overrides: [String] = []
+    package var emergencyReason: String?
+
+    package init(
+        interaction: String, isWrite: Bool, isDenied: Bool, status: Int, resources: [String],
+        patients: [String]
+    ) {
+        (self.interaction, self.isWrite, self.isDenied) = (interaction, isWrite, isDenied)
+        (self.status, self.resources, self.patients) = (status, resources, patients)
+    }
+}
+
+extension FHIRFailure {
+    /// - Parameter hasCredentials: RFC 6750 §3.1 has no error code for a request without any.
+    package init(_ denial: FHIRDenial, hasCredentials: Bool = true) {
+        switch denial.kind {
+        case .unauthenticated:
+            self.init(401, .login, denial.message)
+            challenge = hasCredentials ? #"Bearer error="invalid_token""# : #"Bearer realm="fhir""#
+        case .forbidden: self.init(403, .forbidden, denial.message)
+        case .throttled(let seconds):
+            self.init(429, .throttled, denial.message, retryAfterSeconds: max(1, seconds))
+        case .unavailable: self.init(503, .transient, denial.message, retryAfterSeconds: 1)
+        case .unrecorded: self.init(.outcomeUnknown(reason: denial.message))
+        }
+    }
+
+    package static func insufficientScope(_ message: String) -> FHIRFailure {
+        var failure = FHIRFailure(403, .forbidden, message)
+        failure.challenge = #"Bearer error="insufficient_scope""#
+        failure.isDeniedByScope = true
+        return failure
+    }
+
+    /// A confined caller gets the same failure for a missing resource and for a hidden one.
+    static func concealed(_ key: [UInt8]) -> FHIRFailure {
+        let name = String(decoding: key, as: UTF8.self)
+        var failure = FHIRFailure(
+            404, .notFound, "\(name) is not known, or is outside the scopes for this interaction")
+        failure.isDeniedByScope = true
+        failure.deniedResource = name
+        return failure
+    }
+}

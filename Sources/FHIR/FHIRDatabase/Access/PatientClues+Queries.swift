@@ -1,0 +1,136 @@
+import FHIRCore
+import FHIRSchema
+import FHIRSearch
+import FHIRValidation
+import JSON
+import Primitives
+
+/// Finds the patients that a request asks about. An empty result, a count and an error say something about them too.
+extension PatientClues {
+    /// A bare id is tried as each target type of a parameter that has at most this many.
+    private static let targetTypesMax = 8
+    /// More than any search that is accepted has. Each value may cost a lookup.
+    private static let valuesMax = 4_000
+
+    /// - Parameter name: `Type/id`.
+    package mutating func add(resource name: String) {
+        guard let key = ResourceKey(Bytes(name.utf8)) else { return }
+        if key.type == "Patient" { add(patient: key.id) } else { add(key: Bytes(name.utf8)) }
+    }
+
+    package mutating func add(body: JSONValue) {
+        guard var content = body.object else { return }
+        // The id of a Patient that is sent need not be the one that it gets.
+        content["id"] = nil
+        add(content, key: nil)
+        guard content["resourceType"] == nil || content["resourceType"] == "Parameters" else {
+            return
+        }
+        // Search parameters as the members of an object, or the parameters of an operation.
+        let named =
+            content.members.map { ($0.name, $0.value.string) }
+            + (content["parameter"]?.array ?? []).map { parameter -> (String, String?) in
+                let name = parameter["name"]?.string ?? ""
+                let value = parameter.object?.members.first { $0.name.hasPrefix("value") }?.value
+                if case .number(let digits)? = value { return (name, digits) }
+                return (name, (value?["reference"] ?? value)?.string)
+            }
+        add(
+            named.compactMap { name, value in value.map { QueryItem(name: name, value: $0) } },
+            of: nil)
+    }
+
+    /// - Parameter type: nil for a search of several types.
+    package mutating func add(_ items: [QueryItem], of type: String?) {
+        let listed = items.filter { $0.name == "_type" }.flatMap { $0.value.split(separator: ",") }
+        let types = type.map { [$0] } ?? listed.map(String.init).filter { ResourceType.exists($0) }
+        var budget = Self.valuesMax
+        for item in items.lazy.flatMap(Self.comparisons(in:)) where budget > 0 {
+            if item.name == "_typeFilter" {
+                for query in item.value.split(separator: "?").dropFirst().prefix(budget) {
+                    let inner = (try? RequestTarget.items(query)) ?? []
+                    budget -= query.utf8.count {
+                        $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "=")
+                    }
+                    if budget > 0 { add(inner.filter { $0.name != "_typeFilter" }, of: nil) }
+                }
+                continue
+            }
+            let (code, owners) = Self.lastLink(of: item.name, on: types)
+            for value in item.value.split(separator: ",", maxSplits: budget).prefix(budget) {
+                budget -= 1
+                add(
+                    String(value), of: code, isIdentifier: item.name.hasSuffix(":identifier"),
+                    owners)
+            }
+        }
+    }
+
+    /// The item itself, unless it is a `_filter`. A malformed filter is refused, and reveals nothing.
+    private static func comparisons(in item: QueryItem) -> [QueryItem] {
+        guard item.name == "_filter", let filter = try? FilterExpression(parsing: item.value) else {
+            return [item]
+        }
+        // A comma is literal in a filter, and must not use up the budget of values.
+        return filter.comparisons.map {
+            QueryItem(name: $0.path, value: String($0.value.prefix { $0 != "," }))
+        }
+    }
+
+    /// - Parameter owners: the types whose parameter it is; empty if they are unknown.
+    private mutating func add(
+        _ value: String, of code: String, isIdentifier: Bool, _ owners: [String]
+    ) {
+        switch ReferenceTarget(value) {
+        case .relative(let type, let id, _), .absolute(_, let type, let id, _):
+            return add(resource: "\(type)/\(id)")
+        default: break
+        }
+        let isOfPatient = code == "patient" || code == "subject"
+        let tail = String(value.split(separator: "|").last ?? "")
+        if value == "\(NHSNumber.system)|\(tail)", NHSNumber.isValid(tail) {
+            add(nhsNumber: tail)
+        } else if isIdentifier && isOfPatient || code == "identifier" && owners.contains("Patient")
+        {
+            if NHSNumber.isValid(value) { add(nhsNumber: value) }
+            add(patientIdentifier: value)
+        } else if ResourceID.isValid(value) {
+            if code == "patient" || code == "_id" && owners == ["Patient"] {
+                return add(patient: value)
+            }
+            let targets =
+                code == "_id" ? owners : code == "_list" ? ["List"] : Self.targets(code, of: owners)
+            let types =
+                targets.count > Self.targetTypesMax
+                    || targets.isEmpty && (isOfPatient || code == "_id") ? ["Patient"] : targets
+            for type in types { add(key: KeptResource.key(type, value)) }
+        }
+    }
+
+    /// Follows a chain or `_has` to its last parameter.
+    private static func lastLink(of name: String, on types: [String]) -> (String, [String]) {
+        var owners = types
+        var links = name.split(separator: ".")[...]
+        while let link = links.popFirst() {
+            var parts = link.split(separator: ":").map(String.init)[...]
+            while parts.first == "_has", parts.count > 3 {
+                owners = [parts[parts.startIndex + 1]].filter { ResourceType.exists($0) }
+                parts = parts.dropFirst(3)
+            }
+            let code = parts.first ?? ""
+            if links.isEmpty { return (code, owners) }
+            let named = parts.dropFirst().filter { ResourceType.exists($0) }
+            owners =
+                code == "patient" ? ["Patient"] : named.isEmpty ? targets(code, of: owners) : named
+        }
+        return ("", [])
+    }
+
+    private static func targets(_ code: String, of types: [String]) -> [String] {
+        let parameters = types.compactMap { Parameter.standard(code, of: $0) }.filter {
+            $0.kind == .reference
+        }
+        return Set(parameters.flatMap { $0.targets.isEmpty ? ResourceType.all : $0.targets })
+            .sorted()
+    }
+}

@@ -1,0 +1,210 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import Synchronization
+
+/// Collects the audit events of one admitted request, and passes them to the gatekeeper.
+///
+/// Noting a resource twice changes nothing, so the body of a view, which may be run twice, can do it.
+package final class RequestAudit: Sendable {
+    private struct Subjects {
+        var resources: Set<String> = []
+        /// The resources whose content is among the clues.
+        var seen: Set<Bytes> = []
+        var clues = PatientClues()
+        var overrides: Set<RecordPolicy.Rule> = []
+
+        var isEmpty: Bool { resources.isEmpty && clues.ids.isEmpty && !clues.needsLookup }
+
+        init() {}
+
+        /// - Parameter content: nil leaves it to the lookup.
+        init(_ key: Bytes, _ content: Filing?) {
+            let name = String(decoding: key, as: UTF8.self)
+            resources = [name]
+            clues.add(resource: name)
+            guard let content else { return }
+            clues.add(content, key: key)
+            seen = [key]
+        }
+
+        mutating func formUnion(_ other: Subjects) {
+            resources.formUnion(other.resources)
+            seen.formUnion(other.seen)
+            overrides.formUnion(other.overrides)
+            clues.formUnion(other.clues)
+        }
+    }
+
+    /// The denied entries of a bundle are grouped by this.
+    private struct Kind: Hashable {
+        var interaction: String
+        var isWrite: Bool
+        var status: Int
+    }
+
+    private struct State {
+        var read = Subjects()
+        var written = Subjects()
+        var denied: [Kind: Subjects] = [:]
+    }
+
+    package let gatekeeper: any FHIRGatekeeper
+    package let admission: FHIRAdmission
+    /// nil if no policy applies.
+    package let review: PolicyReview?
+    private let emergencyReason: String?
+    /// Without confinement, since a denied request is recorded under the patient that it asked about.
+    private let db: Database
+    private let state = Mutex(State())
+
+    package init(
+        _ gatekeeper: any FHIRGatekeeper, _ admission: FHIRAdmission, on db: Database,
+        emergencyReason: String? = nil
+    ) {
+        self.emergencyReason = emergencyReason
+        review = db.policy.map(PolicyReview.init)
+        self.gatekeeper = gatekeeper
+        self.admission = admission
+        self.db = db.anonymous
+    }
+
+    package func note(_ clues: @autoclosure () -> PatientClues, isWrite: Bool) {
+        guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
+        let clues = clues()
+        state.withLock {
+            if isWrite { $0.written.clues.formUnion(clues) } else { $0.read.clues.formUnion(clues) }
+        }
+    }
+
+    /// For reads whose patients have been looked up already.
+    package func note(patients: [String], resources: [Bytes] = []) {
+        for key in resources { review?.noteRead(key, nil) }
+        guard admission.auditsReads else { return }
+        state.withLock { state in
+            for id in patients { state.read.clues.add(patient: id) }
+            state.read.resources.formUnion(resources.map { String(decoding: $0, as: UTF8.self) })
+        }
+    }
+
+    /// - Parameter content: the whole resource; nil if there is none.
+    package func noteRead(_ key: Bytes, _ content: @autoclosure () -> JSONObject?) {
+        let filing = admission.auditsReads ? content().map(Filing.init) : nil
+        review?.noteRead(key, filing ?? content().map(Filing.init))
+        guard admission.auditsReads else { return }
+        let subjects = Subjects(key, filing)
+        state.withLock { $0.read.formUnion(subjects) }
+    }
+
+    package func noteRead(_ resource: Resource) { noteRead(resource.record.key, resource.tree) }
+
+    package func noteRead(_ record: Record) { noteRead(record.key, Self.content(record)) }
+
+    func noteWritten(_ key: Bytes, _ content: @autoclosure () -> Filing?) {
+        guard admission.auditsWrites else { return }
+        let subjects = Subjects(key, content())
+        state.withLock { $0.written.formUnion(subjects) }
+    }
+
+    /// For a version that was replaced, deleted or erased.
+    func noteWritten(_ record: Record) {
+        noteWritten(record.key, Self.content(record).map(Filing.init))
+    }
+
+    /// - Parameter resource: the `Type/id` that was asked for.
+    package func noteDenial(
+        of interaction: String, isWrite: Bool, status: Int, resource: String?, asked: PatientClues
+    ) {
+        let kind = Kind(interaction: interaction, isWrite: isWrite, status: status)
+        var subjects = resource.map { Subjects(Bytes($0.utf8), nil) } ?? Subjects()
+        subjects.clues.formUnion(asked)
+        state.withLock { $0.denied[kind, default: Subjects()].formUnion(subjects) }
+    }
+
+    /// - Parameter destination: where a notification goes.
+    package func flush(
+        _ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true,
+        destination: String? = nil
+    ) async -> FHIRFailure? {
+        var noted = state.withLock { state in
+            defer { state = State() }
+            return state
+        }
+        if let overrides = await review?.conclude(in: db) {
+            (noted.read.overrides, noted.written.overrides) = overrides
+        }
+        if status >= 400 { Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites) }
+        let needsEvent = isFirst && noted.denied.isEmpty
+        let hasWritten = !noted.written.isEmpty
+        for (kind, subjects) in noted.denied.sorted(by: {
+            ($0.key.interaction, $0.key.status) < ($1.key.interaction, $1.key.status)
+        }) {
+            _ = await record(kind, subjects, isDenied: true)
+        }
+        if admission.auditsWrites, hasWritten || needsEvent && isWrite {
+            let denial = await record(
+                Kind(interaction: interaction, isWrite: true, status: status), noted.written)
+            if let denial, denial.kind == .unrecorded, hasWritten, status < 400 {
+                return FHIRFailure(denial)
+            }
+        }
+        guard admission.auditsReads, !noted.read.isEmpty || needsEvent && !isWrite && !hasWritten,
+            let denial = await record(
+                Kind(interaction: interaction, isWrite: false, status: status), noted.read,
+                destination: destination),
+            status < 400
+        else { return nil }
+        guard isWrite || interaction == "bundle" else {
+            return FHIRFailure(denial)
+        }
+        // 503 would tell the client that nothing was written.
+        return FHIRFailure(.outcomeUnknown(reason: denial.message))
+    }
+
+    /// A request that fails returns no resource. It gets one event, which still names all its patients.
+    private static func foldFailure(_ noted: inout State, isWrite: Bool) {
+        noted.read.resources = []
+        if let kind = noted.denied.keys.first, noted.written.resources.isEmpty {
+            noted.denied[kind]?.formUnion(noted.read)
+            noted.denied[kind]?.formUnion(noted.written)
+            (noted.read, noted.written) = (Subjects(), Subjects())
+        } else if isWrite {
+            noted.written.formUnion(noted.read)
+            noted.read = Subjects()
+        }
+    }
+
+    private func record(
+        _ kind: Kind, _ subjects: Subjects, isDenied: Bool = false, destination: String? = nil
+    ) async -> FHIRDenial? {
+        var clues = subjects.clues
+        clues.markAsRead(subjects.seen)
+        var event = FHIRAuditEvent(
+            interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
+            status: kind.status, resources: subjects.resources.sorted(),
+            patients: clues.ids.sorted())
+        (event.destination, event.emergencyReason) = (destination, emergencyReason)
+        event.overrides = subjects.overrides.map(\.rawValue).sorted()
+        var failure: FHIRDenial?
+        if clues.needsLookup {
+            do throws(FHIRFailure) {
+                // This node has applied all that the request has read or written.
+                let found = try await db.withView(linearizable: false) { [clues] in
+                    try $0.patientRecords.patients(from: clues)
+                }
+                (event.patients, event.omission) = (found.ids, found.omission)
+            } catch {
+                event.omission = error.diagnostics
+                failure = FHIRDenial(
+                    .unavailable, "The audit log cannot name the patients: \(error.diagnostics)")
+            }
+        }
+        return await gatekeeper.record(event, admission) ?? failure
+    }
+
+    private static func content(_ record: Record) -> JSONObject? {
+        (try? JSONParser.parse(record.value))?.object
+    }
+}

@@ -1,0 +1,120 @@
+import AccessModel
+import FHIRSearch
+import FHIRValidation
+import RecordModel
+
+/// One FHIR base for one caller: read, search and transact, without HTTP (decision 0050).
+///
+/// Every API reaches resources through it. It confines the caller to its scopes, applies the record policy, and hides
+/// how the base is partitioned.
+package struct Database: Sendable {
+    /// A request copies its database many times, and the settings hold many references.
+    private final class Base: Sendable {
+        let records: any RecordService
+        let settings: DatabaseSettings
+        let newID: @Sendable () -> String
+
+        init(
+            _ records: any RecordService, _ settings: DatabaseSettings,
+            _ newID: @escaping @Sendable () -> String
+        ) {
+            (self.records, self.settings, self.newID) = (records, settings, newID)
+        }
+    }
+
+    private let base: Base
+    package private(set) var access = FHIRAccess.unrestricted
+    /// nil unless a gatekeeper has admitted the request.
+    package private(set) var audit: RequestAudit?
+    /// Shared by all the work of one request; nil for background work.
+    package var validationBudget: ValidationBudget?
+    /// For the checks that only warn. The entries of a batch share it.
+    package var impliedRulesBudget: ValidationBudget?
+
+    package init(
+        records: any RecordService, settings: DatabaseSettings,
+        newID: @escaping @Sendable () -> String = randomResourceID
+    ) {
+        base = Base(records, settings, newID)
+    }
+
+    package var settings: DatabaseSettings { _read { yield base.settings } }
+    package var limits: FHIRLimits { settings.limits }
+    package var clusterLevel: ClusterLevel { base.records.status.clusterLevel }
+    package var newID: @Sendable () -> String { base.newID }
+
+    /// The replica that the database was made with: a plain base's only partition, or the one of a background task.
+    package var replica: Partition {
+        Partition(
+            db: self, number: settings.partition ?? PartitionLayout.first, records: base.records,
+            caches: settings.caches)
+    }
+
+    package func acting(for access: FHIRAccess, audit: RequestAudit? = nil) -> Database {
+        var other = self
+        (other.access, other.audit) = (access, audit)
+        return other
+    }
+
+    /// For the server's own lookups, which are neither confined nor audited.
+    var anonymous: Database { acting(for: .unrestricted) }
+
+    /// Until when a search may go on that begins now.
+    var searchEnd: ContinuousClock.Instant { .now + .seconds(limits.searchSecondsMax) }
+
+    /// Whether the caller lacks one of the permissions on some resources of the type.
+    package func isConfined(_ permissions: SMARTPermissions, _ type: String) -> Bool {
+        !access.grant.allowsAll(permissions, of: type)
+    }
+
+    /// Runs `body` on the resources at one revision. It may be run several times, and the earlier runs may see too little.
+    ///
+    /// - Parameter permissions: the view shows only the resources on which the caller has these.
+    package func withView<Value: Sendable>(
+        base: String = "", linearizable: Bool = true, for permissions: SMARTPermissions = .search,
+        _ body: @escaping @Sendable (SearchView) throws -> Value
+    ) async throws(FHIRFailure) -> Value {
+        try await ViewRunner(self).run(
+            ViewOptions(base: base, isLinearizable: linearizable, permissions: permissions), body
+        ).value
+    }
+
+    /// One page of a search. The caller notes for the audit log which resources it discloses.
+    package func search(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+        try await Searcher(db: self).page(asked)
+    }
+
+    /// The conflict loop. It repeats an attempt, which reads and then commits, until that returns a value.
+    ///
+    /// Random pauses make concurrent writers of one resource take turns, instead of all failing but one in each round.
+    ///
+    /// - Parameter retries: nil for `conflictRetriesMax`.
+    /// - Throws: 409 when the retries are used up.
+    package func transact<Value>(retries: Int? = nil, _ attempt: () async throws -> Value?)
+        async throws(FHIRFailure) -> Value
+    {
+        let retries = retries ?? limits.conflictRetriesMax
+        for number in 0...retries {
+            let pauseMax = min(200, (1 << min(number - 1, 8)) - 1)
+            if pauseMax > 0 {
+                try? await Task.sleep(for: .milliseconds(Int.random(in: 0...pauseMax)))
+            }
+            do {
+                if let value = try await attempt() { return value }
+            } catch {
+                throw FHIRFailure(wrapping: error)
+            }
+        }
+        throw .contended(attempts: retries + 1)
+    }
+
+    /// Checks the writes, and applies them with their index terms in one log entry if their conditions hold.
+    package func commit(
+        _ writes: WriteSet, base: String, wantsWarnings: Bool = false,
+        subscriptions: SubscriptionRules
+    ) async throws(FHIRFailure) -> Committed {
+        try await Commit(
+            db: self, base: base, wantsWarnings: wantsWarnings, subscriptions: subscriptions
+        ).run(writes)
+    }
+}

@@ -1,0 +1,24 @@
+import Synchronization
+
+/// The counters of the database layer. Any thread may record.
+package final class DatabaseMetrics: Sendable {
+    package final class Count: Sendable {
+        private let count = Atomic(0)
+
+        package init() {}
+        package func add(_ amount: Int = 1) { count.wrappingAdd(amount, ordering: .relaxed) }
+        package var value: Int { count.load(ordering: .relaxed) }
+    }
+
+    package let invalidRejected = Count()
+    package let invalidAccepted = Count()
+    package let emergencyRequests = Count()
+    /// Requests, by the rule that each has overridden.
+    package let overrides = DatabaseMetrics.countsByRule()
+    /// Requests that a rule would have refused or redacted, had the policy been enforced.
+    package let unenforced = DatabaseMetrics.countsByRule()
+
+    private static func countsByRule() -> [RecordPolicy.Rule: Count] {
+        Dictionary(uniqueKeysWithValues: RecordPolicy.Rule.allCases.map { ($0, Count()) })
+    }
+}

@@ -1,0 +1,63 @@
+import FHIRCore
+import ResourceLimits
+
+/// The configuration of one base on one member.
+package struct DatabaseSettings: Sendable {
+    /// Without a slash at the end, `https://fhir.example.org/fhir`; what full URLs in answers start
+    /// with. nil: from the request's Host and forwarding headers.
+    package var baseURL: String?
+    /// Shared by all bases of a process.
+    package var memberOrigins = MemberOrigins()
+    /// This base's URL at each member.
+    var memberBases: [String] { memberOrigins.all.map { "\($0)/\(mount)" } }
+    /// nil allows every request.
+    package var gatekeeper: (any FHIRGatekeeper)?
+    /// The first segment of the base's paths.
+    package var mount = FHIRBase.builtInName
+    /// Supplies the records, gatekeeper and caches of each request's base. nil serves the built-in base only.
+    package var bases: (any FHIRBaseDirectory)?
+    /// nil for a plain base.
+    package var partitioned: PartitionedBase?
+    /// For background work: the partition whose records and caches these are.
+    package var partition: Int?
+    package var limits = FHIRLimits()
+    /// Holds request bodies and unread responses. Shared with the other servers of the process.
+    package var memory = MemoryBudget()
+    package var validation = ValidationMode.strict
+    package var zone = LocalZone.utc
+    /// Reject dangling local references, and the deletion of a resource that is referred to.
+    package var checksReferences = false
+    /// Shared by the listeners and the background work of a base.
+    package var caches = FHIRCaches()
+    /// The base that holds each service's records.
+    package var serviceBases: [NHSService: String] = [:]
+    /// Shared by all bases of a process.
+    package let metrics = DatabaseMetrics()
+
+    package init() {}
+
+    /// The settings of one base, from those of the built-in base.
+    package func of(_ base: FHIRBase) -> DatabaseSettings {
+        var settings = self
+        (settings.mount, settings.gatekeeper, settings.caches) = (
+            base.name, base.gatekeeper, base.caches
+        )
+        (settings.partitioned, settings.partition) = (base.partitioned, base.partition)
+        settings.bases = base.directory ?? bases
+        if base.name != FHIRBase.builtInName {
+            settings.baseURL = baseURL.map { "\(FHIRBase.root(of: $0))/\(base.name)" }
+        }
+        return settings
+    }
+
+    /// The services whose records are in this base.
+    package var services: Set<NHSService> { Set(serviceBases.filter { $1 == mount }.keys) }
+}
+
+/// `--fhir-validation`.
+package enum ValidationMode: String, CaseIterable, Sendable {
+    case strict
+    /// Store invalid resources, and tell the client.
+    case warn
+    case off
+}

@@ -1,0 +1,56 @@
+import JSON
+import NIOCore
+import RecordModel
+
+/// Runs a connection's task on the connection's event loop, which saves waking a thread of the cooperative pool at each
+/// step of a request (decision 0048).
+package final class EventLoopExecutor: TaskExecutor {
+    /// Parsing or writing more bytes than this would delay the loop's other connections.
+    package static let briefBytesMax: Int = 64 << 10
+    /// Less for a request's body, because some invariants take quadratic time.
+    package static let briefBodyBytesMax: Int = 16 << 10
+
+    private let loop: any EventLoop
+
+    package init(_ loop: any EventLoop) { self.loop = loop }
+
+    package func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    }
+
+    /// Runs `body` on the cooperative pool, unless it is brief.
+    package static func leave<Value, Failure: Error>(
+        unless isBrief: Bool = false, _ body: () async throws(Failure) -> Value
+    ) async throws(Failure) -> Value {
+        if isBrief { return try await body() }
+        return try await withTaskExecutorPreference(globalConcurrentExecutor, operation: body)
+    }
+
+    /// Runs `body`, which parses the records, on the cooperative pool if they are large.
+    package static func leave<Value, Failure: Error>(
+        toParse records: some Sequence<Record>, _ body: () throws(Failure) -> Value
+    ) async throws(Failure) -> Value {
+        try await leave(unless: records.reduce(0) { $0 + $1.value.count } <= briefBytesMax, body)
+    }
+}
+
+extension JSONValue {
+    /// Whether its text has at most about `briefBytesMax` bytes. It looks no further.
+    package var isBrief: Bool {
+        var left: Int = EventLoopExecutor.briefBytesMax
+        return fits(in: &left)
+    }
+
+    private func fits(in left: inout Int) -> Bool {
+        // For a name and punctuation.
+        left -= 16
+        switch self {
+        case .string(let text): left -= text.utf8.count
+        case .array(let values): return values.allSatisfy { $0.fits(in: &left) }
+        case .object(let object): return object.members.allSatisfy { $0.value.fits(in: &left) }
+        case .number, .bool, .null: break
+        }
+        return left >= 0
+    }
+}

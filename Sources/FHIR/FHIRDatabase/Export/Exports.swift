@@ -1,0 +1,89 @@
+import AccessModel
+import FHIRSearch
+import Primitives
+import RecordModel
+
+/// The bulk exports of a base.
+package struct Exports: Sendable {
+    static let chunkBytesMax = 1 << 20
+
+    package let db: Database
+
+    package init(_ db: Database) { self.db = db }
+
+    /// Stores a copy of a new job in each partition. The first gets its copy last, with the files of all.
+    ///
+    /// - Parameter request: the kick-off URL.
+    /// - Returns: also a warning for the client.
+    package func start(
+        request: String, base: String, isSystemLevel: Bool, group: String?, items: [QueryItem]
+    ) async throws -> (id: String, warning: String?) {
+        let listed = try ExportParameters(
+            items, isSystemLevel: isSystemLevel, zone: db.settings.zone
+        ).patients
+        var rest = items
+        _ = try db.access.searchableTypes(try Searcher.takeTypes(from: &rest))
+        // This entry changes nothing. Its timestamp separates the writes that the export contains
+        // from all later ones, whatever the clock of this node says.
+        let (id, all) = (randomResourceID(), db.layout.all)
+        let barrier = TxnRequest(success: [ExportStore.deletion(ExportJob.keyPrefix + id.utf8)])
+        let cuts = try await db.call(WriteCall(txn: barrier), inEach: all).sorted {
+            $0.key < $1.key
+        }.map(\.value)
+        // The earliest time, so that an export since then misses nothing.
+        var job = ExportJob(
+            id: id, request: request, base: base, isSystemLevel: isSystemLevel, group: group,
+            items: items,
+            revision: cuts[0].revision, time: cuts.map(\.timestamp.microseconds).min() ?? 0,
+            owner: db.access.grant.isUnrestricted ? nil : db.access.owner)
+        if db.settings.partitioned != nil { job.revisions = cuts.map(\.revision) }
+        if db.clusterLevel >= .four, listed != nil || group != nil {
+            job.linked = try await db.withView(base: base) { view in
+                let named =
+                    try listed ?? Everything(db: db, type: "Group", id: group).namedPatients(
+                        in: view) ?? []
+                return try view.patientRecords.linked(to: named).subtracting(named).sorted()
+            }
+        }
+        do {
+            let others = try await db.call(StartExportCall(job: job), inEach: all.dropFirst())
+                .values
+            job.files = Set(others.flatMap(\.files)).sorted()
+            let first = try await db.call(StartExportCall(job: job), in: PartitionLayout.first)
+            return (
+                id,
+                first.warning ?? others.compactMap(\.warning).first
+                    ?? db.policy?.exportWarning(files: first.files)
+            )
+        } catch {
+            // A copy that cannot be deleted now expires.
+            if all.count > 1 { _ = try? await cancel(id) }
+            throw error
+        }
+    }
+
+    /// A job and when it expires. Another caller's job is unknown.
+    package func job(_ id: String, needsHistory: Bool) async throws(FHIRFailure) -> (
+        job: ExportJob, expiry: UInt64
+    ) {
+        let reply = try await db.call(
+            ExportJobCall(id: id, needsHistory: needsHistory), in: PartitionLayout.first)
+        return (reply.job, UInt64(reply.expiry))
+    }
+
+    package func open(_ file: String, of job: ExportJob, after checkpoint: String?) async throws
+        -> any ExportFile
+    {
+        try await db.settings.partitioned == nil
+            ? PlainExportFile(file, of: job, after: checkpoint, db)
+            : PartitionedExportFile(file, of: job, after: checkpoint, db)
+    }
+
+    /// - Returns: a warning for the client.
+    package func cancel(_ id: String) async throws(FHIRFailure) -> String? {
+        // The first partition comes last, so that the client can try again.
+        let others = try await db.call(CancelExportCall(id: id), inEach: db.layout.all.dropFirst())
+        return try await db.call(CancelExportCall(id: id), in: PartitionLayout.first)
+            ?? others.values.compactMap(\.self).first
+    }
+}

@@ -1,0 +1,75 @@
+import FHIRSearch
+import RPC
+
+/// One FHIR base on a member that has a replica of its keyspace (docs/reference/fhir-bases.md).
+package struct FHIRBase: Sendable {
+    package static let builtInName = "fhir"
+
+    /// The keyspace's name, which is also the first segment of the base's paths.
+    package let name: String
+    package let records: any RecordService
+    package let gatekeeper: (any FHIRGatekeeper)?
+    package let caches: FHIRCaches
+    /// As in `DatabaseSettings`. Every member serves a partitioned base, with or without replicas.
+    package var partitioned: PartitionedBase?
+    package var partition: Int?
+    /// `records` without access control, for lookups on behalf of another base.
+    package var directRecords: any RecordService
+    /// Finds the cluster's other bases.
+    package var directory: (any FHIRBaseDirectory)?
+
+    package init(
+        name: String, records: any RecordService, gatekeeper: (any FHIRGatekeeper)?,
+        caches: FHIRCaches
+    ) {
+        self.name = name
+        self.records = records
+        directRecords = records
+        self.gatekeeper = gatekeeper
+        self.caches = caches
+    }
+
+    /// The ids under which the audit log records the patient with this NHS number. The lookup itself is not audited.
+    package func patients(
+        numbered number: String, in records: any RecordService, _ common: DatabaseSettings
+    )
+        async -> Result<[String], FHIRDenial>
+    {
+        var clues = PatientClues()
+        clues.add(nhsNumber: number)
+        do {
+            let found = try await Database(records: records, settings: common.of(self))
+                .withView { [clues] in try $0.patientRecords.patients(from: clues) }
+            return found.omission.map { .failure(FHIRDenial(.unavailable, $0)) }
+                ?? .success(found.ids)
+        } catch {
+            return .failure(FHIRDenial(.unavailable, error.diagnostics))
+        }
+    }
+}
+
+/// Finds the members that serve a base.
+package protocol FHIRBaseDirectory: Sendable {
+    /// - Parameters:
+    ///   - name: from the request's path, unchecked.
+    ///   - confirming: a location other than `here` must be up to date, because an earlier one may have been stale.
+    func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation
+}
+
+package enum FHIRBaseLocation: Sendable {
+    case here(FHIRBase)
+    /// Connections to the members that have a replica, in the order in which to try them.
+    case elsewhere([RPCClient])
+    case unknown
+    case unavailable(reason: String)
+}
+
+extension FHIRBase {
+    /// The URL below which `/fhir`, the other bases and the facades are mounted: the base without `/fhir`, or else its origin.
+    package static func root(of base: String, mount: String = FHIRBase.builtInName) -> String {
+        let parts = base.split(separator: "/", omittingEmptySubsequences: false)
+        let isMounted = parts.count > 3 && parts[parts.count - 1] == mount
+        return parts.prefix(isMounted ? parts.count - 1 : 3).joined(separator: "/")
+    }
+
+}

@@ -1,0 +1,188 @@
+import FHIRCore
+import FHIRPath
+import FHIRSearch
+import FHIRTerminology
+import FHIRValidation
+import JSON
+import RecordModel
+
+/// Why a request is not answered as asked: an HTTP status and what its OperationOutcome says.
+/// Diagnostics name ids, parameters and places. Those of validation also quote the resource, so they are never logged.
+package struct FHIRFailure: Error, Sendable {
+    /// `http://hl7.org/fhir/issue-type`, those that are used here.
+    package enum IssueCode: String, Sendable {
+        case invalid, structure, required, value, processing, duplicate, deleted, conflict
+        case exception, timeout, throttled, transient, incomplete, login, forbidden
+        case noStore = "no-store"
+        case notSupported = "not-supported"
+        case notFound = "not-found"
+        case multipleMatches = "multiple-matches"
+        case tooLong = "too-long"
+        case tooCostly = "too-costly"
+        case businessRule = "business-rule"
+    }
+
+    package var status: Int
+    package var code: IssueCode
+    package var diagnostics: String
+    /// FHIRPath of the element that it is about.
+    package var expression: String?
+    /// The version that a 410 tells of.
+    package var version: Revision?
+    /// Methods that a 405 names.
+    package var allow: [String] = []
+    package var retryAfterSeconds: Int?
+    /// The store did not respond, and nothing was done.
+    package var isStoreUnavailable = false
+    /// `Database.transact` has used up its retries.
+    package var isContended = false
+    /// The validator's errors, which the OperationOutcome lists in place of `diagnostics`.
+    package var issues: [ValidationIssue] = []
+    /// `WWW-Authenticate`.
+    package var challenge: String?
+    /// For the audit log, with the `Type/id` that was asked for.
+    package var isDeniedByScope = false
+    package var deniedResource: String?
+    /// With `WriteSet.mayRenew`: nothing was written, and the new ids should belong to this partition.
+    var neededPartition: Int?
+
+    package init(
+        _ status: Int, _ code: IssueCode, _ diagnostics: String, expression: String? = nil,
+        version: Revision? = nil, allow: [String] = [], retryAfterSeconds: Int? = nil
+    ) {
+        self.status = status
+        self.code = code
+        self.diagnostics = diagnostics
+        self.expression = expression
+        self.version = version
+        self.allow = allow
+        self.retryAfterSeconds = retryAfterSeconds
+    }
+
+    package init(_ error: RecordServiceError) {
+        switch error {
+        case .unavailable(let reason):
+            self.init(
+                503, .transient, "Not done, try again later: \(reason)", retryAfterSeconds: 1)
+            isStoreUnavailable = true
+        case .outcomeUnknown(let reason):
+            self.init(
+                504, .timeout,
+                "The outcome is unknown: the write may or may not have been applied (\(reason)). "
+                    + "Read the resource before writing again.")
+        case .tooLarge(let bytes, let limit):
+            self.init(
+                413, .tooLong,
+                "The write is too large: it has \(bytes) bytes, and the limit is \(limit). Send fewer or smaller resources"
+            )
+        case .refused(.restoring):
+            self.init(
+                503, .transient,
+                "The base is unavailable while a recovery point is being restored. Try again later",
+                retryAfterSeconds: 10)
+        case .refused(.closed):
+            self.init(
+                503, .transient,
+                "This base is closed, because it is the source or target of a mirror or of a move into partitions. Use the active copy, or try again after the move",
+                retryAfterSeconds: 1)
+        case .refused(.tooManyChanges):
+            self.init(
+                503, .transient,
+                "The search failed because too many records changed while it ran. Try again, or narrow the search",
+                retryAfterSeconds: 1)
+        case .refused(.compacted), .refused(.futureRevision):
+            self.init(
+                410, .notFound,
+                "The revision that the request reads is no longer available: start again from the first page"
+            )
+        case .refused(.changeTooLarge(let limit)):
+            self.init(
+                413, .tooLong,
+                "The write is too large: its changes exceed \(limit) bytes. Split it into smaller requests"
+            )
+        case .refused(.noSpace):
+            self.init(
+                507, .noStore,
+                "The write was refused because a member has no space left. Reads and deletions still work. An operator must free or add disk space"
+            )
+        case .refused(let refusal):
+            self.init(500, .exception, "Refused by the record store: \(refusal)")
+        }
+    }
+
+    package init(_ error: SearchParameterError) {
+        switch error {
+        case .unknown, .unsupportedModifier, .unsupportedPrefix:
+            self.init(400, .notSupported, error.explanation)
+        case .invalidValue: self.init(400, .value, error.explanation)
+        case .tooManyValues: self.init(400, .tooCostly, error.explanation)
+        }
+    }
+
+    /// An error from a search, a terminology or a patch.
+    package init(wrapping error: any Error) {
+        switch error {
+        case let failure as FHIRFailure: self = failure
+        case let error as SearchParameterError: self.init(error)
+        case let error as SearchError:
+            switch error.kind {
+            case .invalid: self.init(400, .value, error.message)
+            case .unsupported: self.init(400, .notSupported, error.message)
+            case .tooCostly: self.init(400, .tooCostly, error.message)
+            case .indexing: self.init(503, .transient, error.message, retryAfterSeconds: 5)
+            case .expired: self.init(410, .tooCostly, error.message)
+            case .damaged: self.init(500, .exception, error.message)
+            case .forbidden: self = .insufficientScope(error.message)
+            }
+        case let error as TerminologyError:
+            let status = error.kind == .notFound ? 404 : error.kind == .tooCostly ? 422 : 400
+            self.init(status, IssueCode(rawValue: error.kind.rawValue) ?? .invalid, error.message)
+        case let error as PatchError:
+            switch error.kind {
+            case .malformed: self.init(400, .structure, error.message)
+            case .notApplicable: self.init(422, .processing, error.message)
+            case .testFailed: self.init(409, .conflict, error.message)
+            case .tooCostly: self.init(422, .tooCostly, error.message)
+            }
+        default: self.init(422, .processing, "\(error)")
+        }
+    }
+
+    package static func contended(attempts: Int) -> FHIRFailure {
+        var failure = FHIRFailure(
+            409, .conflict,
+            "The write was not applied: concurrent writes changed the resources that it depends on "
+                + "\(attempts) times in a row. Try again")
+        failure.isContended = true
+        return failure
+    }
+
+    package static func notUTF8(_ subject: String) -> FHIRFailure {
+        FHIRFailure(
+            400, .value,
+            "\(subject) is not valid UTF-8. Send it as UTF-8; in a URL, a form or If-None-Exist, write Ü as %C3%9C"
+        )
+    }
+
+    /// The same, told of one entry of a bundle.
+    package func at(entry index: Int) -> FHIRFailure {
+        var failure = self
+        failure.diagnostics = "Entry \(index): \(diagnostics)"
+        failure.expression = "Bundle.entry[\(index)]"
+        for number in issues.indices {
+            let path = issues[number].location.drop { $0 != "." }
+            failure.issues[number].location = "Bundle.entry[\(index)].resource\(path)"
+        }
+        return failure
+    }
+
+    package var operationOutcome: JSONValue {
+        guard issues.isEmpty else { return ValidationResult(issues).operationOutcome }
+        var issue = JSONObject([
+            "severity": "error", "code": .string(code.rawValue),
+            "diagnostics": .string(diagnostics),
+        ])
+        if let expression { issue["expression"] = [.string(expression)] }
+        return ["resourceType": "OperationOutcome", "issue": [.object(issue)]]
+    }
+}

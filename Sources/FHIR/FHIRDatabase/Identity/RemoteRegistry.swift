@@ -1,0 +1,105 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+
+/// PDS, for a base that holds another service's records. A base of no service is a tenant's, and never asks PDS.
+struct RemoteRegistry: Sendable {
+    private let db: Database
+    private let name: String
+
+    /// nil if the base's own Patients stand for PDS. Below cluster level 4 they always do.
+    init?(_ db: Database) {
+        guard let name = db.settings.serviceBases[.pds], name != db.settings.mount,
+            db.settings.serviceBases.values.contains(db.settings.mount), db.clusterLevel >= .four
+        else { return nil }
+        (self.db, self.name) = (db, name)
+    }
+
+    /// One linearizable read.
+    ///
+    /// - Throws: 503 if PDS's base does not respond.
+    func identities(of numbers: Set<String>) async throws(FHIRFailure) -> RegistryReads.Known {
+        let call = IdentityCall(numbers: Array(numbers))
+        var cause = "no member serves it"
+        for confirming in [false, true] {
+            do throws(FHIRFailure) {
+                switch await db.settings.bases?.locate(name, confirming: confirming) ?? .unknown {
+                case .here(let base):
+                    return try await call.run(
+                        in: Database(records: base.directRecords, settings: db.settings.of(base)))
+                case .elsewhere(let members):
+                    let remote = RemotePartition(
+                        base: name, incarnation: 0, number: PartitionLayout.first,
+                        members: members.map(RemotePartition.connection))
+                    if let reply = try await remote.send(
+                        call, for: .unrestricted, at: PartitionSnapshot())
+                    {
+                        return reply
+                    }
+                case .unknown: cause = "it does not exist"
+                case .unavailable(let reason): cause = reason
+                }
+            } catch {
+                guard error.status == 503 else { throw error }
+                cause = error.diagnostics
+                break
+            }
+        }
+        throw FHIRFailure(
+            .unavailable(reason: "the patient cannot be checked in PDS's base \(name): \(cause)"))
+    }
+}
+
+struct IdentityCall: PartitionCall {
+    static let kind = PartitionCallKind.identities
+
+    var numbers: [String]
+
+    func run(on partition: Partition) async throws -> RegistryReads.Known {
+        try await run(in: partition.db)
+    }
+
+    func run(in db: Database) async throws(FHIRFailure) -> RegistryReads.Known {
+        try await db.withView { view in
+            try numbers.reduce(into: RegistryReads.Known()) { known, number in
+                var identity = try view.patientRecords.identity(ofPatient: number)
+                identity?.versions = [:]
+                known[number] = .some(identity)
+            }
+        }
+    }
+}
+
+extension IdentityCall {
+    func write(to wire: inout ByteWriter) { wire.put(numbers) }
+
+    init(from wire: inout ByteReader) throws { self.init(numbers: try wire.take()) }
+}
+
+extension PatientIdentity: WireValue {
+    func write(to wire: inout ByteWriter) {
+        wire.put(
+            ids, restriction != .unrestricted, restriction == .veryRestricted, isInvalidated,
+            isDead, nominatedPharmacy)
+    }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(ids: try wire.take())
+        guard !ids.isEmpty else { throw wire.invalid }
+        if try wire.take() { restriction = .restricted }
+        if try wire.take() { restriction = .veryRestricted }
+        (isInvalidated, isDead, nominatedPharmacy) = try (
+            wire.take(), wire.take(), wire.takeOptional()
+        )
+    }
+}
+
+extension Database {
+    /// What PDS knows of a number; nil if it does not hold it.
+    package func identity(of number: String) async throws(FHIRFailure) -> PatientIdentity? {
+        guard let registry = RemoteRegistry(self) else {
+            return try await withView { try $0.patientRecords.identity(ofNumber: number) }
+        }
+        return try await registry.identities(of: [number])[number] ?? nil
+    }
+}

@@ -1,0 +1,178 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+
+extension Partition {
+    fileprivate func reading(asOf job: ExportJob) -> Partition {
+        var replica = self
+        replica.snapshot = PartitionSnapshot(
+            revisions: Dictionary(uniqueKeysWithValues: zip(1..., job.revisions)), isPast: true)
+        return replica
+    }
+}
+
+struct StartExportCall: PartitionCall {
+    struct Reply: WireValue {
+        var files: [String]
+        var warning: String?
+    }
+
+    static let kind = PartitionCallKind.startExport
+
+    var job: ExportJob
+
+    func run(on partition: Partition) async throws -> Reply {
+        let replica = partition.reading(asOf: job)
+        var own = job
+        own.revision = replica.snapshot.revisions[partition.number] ?? job.revision
+        return try await ExportStore(partition: replica).store(own)
+    }
+}
+
+struct ExportJobCall: PartitionCall {
+    struct Reply: WireValue {
+        var job: ExportJob
+        var expiry: Int
+    }
+
+    static let kind = PartitionCallKind.exportJob
+
+    var id: String
+    var needsHistory: Bool
+
+    func run(on partition: Partition) async throws -> Reply {
+        let (job, expiry) = try await ExportStore(partition: partition).exportJob(
+            id, needsHistory: needsHistory)
+        return Reply(job: job, expiry: Int(clamping: expiry))
+    }
+}
+
+struct CancelExportCall: PartitionCall {
+    static let kind = PartitionCallKind.cancelExport
+
+    var id: String
+
+    func run(on partition: Partition) async throws -> String? {
+        try await ExportStore(partition: partition).cancel(id)
+    }
+}
+
+struct ExportChunkCall: PartitionCall {
+    struct Reply: WireValue {
+        var lines: Bytes = []
+        /// One for each line.
+        var keys: [Bytes] = []
+        var patients: [String] = []
+        /// nil after the partition's last line.
+        var place: Bytes?
+        var checkpoint: String?
+    }
+
+    static let kind = PartitionCallKind.exportChunk
+
+    var id: String
+    var file: String
+    var namesPatients: Bool
+    /// From the last reply, or else the client's checkpoint. Neither starts the file.
+    var place: Bytes?
+    var checkpoint: String?
+
+    func run(on partition: Partition) async throws -> Reply {
+        let job = try await ExportStore(partition: partition).exportJob(id, needsHistory: true).job
+        guard job.files.contains(file) else { return Reply() }
+        return try await partition.reading(asOf: job).withView(base: job.base, linearizable: false)
+        { view in
+            var cursor = ExportCursor(try ExportSelection(job, partition.db, in: view), file: file)
+            if let place { try cursor.resume(atPlace: place) }
+            if let checkpoint { try cursor.resume(at: checkpoint, view.reader) }
+            var (keys, clues) = ([Bytes](), PatientClues())
+            let lines = try cursor.read(
+                view, workMax: partition.db.limits.exportChunkWorkMax,
+                bytesMax: Exports.chunkBytesMax
+            ) { key, content in
+                keys.append(key)
+                guard namesPatients else { return }
+                if let content {
+                    clues.add(content, key: key)
+                } else {
+                    clues.add(resource: String(decoding: key, as: UTF8.self))
+                }
+            }
+            return Reply(
+                lines: lines, keys: keys,
+                patients: try view.patientRecords.patients(from: clues).ids, place: cursor.place,
+                checkpoint: cursor.checkpoint)
+        }
+    }
+}
+
+extension ExportJob: WireValue {
+    func write(to wire: inout ByteWriter) { wire.put(id, encoded) }
+
+    init(from wire: inout ByteReader) throws {
+        guard let job = ExportJob(id: try wire.take(), decoding: try wire.take()) else {
+            throw wire.invalid
+        }
+        self = job
+    }
+}
+
+extension StartExportCall {
+    func write(to wire: inout ByteWriter) { wire.put(job) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(job: try wire.take())
+    }
+}
+
+extension StartExportCall.Reply {
+    func write(to wire: inout ByteWriter) { wire.put(files, warning) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(files: try wire.take(), warning: try wire.takeOptional())
+    }
+}
+
+extension ExportJobCall {
+    func write(to wire: inout ByteWriter) { wire.put(id, needsHistory) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(id: try wire.take(), needsHistory: try wire.take())
+    }
+}
+
+extension ExportJobCall.Reply {
+    func write(to wire: inout ByteWriter) { wire.put(job, expiry) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(job: try wire.take(), expiry: try wire.take())
+    }
+}
+
+extension CancelExportCall {
+    func write(to wire: inout ByteWriter) { wire.put(id) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(id: try wire.take())
+    }
+}
+
+extension ExportChunkCall {
+    func write(to wire: inout ByteWriter) { wire.put(id, file, namesPatients, place, checkpoint) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(
+            id: try wire.take(), file: try wire.take(), namesPatients: try wire.take(),
+            place: try wire.takeOptional(), checkpoint: try wire.takeOptional())
+    }
+}
+
+extension ExportChunkCall.Reply {
+    func write(to wire: inout ByteWriter) { wire.put(lines, keys, patients, place, checkpoint) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(
+            lines: try wire.take(), keys: try wire.take(), patients: try wire.take(),
+            place: try wire.takeOptional(), checkpoint: try wire.takeOptional())
+    }
+}

@@ -1,0 +1,120 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+
+struct LookupCall: PartitionCall {
+    struct Reply: WireValue {
+        var revision: Revision
+        /// For the first lookups. The rest did not fit.
+        var replies: [Lookup.Reply] = []
+    }
+
+    static let kind = PartitionCallKind.lookups
+    private static let bytesMax = 8 << 20
+
+    var lookups: [Lookup]
+    var revision: Revision?
+
+    func run(on partition: Partition) async throws -> Reply {
+        let layout = try partition.db.partitioned.layout
+        var result: Reply = try await partition.withReader { reader in
+            var (result, bytes) = (Reply(revision: revision ?? reader.revision), 0)
+            var view: SearchView?
+            for lookup in lookups where bytes < Self.bytesMax {
+                let reply = try lookup.reply(from: reader, at: result.revision, layout) {
+                    let made =
+                        try view
+                        ?? partition.caches.makeView(
+                            reader, at: revision, limits: partition.db.limits.search,
+                            zone: partition.db.settings.zone)
+                    view = made
+                    return made
+                }
+                result.replies.append(reply)
+                bytes += reply.bytes
+            }
+            return (result, bytes)
+        }
+        var walks: [String: [(index: Int, type: String?, base: String)]] = [:]
+        for case (let index, .walk(let patient, let type, let base)) in zip(
+            result.replies.indices, lookups)
+        { walks[patient, default: []].append((index, type, base)) }
+        for (patient, asked) in walks {
+            // A record is walked in its newest state, and without confinement.
+            let newest = Partition(
+                db: partition.db.anonymous, number: partition.number, records: partition.records,
+                caches: partition.caches)
+            let found: [Set<Bytes>] = try await newest.withView(linearizable: false) { view in
+                try asked.map {
+                    try view.patientRecords(base: $0.base).keys(of: $0.type, for: patient)
+                }
+            }
+            for (one, keys) in zip(asked, found) { result.replies[one.index].keys = Array(keys) }
+        }
+        return result
+    }
+}
+
+extension LookupCall {
+    func write(to wire: inout ByteWriter) { wire.put(lookups, revision) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(lookups: try wire.take(), revision: try wire.takeOptional())
+    }
+}
+
+extension LookupCall.Reply {
+    func write(to wire: inout ByteWriter) { wire.put(revision, replies) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(revision: try wire.take(), replies: try wire.take())
+    }
+}
+
+extension Lookup.Reply: WireValue {
+    /// Roughly, in memory.
+    var bytes: Int {
+        versions.reduce(256 + 96 * keys.count) { $0 + ($1.content?.value.count ?? 0) }
+    }
+
+    func write(to wire: inout ByteWriter) { wire.put(versions, keys, elsewhere, isTooLarge) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init()
+        (versions, keys, elsewhere, isTooLarge) = try (
+            wire.take(), wire.take(), wire.take(), wire.take()
+        )
+    }
+}
+
+extension Lookup: WireValue {
+    func write(to wire: inout ByteWriter) {
+        switch self {
+        case .record(let key): wire.put(1, key)
+        case .version(let key, let before): wire.put(2, key, before)
+        case .markers(let name): wire.put(3, name)
+        case .candidates(let type, let clauses, let limit): wire.put(4, type, clauses, limit)
+        case .linking(let key, let types, let limit): wire.put(5, key, types, limit)
+        case .referrers(let key, let limit): wire.put(6, key, limit)
+        case .patients(let identifier): wire.put(7, identifier)
+        case .labelled(let type, let code): wire.put(8, type, code)
+        case .walk(let patient, let type, let base): wire.put(9, patient, type, base)
+        }
+    }
+
+    init(from wire: inout ByteReader) throws {
+        switch try Int(from: &wire) {
+        case 1: self = try .record(wire.take())
+        case 2: self = try .version(wire.take(), before: wire.takeOptional())
+        case 3: self = try .markers(name: wire.take())
+        case 4: self = try .candidates(type: wire.take(), clauses: wire.take(), limit: wire.take())
+        case 5: self = try .linking(wire.take(), types: wire.take(), limit: wire.take())
+        case 6: self = try .referrers(wire.take(), limit: wire.take())
+        case 7: self = try .patients(identifier: wire.take())
+        case 8: self = try .labelled(type: wire.take(), code: wire.take())
+        case 9: self = try .walk(patient: wire.take(), type: wire.takeOptional(), base: wire.take())
+        default: throw wire.invalid
+        }
+    }
+}

@@ -1,0 +1,54 @@
+import FHIRSearch
+import Primitives
+import RPC
+import RecordModel
+
+/// Work that runs on a replica of one partition, in this process or on another member.
+protocol PartitionCall: WireValue {
+    associatedtype Reply: WireValue
+    static var kind: PartitionCallKind { get }
+    func run(on partition: Partition) async throws -> Reply
+}
+
+enum PartitionCallKind: Int {
+    case lookups = 1
+    case search, history, write, expunge, scan, definitions, reindex, publish
+    case startExport, exportJob, exportChunk, cancelExport
+    /// Needs cluster level 4.
+    case identities
+
+    var type: any PartitionCall.Type {
+        switch self {
+        case .lookups: LookupCall.self
+        case .search: SearchCall.self
+        case .history: HistoryCall.self
+        case .write: WriteCall.self
+        case .expunge: ExpungeCall.self
+        case .scan: ScanCall.self
+        case .definitions: DefinitionsCall.self
+        case .reindex: ReindexCall.self
+        case .publish: PublishCall.self
+        case .startExport: StartExportCall.self
+        case .exportJob: ExportJobCall.self
+        case .exportChunk: ExportChunkCall.self
+        case .cancelExport: CancelExportCall.self
+        case .identities: IdentityCall.self
+        }
+    }
+
+    var mayRepeat: Bool { self != .write && self != .expunge }
+}
+
+extension Partition {
+    func run<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
+        do { return try await call.run(on: self) } catch {
+            var failure = FHIRFailure(wrapping: error)
+            if failure.isStoreUnavailable, db.settings.partitioned != nil,
+                !failure.diagnostics.contains("partition ")
+            {
+                failure.diagnostics += " (partition \(db.settings.mount).\(number))"
+            }
+            throw failure
+        }
+    }
+}

@@ -1,0 +1,127 @@
+import FHIRSearch
+import Foundation
+import NIOCore
+import Primitives
+import RPC
+import SwiftProtobuf
+import Telemetry
+import WireProtocol
+
+/// A partition that other members serve.
+package struct RemotePartition {
+    package let base: String
+    /// 0 for a plain base.
+    package let incarnation: UInt64
+    package let number: Int
+    package let members: [PartitionedBase.Connection]
+
+    /// - Returns: nil if no member has served the call, and it may be sent again.
+    func send<Call: PartitionCall>(
+        _ call: Call, for access: FHIRAccess, at snapshot: PartitionSnapshot
+    ) async throws(FHIRFailure) -> Call.Reply? {
+        var wire = ByteWriter()
+        wire.put(
+            base, Int(truncatingIfNeeded: incarnation), number, access,
+            snapshot, Call.kind.rawValue, call)
+        let request = wire.bytes
+        let outcome = await Failover.run(over: members) { member throws(RPCClientError) in
+            try await member(request)
+        } decide: {
+            Call.kind.mayRepeat || !$0.wasSent
+                || [.notFound, .unimplemented].contains($0.status.code) ? .nextMember : .giveUp
+        }
+        switch outcome {
+        case .unserved: return nil
+        case .failed(let error):
+            throw FHIRFailure(
+                .outcomeUnknown(reason: "partition \(base).\(number): \(error)"))
+        case .served(let bytes):
+            var reply = ByteReader(bytes)
+            do {
+                guard try Bool(from: &reply) else { throw try FHIRFailure(from: &reply) }
+                return try Call.Reply(from: &reply)
+            } catch {
+                if let failure = error as? FHIRFailure { throw failure }
+                let reason =
+                    "the reply of partition \(base).\(number) cannot be decoded: \(error)"
+                throw Call.kind.mayRepeat
+                    ? FHIRFailure(500, .exception, reason)
+                    : FHIRFailure(.outcomeUnknown(reason: reason))
+            }
+        }
+    }
+
+}
+
+/// Serves another member's call. That member has checked the caller's credentials.
+///
+/// - Parameter settings: of the built-in base.
+/// - Returns: nil if this member has no replica of the partition, and has done nothing.
+package func servePartitionCall(
+    _ request: Bytes, among bases: any FHIRBaseDirectory, settings: DatabaseSettings
+) async throws -> Bytes? {
+    var wire = ByteReader(request)
+    let (name, incarnation, partition): (String, Int, Int) = try (
+        wire.take(), wire.take(), wire.take()
+    )
+    guard case .here(let base) = await bases.locate(name, confirming: true),
+        base.partitioned?.incarnation ?? 0 == UInt64(truncatingIfNeeded: incarnation)
+    else { return nil }
+    let db = Database(records: base.directRecords, settings: settings.of(base)).acting(
+        for: try wire.take())
+    guard db.layout.all.contains(partition),
+        case .here(let records, let caches) = await base.partitioned?.locate(partition, true)
+            ?? .here(base.directRecords, base.caches)
+    else { return nil }
+    let replica = Partition(
+        db: db, number: partition, records: records, caches: caches, snapshot: try wire.take())
+    guard let kind = PartitionCallKind(rawValue: try wire.take()) else { throw wire.invalid }
+    let call = try kind.type.init(from: &wire)
+    try wire.expectEnd()
+
+    func reply(to call: some PartitionCall) async -> Bytes {
+        var reply = ByteWriter()
+        do { reply.put(true, try await replica.run(call)) } catch {
+            reply.put(false, error)
+        }
+        return reply.bytes
+    }
+    let caller = FHIRCaller(
+        admission: FHIRAdmission(actor: db.access.actor, grant: db.access.grant))
+    return await FHIRCaller.$current.withValue(caller) { await reply(to: call) }
+}
+
+extension RemotePartition {
+    /// The calling end of `Partition`.
+    package static func connection(to member: RPCClient) -> PartitionedBase.Connection {
+        { bytes throws(RPCClientError) in
+            var metadata = RPCMetadata()
+            if let trace = RequestTrace.current {
+                metadata.add(TraceContext.headerName, trace.context.header)
+            }
+            let reply = try await member.unary(
+                MethodPath.FHIRForwarding.partition,
+                Spine_V1_ForwardedRequestPart.with { $0.body = Data(bytes) }.encodedPart,
+                metadata: metadata)
+            return Array(Spine_V1_ForwardedResponsePart(part: reply)?.body ?? Data())
+        }
+    }
+
+}
+
+extension SwiftProtobuf.Message {
+    package var encodedPart: ByteBuffer {
+        // Encoding fails only for a missing required field, which proto3 lacks, and above 2 GiB.
+        guard let bytes: [UInt8] = try? serializedBytes() else {
+            preconditionFailure("\(Self.protoMessageName) cannot be encoded")
+        }
+        return ByteBuffer(bytes: bytes)
+    }
+
+    package init?(part: ByteBuffer) {
+        guard let decoded = try? Self(serializedBytes: Array(part.readableBytesView)) else {
+            return nil
+        }
+        self = decoded
+    }
+}

@@ -1,0 +1,124 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// This member's replica of one partition, for one caller. A plain base is its own only partition.
+package struct Partition: Sendable {
+    package let db: Database
+    package let number: Int
+    package let records: any RecordService
+    package let caches: FHIRCaches
+    /// The revisions at which its views read.
+    var snapshot = PartitionSnapshot()
+
+    /// Starts a message about it. It is empty for a plain base.
+    package var messagePrefix: String {
+        db.settings.partitioned == nil ? "" : "Partition \(number): "
+    }
+
+    /// As `Database.withView`, with this replica as the view's reader.
+    package func withView<Value: Sendable>(
+        base: String = "", at revision: Revision? = nil, linearizable: Bool = true,
+        for permissions: SMARTPermissions = .search,
+        _ body: @escaping @Sendable (SearchView) throws -> Value
+    ) async throws(FHIRFailure) -> Value {
+        let options = ViewOptions(
+            base: base, revision: revision, isLinearizable: linearizable, permissions: permissions)
+        return try await ViewRunner(self).run(options, body).value
+    }
+
+    /// `RecordService.read` with the errors as failures of the request.
+    package func withReader<Value: Sendable>(
+        linearizable: Bool = true,
+        _ body: @escaping @Sendable (RecordReader) throws -> (Value, bytes: Int)
+    ) async throws(FHIRFailure) -> Value {
+        let result: Result<Value, FHIRFailure>
+        do {
+            result = try await records.read(linearizable: linearizable) {
+                reader throws(RecordReadFailure) in
+                do {
+                    let (value, bytes) = try body(reader)
+                    return (.success(value), bytes)
+                } catch let failure as RecordReadFailure {
+                    throw failure
+                } catch {
+                    return (.failure(FHIRFailure(wrapping: error)), 0)
+                }
+            }
+        } catch {
+            throw FHIRFailure(error)
+        }
+        return try result.get()
+    }
+
+    package func record(_ key: Bytes, at revision: Revision? = nil) async throws(FHIRFailure)
+        -> Record?
+    {
+        do { return try await records.record(key, at: revision) } catch { throw FHIRFailure(error) }
+    }
+
+    package func query(_ query: RecordQuery) async throws(FHIRFailure) -> QueryResult {
+        do { return try await records.query(query) } catch { throw FHIRFailure(error) }
+    }
+
+    package func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
+        do { return try await records.execute(txn) } catch { throw FHIRFailure(error) }
+    }
+
+    /// Applies the transaction with the index terms of its puts.
+    ///
+    /// - Parameter trees: the resources that need not be parsed.
+    func executeIndexed(_ txn: TxnRequest, guards: [DerivedGuard], trees: [Bytes: JSONObject])
+        async throws(FHIRFailure) -> AppliedTxn
+    {
+        guard let definition = caches.definition, records.status.supportsDerivedIndex
+        else {
+            guard guards.isEmpty else {
+                throw FHIRFailure(.unavailable(reason: "the search index is being replaced"))
+            }
+            return try await execute(txn)
+        }
+        func send(_ terms: [DerivedTerms]) async throws(FHIRFailure) -> AppliedTxn {
+            guard
+                let applied = try await submit(
+                    .txn(txn, generation: definition.generation, terms: terms, guards: guards))
+            else { preconditionFailure("a transaction has another command's result") }
+            return applied
+        }
+        func terms(_ operation: Operation) -> [DerivedTerms] {
+            if case .txn(let nested) = operation { return nested.success.flatMap(terms) }
+            guard case .put(let put) = operation else { return [] }
+            let tree: JSONObject? =
+                trees[put.key]
+                ?? ResourceKey(put.key).flatMap { _ in try? JSONParser.parse(put.value).object }
+            return [definition.terms(of: tree, key: put.key)]
+        }
+        do {
+            return try await send(txn.success.flatMap(terms))
+        } catch  where error.status == 413 {
+            // The resources may fit into a log entry without their terms. The indexer then adds those.
+            return try await send([])
+        }
+    }
+
+    package func submit(_ command: DerivedCommand) async throws(FHIRFailure) -> AppliedTxn? {
+        do { return try await records.submit(command) } catch { throw FHIRFailure(error) }
+    }
+
+    /// - Returns: the number of versions.
+    func erase(_ key: Bytes) async throws(FHIRFailure) -> Int {
+
+        do { return try await records.expunge(key) } catch {
+            guard case .refused(.changeTooLarge) = error else { throw FHIRFailure(error) }
+            throw FHIRFailure(
+                422, .tooCostly,
+                "\(String(decoding: key, as: UTF8.self)) has too many versions to erase in one step; nothing was erased"
+            )
+        }
+    }
+
+}

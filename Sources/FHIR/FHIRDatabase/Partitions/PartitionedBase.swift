@@ -1,0 +1,71 @@
+import FHIRSearch
+import Primitives
+import RPC
+import RecordModel
+import Synchronization
+
+/// A partitioned base as one member sees it (docs/decisions/0042-partitioned-fhir-bases.md).
+///
+/// The member that receives a request authenticates, validates and audits it, whether it has replicas or not. It reads
+/// and writes the partitions through `PartitionCall`s.
+package final class PartitionedBase: Sendable {
+    /// Sends an encoded call to one member.
+    package typealias Connection = @Sendable (Bytes) async throws(RPCClientError) -> Bytes
+
+    package enum Location: Sendable {
+        /// The records have no access control.
+        case here(any RecordService, FHIRCaches)
+        case elsewhere([Connection])
+        case unavailable(reason: String)
+    }
+
+    /// `confirming` is as for `FHIRBaseDirectory`.
+    package typealias Locator = @Sendable (_ partition: Int, _ confirming: Bool) async -> Location
+
+    private static let knownMarkersMax = 100_000
+
+    package let incarnation: UInt64
+    package let layout: PartitionLayout
+    package let locate: Locator
+    let definitions: DefinitionLease
+    private let markers = Mutex<Set<Bytes>>([])
+
+    /// - Parameter definitionLease: how long a member uses its copy of the definitions without asking for changes.
+    package init(
+        partitions: Int, incarnation: UInt64, definitionLease: Duration = .milliseconds(250),
+        locate: @escaping Locator
+    ) {
+        (self.incarnation, self.locate) = (incarnation, locate)
+        layout = PartitionLayout(count: partitions)
+        definitions = DefinitionLease(lease: definitionLease)
+    }
+
+    /// Whether this member has seen the marker stored.
+    package func knows(marker: Bytes) -> Bool { markers.withLock { $0.contains(marker) } }
+
+    package func stored(markers keys: [Bytes]) {
+        markers.withLock { known in
+            if known.count > Self.knownMarkersMax { known = [] }
+            known.formUnion(keys)
+        }
+    }
+}
+
+/// The revisions at which a request reads the partitions. One that is not listed is read as it is now.
+struct PartitionSnapshot: WireValue {
+    var revisions: [Int: Revision] = [:]
+    /// They come from an earlier request.
+    var isPast = false
+
+    mutating func add(_ other: PartitionSnapshot) {
+        revisions.merge(other.revisions) { first, _ in first }
+    }
+}
+
+extension PartitionSnapshot {
+    func write(to wire: inout ByteWriter) { wire.put(revisions, isPast) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(revisions: try wire.take(), isPast: try wire.take())
+    }
+}

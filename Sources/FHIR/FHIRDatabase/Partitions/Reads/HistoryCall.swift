@@ -1,0 +1,80 @@
+import AccessModel
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+
+/// A page of the history of a plain base, or of one partition.
+struct HistoryCall: PartitionCall {
+    struct Reply: WireValue, HoldsRecords {
+        var page = PartitionPage<RecordVersion>()
+        var revision: Revision
+        var total = 0
+
+        var bytesRead: Int { page.items.reduce(0) { $0 + $1.bytes } }
+    }
+
+    static let kind = PartitionCallKind.history
+
+    var type: String?
+    var id: String?
+    var query: [QueryItem]
+    var before: VersionPosition?
+    /// 0 only counts.
+    var count: Int
+    var bytesMax: Int
+
+    func run(on partition: Partition) async throws(FHIRFailure) -> Reply {
+        let filter = try HistoryFilter(query, zone: partition.db.settings.zone)
+        return try await partition.withView(for: id == nil ? .search : .read) { view in
+            var (reply, bytes) = (Reply(revision: view.revision), 0)
+            let stoppedAt = try History(partition.db).forEachVersion(
+                type, id, filter, before: before, in: view
+            ) {
+                version in
+                if count > 0 {
+                    guard reply.total < count, bytes < bytesMax else {
+                        reply.page.next = reply.page.items.last?.cursor
+                        return false
+                    }
+                    let (size, place) = (
+                        version.content?.value.count ?? 0,
+                        version.position(from: partition.number)
+                    )
+                    reply.page.items.append(
+                        .init(
+                            value: version, order: place.bytes(descending: true), bytes: size,
+                            cursor: .after(version.position)))
+                    bytes += size
+                }
+                reply.total += 1
+                return true
+            }
+            guard let stoppedAt else { return reply }
+            guard count > 0 else {
+                throw FHIRFailure(
+                    400, .tooCostly, "There are too many versions to count. Add _since")
+            }
+            reply.page.next = .after(stoppedAt)
+            return reply
+        }
+    }
+}
+
+extension HistoryCall {
+    func write(to wire: inout ByteWriter) { wire.put(type, id, query, before, count, bytesMax) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(
+            type: try wire.takeOptional(), id: try wire.takeOptional(), query: try wire.take(),
+            before: try wire.takeOptional(), count: try wire.take(), bytesMax: try wire.take())
+    }
+}
+
+extension HistoryCall.Reply {
+    func write(to wire: inout ByteWriter) { wire.put(page, revision, total) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(page: try wire.take(), revision: try wire.take(), total: try wire.take())
+    }
+}

@@ -1,0 +1,145 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import Primitives
+import RecordModel
+import Threading
+
+extension Searcher {
+    func partitionedPage(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+        let (base, paging) = (try db.partitioned, asked.paging)
+        let includes = asked.selecting.filter {
+            ["_include", "_revinclude"].contains($0.name.prefix { $0 != ":" })
+        }
+        let isWithinOne = isWithinOneRecord(asked.target)
+        func identity(_ items: [QueryItem]) -> String {
+            "\(base.incarnation)\(isWithinOne ? "*" : "") \(asked.path)?\(PercentCoding.encode(items))"
+        }
+        var (token, snapshot) = (
+            PartitionedPageToken(offset: paging.offset, now: Int(wallClockMicroseconds())),
+            PartitionSnapshot()
+        )
+        if let text = paging.token {
+            token = try .open(text, for: identity(asked.selecting), base.layout)
+            snapshot = PartitionSnapshot(revisions: token.revisions, isPast: true)
+        }
+        let isCountOnly = try ResultShape(asked.items, types: []).isCountOnly || paging.count == 0
+        if isCountOnly { (token.cursors, token.offset) = ([:], 0) }
+        let skipped = token.cursors.isEmpty ? token.offset : 0
+        guard skipped <= db.limits.partitionedOffsetMax else {
+            throw FHIRFailure(
+                400, .tooCostly,
+                "_offset may be at most \(db.limits.partitionedOffsetMax) in a partitioned base. Follow the next links instead"
+            )
+        }
+        if asked.explains { try await db.withView { try Self.checkMayExplain($0) } }
+
+        var call = SearchCall(
+            path: asked.path, base: asked.base,
+            items: asked.selecting.filter { !includes.contains($0) }, now: token.now,
+            countedTypes: asked.shownTypes)
+        var lead = db.leadPartition(asked.target, call.items)
+        if isWithinOne {
+            (call.mode, lead) = (.all, lead ?? PartitionLayout.first)
+        }
+        call.namesCounted = auditsCounts(of: asked)
+        var total: Int?
+        if paging.token != nil {
+            total = db.settings.caches.totals.total(
+                for: .init(db.access, asked, revisions: token.revisions, now: token.now))
+        }
+        let wantsTotal =
+            total == nil && (isCountOnly || ["accurate", "estimate"].contains(asked.total))
+        // The plan tells whether an offset has skipped any matches.
+        if wantsTotal || call.namesCounted && asked.explains && skipped > 0 {
+            call.total = asked.total == "estimate" ? .estimate : .accurate
+        }
+        if wantsTotal, !token.cursors.isEmpty {
+            // The page leaves out the partitions that have no more results.
+            let counts = try await PartitionedSearch(
+                call, on: db, at: snapshot, lead: lead,
+                into: MergedPage(skipping: 0, count: 0, bytesMax: db.limits.pageBytesMax)
+            ).replies.values
+            noteSelected(by: Array(counts))
+            total = counts.reduce(0) { $0 + $1.total }
+            call.total = .none
+        }
+        let search = try await PartitionedSearch(
+            call, on: db, at: snapshot, lead: lead, cursors: token.cursors,
+            into: MergedPage(
+                skipping: skipped, count: isCountOnly ? 0 : paging.count,
+                bytesMax: db.limits.pageBytesMax))
+        let (found, cursors, replies) = (
+            search.matches, search.merged.cursors, Array(search.replies.values)
+        )
+        noteSelected(by: replies)
+        guard search.merged.toSkip == 0 || cursors.isEmpty else {
+            throw FHIRFailure(
+                400, .tooCostly,
+                "_offset is beyond the resources that one request may examine. Follow the next links instead"
+            )
+        }
+
+        var page = try await ViewRunner(db, at: search.snapshot).run(ViewOptions(base: asked.base))
+        { view in
+            var page = try SearchsetPage(
+                asked, types: replies[0].types, unknown: replies[0].unknown, view)
+            var including = Search(view, types: [])
+            for item in includes { _ = try including.add(item.name, item.value) }
+            try page.show(found, including: including.included(for: found), view)
+            return page
+        }.value
+        if !isCountOnly, paging.token == nil, skipped == 0, cursors.isEmpty {
+            total = asked.total == "none" ? nil : page.matches.count
+        } else if wantsTotal, total == nil {
+            total = max(
+                found.isEmpty ? 0 : skipped + page.matches.count,
+                replies.reduce(0) { $0 + $1.total })
+        }
+        (page.total, token.revisions) = (total, search.snapshot.revisions)
+        if let total, !cursors.isEmpty {
+            db.settings.caches.totals.remember(
+                total,
+                for: .init(
+                    db.access, asked, ignoring: page.ignored, revisions: token.revisions,
+                    now: token.now))
+        }
+        func link(_ cursors: [Int: Search.Cursor], offset: Int) -> String {
+            var linked = token
+            (linked.cursors, linked.offset) = (cursors, offset)
+            return linked.text(
+                for: identity(asked.selecting.filter { !replies[0].unknown.contains($0) }))
+        }
+        if !cursors.isEmpty { page.next = link(cursors, offset: token.offset + found.count) }
+        if token.offset > 0, token.offset - paging.count <= db.limits.partitionedOffsetMax {
+            page.previous = (
+                link([:], offset: max(0, token.offset - paging.count)),
+                min(paging.count, token.offset)
+            )
+        }
+        if asked.explains, let first = search.replies.min(by: { $0.key < $1.key }) {
+            page.plan = "\(first.value.plan), partitions=\(token.revisions.count)"
+        }
+        return page
+    }
+
+    /// Whether one partition finds all matches by itself, because they depend on each other.
+    private func isWithinOneRecord(_ target: SearchTarget) -> Bool {
+        switch target {
+        case .lastN, .everything("Patient", _?): true
+        default:
+            db.access.grant.patient != nil
+                && db.access.grant.scopes.allSatisfy { $0.context == .patient }
+        }
+    }
+
+    private func noteSelected(by replies: [SearchCall.Reply]) {
+        guard let audit = db.audit else { return }
+        let counted = Set(replies.flatMap { $0.counted ?? [] })
+        let isFew: Bool =
+            counted.count <= db.limits.auditedCountPatientsMax
+            && replies.allSatisfy { $0.counted != nil }
+        audit.note(patients: replies.flatMap(\.chained) + (isFew ? Array(counted) : []))
+    }
+
+}

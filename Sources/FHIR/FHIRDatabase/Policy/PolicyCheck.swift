@@ -1,0 +1,194 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Gathers the facts that `RecordPolicy` decides on, for one caller in one base.
+struct PolicyCheck: Sendable {
+    var caller: RecordPolicy.Caller
+    let services: Set<NHSService>
+
+    /// Erasure has a right of its own, which no rule may block.
+    var erasing: PolicyCheck {
+        var check = self
+        check.caller.rights = [.restricted, .override]
+        return check
+    }
+
+    private var redacts: Bool {
+        caller.mode == .enforced && caller.kind != .administrator
+            && !caller.rights.contains(.restricted)
+    }
+    private var hidesSummaries: Bool {
+        caller.mode == .enforced && services.contains(.scr) && !caller.rights.contains(.override)
+    }
+
+    /// The prefixes of the services' records that may be withheld.
+    private var guarded: [String] {
+        redacts
+            ? services.subtracting([.pds]).flatMap(\.prefixes)
+            : hidesSummaries ? [NHSService.summaryPrefix] : []
+    }
+
+    /// nil if nothing is hidden from the caller.
+    var screen: Screen? {
+        guard redacts || hidesSummaries else { return nil }
+        return Screen(redacts: redacts, guarded: guarded.map { Bytes($0.utf8) }) {
+            resource, latest, view in
+            let facts = try facts(of: Filing(resource.tree), latest: latest, in: view)
+            return switch RecordPolicy.decide(caller, .read, facts) {
+            case .allow: resource
+            case .hideFields: Redaction.apply(to: resource, facts.restriction)
+            case .deny: nil
+            }
+        }
+    }
+
+    /// Whether every resource of the type needs the screen.
+    func guards(_ type: String) -> Bool { redacts && Filing.personTypes.contains(type) }
+
+    /// False if the latest version of a resource can be shown without being parsed.
+    func mayWithhold(_ record: Record) -> Bool {
+        if guarded.contains(where: { record.key.starts(with: $0.utf8) }) { return true }
+        guard redacts else { return false }
+        let type = ResourceKey(record.key)?.type ?? ""
+        guard !guards(type),
+            let members = CompactJSON.members(of: record.value, in: record.value.indices)
+        else { return true }
+        return members.contains { member in
+            let name = String(decoding: record.value[member.name], as: UTF8.self)
+            return Filing.nesting.contains(name)
+                || name == "meta" && record.value[member.value].contains(Bytes("security".utf8))
+        }
+    }
+
+    func exportWarning(files: [String]) -> String? {
+        if redacts {
+            return
+                "The record policy leaves out restricted patients' details, and the summaries of patients who have opted out"
+        }
+        return hidesSummaries && files.contains("DocumentReference")
+            ? "The record policy leaves out the summaries of patients who have opted out" : nil
+    }
+
+    /// Whether a rule can apply to the caller's read of a resource.
+    func concerns(_ key: Bytes, _ filing: Filing?) -> Bool {
+        guard caller.kind != .administrator else {
+            return key.starts(with: NHSService.summaryPrefix.utf8)
+        }
+        return mayBeOwned(key)
+            || filing.map { $0.label != .unrestricted || !$0.people.isEmpty } == true
+    }
+
+    func mayBeOwned(_ key: Bytes) -> Bool {
+        services.contains { $0.prefixes.contains { key.starts(with: $0.utf8) } }
+    }
+
+    func owner(of filing: Filing, in view: SearchView) throws -> NHSService? {
+        try NHSService.allCases.first { try services.contains($0) && $0.owns(filing, in: view) }
+    }
+
+    /// It leaves out the facts that cannot affect a read by this caller.
+    ///
+    /// - Parameter view: without confinement.
+    func facts(of filing: Filing, latest: Resource? = nil, in view: SearchView) throws
+        -> RecordPolicy.Facts
+    {
+        var facts = RecordPolicy.Facts(
+            label: max(filing.label, latest.map { Filing($0.tree).label } ?? .unrestricted))
+        let name = "\(filing.type)/\(filing.id)"
+        if services.contains(.scr), name.hasPrefix(NHSService.summaryPrefix) {
+            facts.isOptedOut = try isOptedOut(
+                String(name.dropFirst(NHSService.summaryPrefix.count)), in: view)
+        }
+        guard caller.kind != .administrator else { return facts }
+        let people = filing.people
+        // A Bundle's owner costs a lookup, and matters only if its patient is restricted.
+        let mayBeMessage = filing.type == "Bundle" && services.contains(.eps)
+        if !mayBeMessage { facts.service = try owner(of: filing, in: view) }
+        guard !people.isEmpty || facts.service != nil || mayBeMessage else { return facts }
+        let isPatient = filing.type == "Patient"
+        let numbers = Set(people.flatMap(PatientMentions.numbers)).union(
+            isPatient ? [] : filing.mentions.numbers)
+        var labels = people.map { Demographics.Confidentiality(restrictionOf: $0) }
+        if Filing.personTypes.contains(filing.type) { labels.append(facts.label) }
+        // An invalidation may have replaced the label `R`.
+        if facts.service == .pds,
+            Demographics.Confidentiality(latest?.tree ?? filing.tree) == .invalidated
+        {
+            labels.append(.restricted)
+        }
+        labels.append(
+            try view.patientRecords.restriction(
+                ids: isPatient ? [filing.id] : filing.mentions.ids, numbers: numbers))
+        facts.restriction = labels.max() ?? .unrestricted
+        if mayBeMessage, facts.restriction != .unrestricted {
+            facts.service = try owner(of: filing, in: view)
+            if facts.service == nil, people.isEmpty { facts.restriction = .unrestricted }
+        }
+        return facts
+    }
+
+    /// Under any of the patient's numbers. A Consent that cannot be read counts as a refusal.
+    private func isOptedOut(_ number: String, in view: SearchView) throws -> Bool {
+        try (view.patientRecords.identity(ofNumber: number)?.numbers ?? [number]).map { number in
+            let key = KeptResource.key("Consent", SummarySubject.resourceID(number))
+            guard let record = try view.lastVersion(of: key)?.content else { return false }
+            return (try? SummaryPermission(consent: JSONParser.parse(record.value), of: number))
+                != .ask
+        }.contains(true)
+    }
+}
+
+extension Database {
+    /// nil if no policy applies to the caller.
+    var policy: PolicyCheck? {
+        access.policy.mode == .off
+            ? nil : PolicyCheck(caller: access.policy, services: settings.services)
+    }
+
+    /// For checks that disclose nothing. The scopes still apply.
+    var unscreened: Database {
+        acting(for: FHIRAccess(grant: access.grant, actor: access.actor), audit: audit)
+    }
+
+    /// Whether neither the scopes nor the policy can hide anything from a search of the type.
+    func seesAll(of type: String) -> Bool {
+        !isConfined(.search, type) && policy?.screen?.affects(type) != true
+    }
+
+    /// A version that the caller has named, as it may see it.
+    ///
+    /// - Throws: 403 if it is withheld.
+    func disclosed(_ version: RecordVersion, in view: SearchView) throws -> RecordVersion {
+        if let shown = try view.screened(version) { return shown }
+        guard let policy,
+            let stored = version.content.flatMap({ Resource($0, position: version.position) })
+        else { throw FHIRFailure.concealed(version.key) }
+        let facts = try view.confined(to: nil) {
+            try policy.facts(
+                of: Filing(stored.tree), latest: view.latestContent(after: stored), in: view)
+        }
+        guard case .deny(let rule) = RecordPolicy.decide(policy.caller, .read, facts) else {
+            throw FHIRFailure.concealed(version.key)
+        }
+        throw RecordPolicy.denial(of: String(decoding: version.key, as: UTF8.self), by: rule, facts)
+    }
+
+    /// For a service's response: the content, with the people in it redacted if the patient is restricted. Like PDS, it
+    /// does so for administrators too, and with authentication off.
+    package func shown(_ json: JSONValue, of patient: PatientIdentity?) -> JSONValue {
+        guard let level = patient?.restriction, level != .unrestricted else { return json }
+        var caller = access.policy
+        (caller.kind, caller.mode) = (.system, caller.mode == .off ? .enforced : caller.mode)
+        guard RecordPolicy.decide(caller, .read, .init(restriction: level)) == .allow else {
+            return Redaction.apply(to: json, level)
+        }
+        audit?.review?.noteRead(breaking: [.restriction])
+        return json
+    }
+}

@@ -1,0 +1,143 @@
+import AccessModel
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+
+extension Database {
+    /// The current version of a resource, as the caller may see it.
+    ///
+    /// - Throws: 410 if it was deleted, 404 if it never existed or is outside the scopes, and 403 if the policy hides it.
+    package func read(_ type: String, _ id: String, for permissions: SMARTPermissions = .read)
+        async throws(FHIRFailure) -> Record
+    {
+        let key = KeptResource.key(type, id)
+        let policy = policy
+        if !isConfined(permissions, type), policy?.guards(type) != true,
+            let record = try await record(key), policy?.mayWithhold(record) != true
+        {
+            return record
+        }
+        return try await withView(for: permissions) { view in
+            guard
+                let newest = try isConfined(permissions, type)
+                    ? view.newestVersion(key) : view.lastVersion(of: key)
+            else {
+                throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
+            }
+            return try Self.content(of: disclosed(newest, in: view))
+        }
+    }
+
+    /// - Parameter version: a versionId.
+    package func read(_ type: String, _ id: String, version: String) async throws(FHIRFailure)
+        -> Record
+    {
+        let key = KeptResource.key(type, id)
+        let unknown = FHIRFailure(404, .notFound, "\(type)/\(id) has no such version")
+        guard let revision = EntityTag.version(version), revision.rawValue < .max else {
+            throw unknown
+        }
+        return try await withView(for: .read) { view in
+            if let found = try view.lastVersion(of: key, before: revision.next),
+                found.modRevision == revision, try view.shows(found)
+            {
+                return try Self.content(of: disclosed(found, in: view))
+            }
+            if isConfined(.read, type) { throw FHIRFailure.concealed(key) }
+            guard view.partitions == nil, try revision < view.reader.historyFloor else {
+                throw unknown
+            }
+            throw FHIRFailure(
+                404, .notFound,
+                "This version of \(type)/\(id) is no longer kept, because the history was compacted. _history lists the remaining versions"
+            )
+        }
+    }
+
+    /// For the preconditions of a write: the record, unless it is missing or outside the scopes. It must not be disclosed.
+    package func recordInScope(
+        _ type: String, _ id: String, asOf criteria: WriteGuard? = nil,
+        for permissions: SMARTPermissions
+    ) async throws(FHIRFailure) -> Record? {
+        let key = KeptResource.key(type, id)
+        var snapshot = PartitionSnapshot(revisions: criteria?.byPartition.mapValues(\.since) ?? [:])
+        if settings.partitioned == nil {
+            snapshot.revisions[PartitionLayout.first] = criteria?.since
+        }
+        guard isConfined(permissions, type) else { return try await record(key, at: snapshot) }
+        return try await ViewRunner(unscreened, at: snapshot).run(
+            ViewOptions(permissions: permissions)
+        ) { try $0.resource(key)?.record }.value
+    }
+
+    /// The resource that an operation names.
+    package func instance(_ type: String, _ id: String, version: String? = nil, in view: SearchView)
+        throws -> Resource
+    {
+        let key = KeptResource.key(type, id)
+        if view.isConfined(type) { _ = try view.newestVersion(key) }
+        if let version {
+            guard let revision = EntityTag.version(version),
+                let found = try view.resource(key, version: revision)
+            else { throw FHIRFailure(404, .notFound, "\(type)/\(id) has no such version") }
+            return found
+        }
+        if let found = try view.resource(key) { return found }
+        guard let last = try view.lastVersion(of: key) else {
+            throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
+        }
+        _ = try disclosed(last, in: view)
+        throw FHIRFailure(410, .deleted, "\(type)/\(id) was deleted")
+    }
+
+    private static func content(of version: RecordVersion) throws(FHIRFailure) -> Record {
+        guard let record = version.content else {
+            throw FHIRFailure(
+                410, .deleted, "\(String(decoding: version.key, as: UTF8.self)) was deleted",
+                version: version.modRevision)
+        }
+        return record
+    }
+
+    // These two disregard the scopes and the policy.
+
+    func record(_ key: Bytes, at snapshot: PartitionSnapshot = PartitionSnapshot())
+        async throws(FHIRFailure) -> Record?
+    {
+        if let home = settings.partitioned?.layout.directory(of: key).partition {
+            // Most keys are at their home, which saves two runs of a view.
+            let reply = try await call(
+                LookupCall(lookups: [.record(key)], revision: snapshot.revisions[home]), in: home
+            ).replies[0]
+            guard let holders = reply.elsewhere[""], !holders.isEmpty else {
+                return reply.versions.first?.content
+            }
+            let calls = holders.map {
+                ($0, LookupCall(lookups: [.record(key)], revision: snapshot.revisions[$0]))
+            }
+            return try await call(Dictionary(uniqueKeysWithValues: calls)).values.flatMap {
+                $0.replies[0].versions
+            }.first?.content
+        }
+        return try await replica.record(key, at: snapshot.revisions[PartitionLayout.first])
+    }
+
+    func lastVersion(of key: Bytes, before: Revision? = nil) async throws(FHIRFailure)
+        -> RecordVersion?
+    {
+        if settings.partitioned != nil {
+            return try await withView { try $0.lastVersion(of: key, before: before) }
+        }
+        do {
+            return try await replica.records.history(of: key, limit: 1, before: before).first
+        } catch {
+            throw FHIRFailure(error)
+        }
+    }
+
+}
+
+extension Record: HoldsRecords {
+    package var bytesRead: Int { value.count }
+}

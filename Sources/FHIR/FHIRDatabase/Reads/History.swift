@@ -1,0 +1,203 @@
+import FHIRCore
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+
+/// `_since` and `_at`.
+package struct HistoryFilter: Sendable {
+    package static let names = Paging.names.union(ResultShape.names).union(["_since", "_at"])
+
+    /// Versions must be written within it, in microseconds since 1970.
+    package private(set) var written = Int64.min ..< .max
+    /// Versions must have been current at this time or later.
+    private(set) var currentFrom: Int64?
+
+    init(_ items: [QueryItem], zone: LocalZone) throws(FHIRFailure) {
+        var (lower, upper) = (Int64.min, Int64.max)
+        for item in items where item.name == "_since" || item.name == "_at" {
+            let prefix =
+                item.name == "_at" && item.value.first?.isLetter == true ? item.value.prefix(2) : ""
+            guard
+                let time = DateInterval(
+                    item.value.dropFirst(prefix.count).replacing(" ", with: "+"), form: .search,
+                    zone: zone),
+                ["", "eq", "ge", "gt", "le", "lt"].contains(prefix)
+            else {
+                throw FHIRFailure(
+                    400, .value, "\(item.name) is a date or an instant such as 2024-03-01T09:30:00Z"
+                )
+            }
+            if item.name == "_since" {
+                lower = max(lower, time.lower)
+                continue
+            }
+            if !prefix.hasPrefix("g") {
+                upper = min(upper, prefix == "lt" ? time.lower : time.upper)
+            }
+            if !prefix.hasPrefix("l") {
+                currentFrom = max(currentFrom ?? .min, prefix == "gt" ? time.upper : time.lower)
+            }
+        }
+        written = lower..<max(lower, upper)
+    }
+}
+
+/// The versions of an instance, a type or the system: newest first, deletions included.
+package struct History: Sendable {
+    package let db: Database
+
+    package init(_ db: Database) { self.db = db }
+
+    /// The count is the total if the page is the only one.
+    package typealias HistoryPage = (versions: [RecordVersion], count: Int, next: String?)
+
+    /// - Parameter count: 0 only counts.
+    package func page(
+        _ type: String?, _ id: String?, query: [QueryItem], count: Int, token: String?
+    ) async throws(FHIRFailure) -> HistoryPage {
+        let path = [type, id].compactMap(\.self).joined(separator: "/")
+        let call = HistoryCall(
+            type: type, id: id, query: query, count: count, bytesMax: db.limits.pageBytesMax)
+        return try await db.settings.partitioned == nil
+            ? plainHistory(call, path, token: token) : partitionedHistory(call, path, token: token)
+    }
+
+    private func plainHistory(_ asked: HistoryCall, _ path: String, token: String?)
+        async throws(FHIRFailure) -> HistoryPage
+    {
+        let fingerprint = CRC32C.checksum(Bytes(path.utf8))
+        var call = asked
+        switch try token.map({ token throws(FHIRFailure) in
+            try PageToken(token, fingerprint: fingerprint).position
+        }) {
+        case nil: break
+        case .history(let revision) where call.id != nil && revision > .none:
+            call.before = .first(of: revision)
+        case .snapshot(let position):
+            guard case .after(let last) = position.cursor else { throw PageToken.failure }
+            call.before = last
+        default: throw PageToken.failure
+        }
+        let reply = try await call.run(on: db.replica)
+        var next: String?
+        if case .after(let last) = reply.page.next {
+            let position: PageToken.Position =
+                call.id == nil
+                ? .snapshot(.init(revision: reply.revision, cursor: .after(last)))
+                : .history(before: last.revision)
+            next = PageToken(fingerprint: fingerprint, position: position).text
+        }
+        return (reply.page.items.map(\.value), reply.total, next)
+    }
+
+    /// Merges the partitions' histories by timestamp.
+    private func partitionedHistory(_ asked: HistoryCall, _ path: String, token: String?)
+        async throws(FHIRFailure) -> HistoryPage
+    {
+        let base = try db.partitioned
+        let identity = "\(base.incarnation) \(path)/_history"
+        var wanted: [Int: Search.Cursor] = Dictionary(
+            uniqueKeysWithValues: base.layout.all.map { ($0, .offset(0)) })
+        if let token {
+            wanted = try PartitionedPageToken.open(token, for: identity, base.layout).cursors
+        } else if let type = asked.type, let id = asked.id {
+            wanted = [try await db.partition(of: KeptResource.key(type, id)): .offset(0)]
+        }
+        var (merged, total, end) = (
+            MergedPage<RecordVersion>(skipping: 0, count: asked.count, bytesMax: asked.bytesMax), 0,
+            db.searchEnd
+        )
+        repeat {
+            let calls: [Int: HistoryCall] = wanted.mapValues { cursor in
+                var one = asked
+                if case .after(let position) = cursor { one.before = position }
+                (one.count, one.bytesMax) = merged.share(among: wanted.count)
+                return one
+            }
+            for (partition, reply) in try await db.call(calls) {
+                merged.add(
+                    reply.page, of: partition,
+                    from: .after(calls[partition]?.before ?? .first(of: reply.revision.next)))
+                total += reply.total
+            }
+            wanted = merged.advance()
+        } while !wanted.isEmpty && ContinuousClock.now < end
+        let next = PartitionedPageToken(cursors: merged.cursors)
+        return (merged.values, total, next.cursors.isEmpty ? nil : next.text(for: identity))
+    }
+
+    /// Calls `body` with each version that passes the filter, newest first, until it returns false.
+    ///
+    /// - Returns: the last position examined, if `historyChangesMax` was reached.
+    func forEachVersion(
+        _ type: String?, _ id: String?, _ filter: HistoryFilter, before: VersionPosition?,
+        in view: SearchView,
+        _ body: (RecordVersion) throws -> Bool
+    ) throws -> VersionPosition? {
+        let reader = try view.reader
+        func firstRevision(_ time: Int64) throws -> Revision {
+            try reader.firstRevision(notBefore: UInt64(max(0, time)))
+        }
+        let boundary = try filter.currentFrom.map(firstRevision)
+        func passes(_ version: RecordVersion) throws -> Bool {
+            guard filter.written.contains(Int64(version.timestamp.microseconds)) else {
+                return false
+            }
+            guard try view.confinement == nil || view.shows(version) else { return false }
+            guard let boundary, version.modRevision < boundary else { return true }
+            return try reader.history(of: version.key, limit: 1, before: boundary).first?
+                .modRevision == version.modRevision
+        }
+        // Only a confined or screened view does work for a version: it parses each one.
+        var steps = 0
+        var examined: Int { steps + view.work }
+
+        if let type, let id {
+            if view.isConfined(type) { _ = try view.newestVersion(KeptResource.key(type, id)) }
+            if view.screen != nil, let newest = try view.lastVersion(of: KeptResource.key(type, id))
+            {
+                _ = try db.disclosed(newest, in: view)
+            }
+            var below = before?.revision
+            while let version = try reader.history(
+                of: KeptResource.key(type, id), limit: 1, before: below
+            ).first {
+                below = version.modRevision
+                steps += SearchLimits.resourceWork
+                if try passes(version), let shown = try view.screened(version), try !body(shown) {
+                    return nil
+                }
+                if Int64(version.timestamp.microseconds) < filter.written.lowerBound { return nil }
+                if examined >= db.limits.historyChangesMax { return version.position }
+            }
+            if below == nil { throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known") }
+            return nil
+        }
+
+        var upper = before ?? .first(of: view.revision.next)
+        if filter.written.upperBound < .max {
+            upper = min(upper, .first(of: try firstRevision(filter.written.upperBound)))
+        }
+        var lower = VersionPosition.first(of: .none)
+        if filter.written.lowerBound > 0 {
+            lower = .first(of: Revision(try firstRevision(filter.written.lowerBound).rawValue - 1))
+        }
+        let log = try reader.changeLog(in: min(lower, upper)..<upper, descending: true)
+        let prefix = type.map { Bytes("\($0)/".utf8) } ?? []
+        while let change = try log.next(), reader.isAwaited?() != false {
+            steps += 1
+            if change.key.starts(with: prefix), ResourceKey(change.key) != nil,
+                let version = try reader.version(of: change)
+            {
+                steps += SearchLimits.entryWork
+                if try passes(version), let shown = try view.screened(version), try !body(shown) {
+                    return nil
+                }
+            }
+            if examined >= db.limits.historyChangesMax { return change.position }
+        }
+        return nil
+    }
+
+}

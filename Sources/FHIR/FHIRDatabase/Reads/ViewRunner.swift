@@ -1,0 +1,155 @@
+import AccessModel
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+import ResourceLimits
+import Threading
+
+struct ViewOptions: Sendable {
+    var base = ""
+    var revision: Revision?
+    var isLinearizable = true
+    var permissions: SMARTPermissions = .search
+}
+
+/// A view's result that counts towards the memory budget until its task takes it.
+package protocol HoldsRecords {
+    var bytesRead: Int { get }
+}
+
+/// Runs a view again and again, until it has had the reply to each of its lookups in other partitions and in PDS's base.
+struct ViewRunner: Sendable {
+    private struct Run<Value: Sendable>: Sendable {
+        var result: Result<Value, FHIRFailure>
+        var revision: Revision
+        var missing: Set<PartitionReads.Request>
+        var missingNumbers: Set<String>
+        var lacksDefinitions: Bool
+        var work: Int
+    }
+
+    private let db: Database
+    /// nil if the view reaches every partition by lookups.
+    private let own: Partition?
+    private let start: PartitionSnapshot
+
+    init(_ db: Database, at snapshot: PartitionSnapshot = PartitionSnapshot()) {
+        (self.db, start) = (db, snapshot)
+        own = db.settings.partitioned == nil ? db.replica : nil
+    }
+
+    init(_ own: Partition) { (db, self.own, start) = (own.db, own, own.snapshot) }
+
+    /// - Returns: also the revisions of the partitions that were read.
+    func run<Value: Sendable>(
+        _ options: ViewOptions, _ body: @escaping @Sendable (SearchView) throws -> Value
+    ) async throws(FHIRFailure) -> (value: Value, snapshot: PartitionSnapshot) {
+        let (base, registry) = (db.settings.partitioned, RemoteRegistry(db))
+        var (snapshot, options, known) = (start, options, PartitionReads.Known())
+        options.revision = options.revision ?? own.flatMap { snapshot.revisions[$0.number] }
+        (known.definitions, known.isPast) = (base?.definitions.leased(db), snapshot.isPast)
+        var identities: RegistryReads.Known? = registry.map { _ in [:] }
+        var memory: MemoryReservation?
+        defer { memory?.forceResize(to: 0) }
+        var (work, bytes) = (0, 0)
+        for _ in 0..<db.limits.lookupRoundsMax {
+            let run = try await runOnce(options, known, identities, body)
+            options.isLinearizable = false
+            if let own, base != nil {
+                (snapshot.revisions[own.number], options.revision) = (run.revision, run.revision)
+            }
+            guard run.lacksDefinitions || !run.missing.isEmpty || !run.missingNumbers.isEmpty else {
+                return (try run.result.get(), snapshot)
+            }
+            work += run.work
+            guard work <= 4 * db.limits.search.workMax, bytes <= db.limits.lookupBytesMax,
+                !Task.isCancelled
+            else { break }
+            if run.lacksDefinitions { known.definitions = try await base?.definitions.current(db) }
+            if let registry, !run.missingNumbers.isEmpty {
+                async let found = registry.identities(of: run.missingNumbers)
+                bytes += try await fetch(run.missing, into: &known, &snapshot)
+                do { identities?.merge(try await found) { $1 } } catch {
+                    throw FHIRFailure(wrapping: error)
+                }
+            } else {
+                bytes += try await fetch(run.missing, into: &known, &snapshot)
+            }
+            memory = memory ?? MemoryReservation(.processing, in: db.settings.memory)
+            guard memory?.resize(to: bytes) == true else {
+                throw FHIRFailure(.unavailable(reason: db.settings.memory.exhaustedMessage))
+            }
+        }
+        throw FHIRFailure(wrapping: SearchView.tooManyForeign)
+    }
+
+    private func runOnce<Value: Sendable>(
+        _ options: ViewOptions, _ known: PartitionReads.Known, _ identities: RegistryReads.Known?,
+        _ body: @escaping @Sendable (SearchView) throws -> Value
+    ) async throws(FHIRFailure) -> Run<Value> {
+        @Sendable func run(_ view: SearchView, now: UInt64) throws -> Run<Value> {
+            configure(view, options, now: now)
+            view.registry = identities.map(RegistryReads.init)
+            let result: Result<Value, FHIRFailure>
+            do { result = .success(try body(view)) } catch  where !(error is RecordReadFailure) {
+                result = .failure(FHIRFailure(wrapping: error))
+            }
+            return Run(
+                result: result, revision: view.revision, missing: view.partitions?.missing ?? [],
+                missingNumbers: view.registry?.missing ?? [],
+                lacksDefinitions: view.partitions?.lacksDefinitions == true, work: view.work)
+        }
+        guard let own else {
+            let reads = PartitionReads(db.layout, own: nil, known)
+            let view = SearchView(reads, limits: db.limits.search, zone: db.settings.zone)
+            do { return try run(view, now: wallClockMicroseconds()) } catch {
+                throw FHIRFailure(wrapping: error)
+            }
+        }
+        return try await own.withReader(linearizable: options.isLinearizable) { reader in
+            let view = try own.caches.makeView(
+                reader, at: options.revision, limits: db.limits.search, zone: db.settings.zone)
+            view.partitions = db.settings.partitioned.map {
+                PartitionReads($0.layout, own: own.number, known)
+            }
+            let done = try run(view, now: reader.newestTimestamp.microseconds)
+            guard case .success(let value) = done.result else { return (done, 0) }
+            return (done, (value as? any HoldsRecords)?.bytesRead ?? 0)
+        }
+    }
+
+    private func configure(_ view: SearchView, _ options: ViewOptions, now: UInt64) {
+        view.base = options.base
+        view.otherBases = db.settings.memberBases
+        view.confinement = db.access.confinement(options.permissions, base: db.settings.baseURL)
+        view.screen = db.policy?.screen
+        view.now = Int64(clamping: now)
+        view.codes = { [unowned view] in try Definitions(db).codes($0, in: view) }
+    }
+
+    /// - Returns: the bytes that the replies take.
+    private func fetch(
+        _ missing: Set<PartitionReads.Request>, into known: inout PartitionReads.Known,
+        _ snapshot: inout PartitionSnapshot
+    ) async throws(FHIRFailure) -> Int {
+        var bytes = 0
+        for (isNewest, some) in Dictionary(grouping: missing, by: \.isNewest) {
+            let requests = Dictionary(grouping: some, by: \.partition)
+            let calls: [Int: LookupCall] = requests.mapValues {
+                LookupCall(
+                    lookups: $0.map(\.lookup),
+                    revision: isNewest ? nil : snapshot.revisions[$0[0].partition])
+            }
+            for (partition, result) in try await db.call(calls) {
+                if !isNewest { snapshot.revisions[partition] = result.revision }
+                for (request, reply) in zip(requests[partition] ?? [], result.replies) {
+                    known.replies[request] = reply
+                    bytes += reply.bytes
+                }
+            }
+        }
+        return bytes
+    }
+
+}

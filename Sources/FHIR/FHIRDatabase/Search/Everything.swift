@@ -1,0 +1,105 @@
+import FHIRCore
+import FHIRSchema
+import FHIRSearch
+import JSON
+
+/// `$everything`: the records of a patient, a group's patients or all patients, or an encounter's compartment.
+struct Everything: Sendable {
+    let db: Database
+    let type: String
+    let id: String?
+
+    private var isEncounter: Bool { type == "Encounter" }
+
+    /// Each page includes the shared resources that it refers to.
+    func additions(_ items: [QueryItem], showing types: [String]?) -> SearchsetRequest.Additions {
+        let searched = Self.searchedTypes(showing: types, isEncounter: isEncounter)
+        let isNarrowed = items.contains { ["_since", "start", "end"].contains($0.name) }
+
+        return { view, page in
+            let ids =
+                isEncounter
+                ? try view.patientRecords.owners(of: db.instance(type, id ?? "", in: view))
+                : try patients(in: view)
+            let found = try view.patientRecords.included(for: page, of: ids) { type in
+                !isEncounter && (type == "Patient" || !isNarrowed && searched.contains(type))
+            }
+            let isDisputed =
+                try type == "Patient"
+                && id.map(view.patientRecords.hasDisputedNumber) == true
+            return (
+                found.filter { types?.contains($0.key.type) != false },
+                isDisputed
+                    ? "Resources that are filed only by this patient's NHS number are left out, because a different Patient has it too"
+                    : nil
+            )
+        }
+    }
+
+    private static func searchedTypes(showing types: [String]?, isEncounter: Bool) -> [String] {
+        let encounterTypes = Schema.r4.compartment(code: "Encounter")?.parameters ?? [:]
+        // Attachments are matches, because a page of matches can end early when they are large.
+        let matched =
+            isEncounter
+            ? Set(encounterTypes.keys).union(["Encounter"])
+            : RecordTypes.filed.union(RecordTypes.attachments)
+        // Any other resource, such as a Practitioner, is reached only through the matches.
+        let included = RecordTypes.shared.subtracting(RecordTypes.attachments)
+        let isWithin = types?.allSatisfy { matched.contains($0) && !included.contains($0) }
+        return (isWithin == true ? types : nil) ?? matched.sorted()
+    }
+
+    func parse(_ items: inout [QueryItem], _ view: SearchView)
+        throws -> Search
+    {
+
+        var search = Search(
+            view,
+            types: Self.searchedTypes(
+                showing: try Searcher.takeTypes(from: &items), isEncounter: isEncounter))
+        let ids = try patients(in: view)
+        try search.restrict { type in
+            guard !isEncounter else {
+                return try view.compartment("Encounter", id: id ?? "", of: type)
+            }
+            let extent: PatientRecords.Extent =
+                RecordTypes.attachments.contains(type) ? .whole : .filed
+            return view.patientRecords.criterion(extent, ids, of: type)
+        }
+        for item in items {
+            switch item.name {
+            case "_since":
+                do {
+                    _ = try search.addFilter("_lastUpdated", "ge" + item.value)
+                } catch let error as SearchError {
+                    throw FHIRFailure(
+                        400, .value, error.message.replacing("_lastUpdated", with: "_since"))
+                }
+            case "start", "end":
+                try search.narrow {
+                    try view.careDate(item.value, isStart: item.name == "start", of: $0)
+                }
+            default: break
+            }
+        }
+        items = []
+        return search
+    }
+
+    private func patients(in view: SearchView) throws -> Set<String>? {
+        try namedPatients(in: view).map {
+            isEncounter ? $0 : try view.patientRecords.linked(to: $0)
+        }
+    }
+
+    /// The instance's id, or the ids of a Group's active patients; nil at the level of a type or the system.
+    func namedPatients(in view: SearchView) throws -> Set<String>? {
+        guard let id else { return nil }
+        let resource = try db.instance(type, id, in: view)
+        guard type == "Group" else { return [resource.key.id] }
+        let members = (resource.tree["member"]?.array ?? []).filter { $0["inactive"] != true }
+        return Set(
+            try members.flatMap { try view.patientRecords.patients(named: $0["entity"] ?? .null) })
+    }
+
+}

@@ -1,0 +1,264 @@
+import AccessModel
+import FHIRCore
+import FHIRSchema
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// Parses searches, and finds their pages. All pages read the revision of the first.
+struct Searcher: Sendable {
+    let db: Database
+
+    func page(_ given: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+        var asked = given
+        let (items, paging, terms) = (asked.items, asked.paging, TermSearch(db: db))
+        try checkCount(of: items)
+        if case .everything(let type, let id) = asked.target {
+            var rest = items
+            asked.shownTypes = try Self.takeTypes(from: &rest)
+            if let types = asked.shownTypes { _ = try db.access.searchableTypes(types) }
+            asked.additions = Everything(db: db, type: type, id: id).additions(
+                items, showing: asked.shownTypes)
+        }
+        guard case .resources(let scope) = asked.target else { return try await indexedPage(asked) }
+        // While the index is being built, the records' own terms answer the searches that they can.
+        let others = items.filter { !Paging.names.contains($0.name) }
+        var fallback: (type: String, ignored: IgnoredParameters)?
+        if db.settings.partitioned == nil, let type = scope.type, scope.compartment == nil,
+            paging.count > 0,
+            db.seesAll(of: type),
+            (try? terms.clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
+                != nil,
+            let ignored = try? IgnoredParameters(
+                others.filter { !SearchClause.implements($0.name, of: type) },
+                isStrict: asked.isStrict, type: type)
+        {
+            fallback = (type, ignored)
+        }
+        let isTermPage = paging.token.map(PageToken.isOfTermSearch)
+        // Record terms miss the later words of a name, so they are the last resort for one.
+        let needsWords = others.contains { SearchClause.needsWords($0.name, of: scope.type ?? "") }
+        let prefersTerms =
+            !db.settings.caches.isIndexReady && fallback?.ignored.warning == nil && !needsWords
+            && !asked.explains
+        if !(isTermPage ?? prefersTerms) || fallback == nil {
+            do {
+                return try await indexedPage(asked)
+            } catch
+                where error.status == 503 && fallback != nil && paging.token == nil
+                && !db.settings.caches.isIndexReady
+            {
+                // A parameter that a SearchParameter defines must not be ignored as unknown.
+                let type = scope.type ?? ""
+                let hasCustom = try await db.withView { view in
+                    try others.contains {
+                        try view.parameter(
+                            String($0.name.prefix { $0 != ":" && $0 != "." }), of: type)?.isCustom
+                            == true
+                    }
+                }
+                if hasCustom { throw error }
+            }
+        }
+        guard let fallback else { preconditionFailure("a search was neither run nor refused") }
+        var page = try await terms.page(fallback.type, asked, warning: fallback.ignored.warning)
+        if needsWords { page.caveat = TermSearch.nameStartsWarning }
+        return page
+    }
+
+    private func checkCount(of items: [QueryItem]) throws(FHIRFailure) {
+        guard items.count <= db.limits.queryItemsMax else {
+            throw FHIRFailure(
+                400, .tooCostly,
+                "A search may have at most \(db.limits.queryItemsMax) parameters of all kinds")
+        }
+    }
+
+    /// - Parameter items: the parameters to apply; afterwards, the unknown ones.
+    func parseSearch(_ target: SearchTarget, _ items: inout [QueryItem], _ view: SearchView) throws
+        -> Search
+    {
+        switch target {
+        case .lastN: try Self.parseLastN(&items, view)
+        case .everything(let type, let id):
+            try Everything(db: db, type: type, id: id).parse(&items, view)
+        case .resources(let scope): try parse(&items, scope, view)
+        }
+    }
+
+    private static func parseLastN(_ items: inout [QueryItem], _ view: SearchView) throws -> Search
+    {
+        let max = items.first { $0.name == "max" }.flatMap { Int($0.value) } ?? 1
+        var search = Search(view, types: ["Observation"])
+        items = try items.filter { try $0.name != "max" && !search.add($0.name, $0.value) }
+        try search.keepLatestObservations(max: max)
+        return search
+    }
+
+    private func parse(_ items: inout [QueryItem], _ scope: SearchScope, _ view: SearchView)
+        throws -> Search
+    {
+        let types =
+            try scope.type.map { [$0] } ?? db.access.searchableTypes(Self.takeTypes(from: &items))
+        var search = Search(view, types: types)
+        if let owner = scope.compartment {
+            try search.restrict { try view.compartment(owner.type, id: owner.id, of: $0) }
+        }
+        items = try items.filter { item in
+            // These values are the defaults.
+            if item == QueryItem(name: "_contained", value: "false")
+                || item == QueryItem(name: "_containedType", value: "container")
+                // fhirpy's `count()` sends this with `_count=0`, which counts exactly.
+                || item == QueryItem(name: "_totalMethod", value: "count")
+            {
+                return false
+            }
+            return try !search.add(item.name, item.value)
+        }
+        return search
+    }
+
+    /// Removes `_type` from the parameters; nil if there is none.
+    static func takeTypes(from items: inout [QueryItem]) throws(FHIRFailure) -> [String]? {
+        let values = items.filter { $0.name == "_type" }.flatMap {
+            $0.value.split(separator: ",", omittingEmptySubsequences: false)
+        }
+        items.removeAll { $0.name == "_type" }
+        if let unknown = values.first(where: { !ResourceType.exists($0) }) {
+            throw FHIRFailure(400, .value, "_type: '\(unknown)' is not a resource type of FHIR R4")
+        }
+        return values.isEmpty ? nil : Set(values.map(String.init)).sorted()
+    }
+
+    /// A chain that selects a few patients, by name for example, asks about them even if nothing matches.
+    func chainedPatients(in view: SearchView) -> [String] {
+        view.chainedPatients.values.filter { $0.count <= db.limits.auditedCountPatientsMax }
+            .flatMap(
+                \.self)
+    }
+
+    /// A filter can name one patient and count the resources of another.
+    func auditsCounts(of asked: SearchsetRequest) -> Bool {
+        db.audit?.admission.auditsReads == true
+            && (!asked.namesPatient()
+                || asked.items.contains { $0.name == "_filter" })
+    }
+
+    /// A count of a few patients' resources says something about those patients, however they were selected. A count over
+    /// more is a statistic, and gives nil.
+    func countedPatients(_ count: Int, by search: Search) throws -> PatientClues? {
+        guard count <= db.limits.auditedCountMax else { return nil }
+        var clues = PatientClues()
+        try search.forEachMatch { resource in
+            clues.add(resource.tree, key: resource.record.key)
+            return clues.ids.count <= db.limits.auditedCountPatientsMax
+        }
+        return clues.ids.count <= db.limits.auditedCountPatientsMax ? clues : nil
+    }
+
+    static func checkMayExplain(_ view: SearchView) throws {
+        if view.screen?.redacts == true {
+            throw SearchError(
+                .forbidden,
+                "Prefer: explain needs the scope system/Patient.u or the right spine/restricted, because a plan counts restricted patients too"
+            )
+        }
+        guard ResourceType.all.contains(where: view.isConfined) else { return }
+        throw SearchError(
+            .forbidden,
+            "Prefer: explain needs the scope *.s under system/ or user/, without filters, because a plan counts hidden ones too"
+        )
+    }
+
+    private func indexedPage(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+        guard [nil, "none", "estimate", "accurate"].contains(asked.total) else {
+            throw FHIRFailure(400, .value, "_total must be none, estimate or accurate")
+        }
+        if db.settings.partitioned != nil { return try await partitionedPage(asked) }
+        var start: PageToken.SnapshotPosition?
+        if let token = asked.paging.token {
+            guard
+                case .snapshot(let position) = try PageToken(token, fingerprint: asked.fingerprint)
+                    .position
+            else { throw PageToken.failure }
+            start = position
+        }
+        let level = db.clusterLevel
+        return try await db.replica.withView(base: asked.base, at: start?.revision) {
+            [start] view in
+            try plainPage(asked, from: start, level, view)
+        }
+    }
+
+    private func plainPage(
+        _ asked: SearchsetRequest, from start: PageToken.SnapshotPosition?, _ level: ClusterLevel,
+        _ view: SearchView
+    ) throws -> SearchsetPage {
+        let (paging, total, selecting) = (
+            asked.paging, asked.total, asked.selecting
+        )
+        if asked.explains { try Self.checkMayExplain(view) }
+        view.now = start?.now ?? view.now
+        var unknown = selecting
+        let search = try parseSearch(asked.target, &unknown, view)
+        db.audit?.note(patients: chainedPatients(in: view))
+        var result = try SearchsetPage(asked, types: search.types, unknown: unknown, view)
+        let query = CRC32C.checksum(
+            Bytes(PercentCoding.encode(selecting.filter { !result.ignored.contains($0) }).utf8))
+        guard start == nil || start?.query == query else { throw PageToken.failure }
+
+        let isCountOnly = result.shape.isCountOnly || paging.count == 0
+        let page =
+            isCountOnly
+            ? nil
+            : try search.page(
+                from: start?.cursor ?? .offset(paging.offset), count: paging.count,
+                bytesMax: db.limits.pageBytesMax)
+        try result.show(page?.matches ?? [], including: page?.included ?? [], view)
+        let shown = result.matches.count
+        func totalKey(_ ignored: Set<QueryItem>) -> CountedTotals.Key {
+            CountedTotals.Key(
+                db.access, asked, ignoring: ignored, revisions: [0: view.revision],
+                now: Int(view.now))
+        }
+        let known =
+            start == nil ? nil : db.settings.caches.totals.total(for: totalKey(result.ignored))
+        result.total = known
+        if let page, start == nil, paging.offset == 0, page.next == nil {
+            result.total = total == "none" ? nil : shown
+        } else if result.total == nil, isCountOnly || total == "accurate" || total == "estimate" {
+            result.total = max(
+                shown == 0 ? 0 : paging.offset + shown,
+                try search.count(of: asked.shownTypes, estimating: total == "estimate"))
+        }
+        if let counted = result.total, page?.next != nil {
+            db.settings.caches.totals.remember(counted, for: totalKey(result.ignored))
+        }
+
+        let here = PageToken.SnapshotPosition(
+            revision: view.revision, now: view.now, query: query,
+            cursor: .offset(0), offset: start == nil ? paging.offset : start?.offset)
+        func token(_ position: PageToken.SnapshotPosition) -> String {
+            PageToken(fingerprint: asked.fingerprint, position: .snapshot(position)).text
+        }
+        if let page {
+            result.next = here.next(after: page, of: search, level: level).map(token)
+            result.previous = here.previous(count: paging.count, db.limits.search, level: level).map
+            {
+                (token($0), min(paging.count, here.offset ?? 0))
+            }
+        }
+        result.plan = asked.explains ? view.plan.description : nil
+        // Without a total, the plan tells whether the offset skipped any matches.
+        let tellsOfOthers: Bool =
+            result.total.map { $0 > shown && known == nil }
+            ?? (result.plan != nil && shown == 0)
+        if tellsOfOthers, auditsCounts(of: asked),
+            let clues = try countedPatients(result.total ?? search.count(), by: search)
+        {
+            db.audit?.note(clues, isWrite: false)
+        }
+        return result
+    }
+}

@@ -1,0 +1,90 @@
+import AccessModel
+import FHIRPath
+import FHIRProfiles
+import FHIRSearch
+import FHIRTerminology
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+import Threading
+
+/// The profiles and terminology of a base.
+package struct Definitions: Sendable {
+    package let db: Database
+
+    package init(_ db: Database) { self.db = db }
+
+    private func loadedDefinitions(_ view: SearchView) throws -> LoadedDefinitions {
+        guard let shared = try view.partitions?.definitions() else {
+            return try db.settings.caches.definitions(for: view)
+        }
+        return try db.partitioned.definitions.compiled(shared)
+    }
+
+    func terminology(_ view: SearchView) throws -> Terminology {
+        let loaded = try loadedDefinitions(view)
+        return Terminology(
+            source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache.terminology)
+    }
+
+    package func profileValidator(_ view: SearchView) throws -> ProfileValidator {
+        let loaded = try loadedDefinitions(view)
+        var validator = ProfileValidator(
+            source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache)
+        validator.now = Temporal(
+            microsecondsSinceEpoch: Int64(clamping: wallClockMicroseconds()), offsetMinutes: 0)
+        return validator
+    }
+
+    package func codes(_ set: SearchView.CodeSet, in view: SearchView) throws -> [(
+        system: String, code: String
+    )] {
+        let terminology = try terminology(view)
+        switch set {
+        case .valueSet(let url):
+            let relative =
+                url.hasPrefix(view.base + "/") ? String(url.dropFirst(view.base.count + 1)) : url
+            let stored =
+                relative.hasPrefix("ValueSet/")
+                ? try view.confined(to: nil) { try view.resource(Bytes(relative.utf8)) } : nil
+            do {
+                let expansion =
+                    try stored.map { try terminology.expand(ValueSet(.object($0.tree))) }
+                    ?? terminology.expand(url: url)
+                return expansion.members.map { ($0.system, $0.code) }
+            } catch let error as TerminologyError where error.kind == .notFound {
+                throw SearchError(.invalid, error.message)
+            }
+        case .below(let system, let code), .above(let system, let code):
+            guard let sets = try terminology.subsumption(system: system, code: code) else {
+                throw SearchError(
+                    .unsupported,
+                    "Modifiers :below and :above need the complete CodeSystem \(system), which is not loaded"
+                )
+            }
+            guard case .below = set else { return sets.ancestors.map { (system, $0) } }
+            return sets.descendants.map { (system, $0) }
+        }
+    }
+}
+
+/// The conformance resources of a view. They apply to every caller, and their compiled forms are shared.
+struct StoredDefinitions: DefinitionSource {
+    let view: SearchView
+    let loaded: LoadedDefinitions
+
+    func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
+        // Of equal versions, the one written last.
+        let stored = try view.confined(to: nil) {
+            try view.partitions?.definitions().canonical(type, url: url, version: version)
+                ?? view.canonical(type, url: url, version: version)
+        }
+        let newest = stored.reversed().max {
+            Canonical.isVersion($0.tree["version"]?.string, before: $1.tree["version"]?.string)
+        }
+        guard let newest else { return nil }
+        loaded.add(newest.record.key)
+        return .object(newest.tree)
+    }
+}

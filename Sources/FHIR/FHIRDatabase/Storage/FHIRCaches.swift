@@ -1,0 +1,119 @@
+import FHIRCore
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+
+/// What a node has derived from the stored definitions.
+package final class FHIRCaches: Sendable {
+    private struct Index {
+        var state: DerivedIndexState?
+        var definition: IndexDefinition?
+        var isReady = false
+        var appliedIndex = LogIndex.zero
+    }
+
+    private let index = Mutex(Index())
+    /// Valid for the revisions from `from` through `through`.
+    private let profiles = Mutex(
+        (cache: LoadedDefinitions(), from: Revision.none, through: Revision.none))
+
+    private let unique = Mutex(UniqueParameters())
+    let totals = CountedTotals()
+
+    package init() {}
+
+    /// They may be stale.
+    var uniqueParameters: UniqueParameters { unique.withLock { $0 } }
+
+    /// - Parameter rereading: also notices the changes that leave the marker alone, such as a revert.
+    @discardableResult func uniqueParameters(in view: SearchView, rereading: Bool = false) throws
+        -> UniqueParameters
+    {
+        let known = uniqueParameters
+        if !rereading,
+            try known.marker == view.reader.record(UniqueParameters.markerKey)?.modRevision,
+            try known.all.allSatisfy({
+                try view.reader.record(KeptResource.key("SearchParameter", $0.source)) != nil
+            })
+        {
+            return known
+        }
+        let read = try UniqueParameters(view)
+        unique.withLock { if $0.appliedIndex <= read.appliedIndex { $0 = read } }
+        return read
+    }
+
+    /// The definition to compute a write's terms with. If it is stale, the store indexes the write later.
+    package var definition: IndexDefinition? { index.withLock { $0.definition } }
+    /// As of the last view.
+    package var isIndexReady: Bool { index.withLock { $0.isReady } }
+    package var isIndexRebuilding: Bool { index.withLock { $0.state?.cursor != nil } }
+
+    func makeView(
+        _ reader: RecordReader, at revision: Revision?, limits: SearchLimits, zone: LocalZone
+    ) throws
+        -> SearchView
+    {
+        let view = try SearchView(reader, at: revision, limits: limits, zone: zone) { state in
+            let known = self.index.withLock { $0 }
+            if known.state?.pass == state.pass { return known.definition }
+            return try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
+        }
+        let seen = Index(
+            state: view.indexState, definition: view.definition, isReady: view.isIndexed,
+            appliedIndex: reader.appliedIndex)
+        index.withLock { if $0.appliedIndex <= seen.appliedIndex { $0 = seen } }
+        return view
+    }
+
+    private static let definitionPrefixes = ["StructureDefinition/", "ValueSet/", "CodeSystem/"].map
+    { Bytes($0.utf8) }
+
+    /// Compiled profiles and terminology for the view's revision.
+    func definitions(for view: SearchView) throws -> LoadedDefinitions {
+        let known = profiles.withLock { $0 }
+        if view.revision < known.from { return LoadedDefinitions() }
+        guard try known.cache.areAllStored(in: view.reader) else {
+            let empty = LoadedDefinitions()
+            profiles.withLock {
+                if $0.cache === known.cache { $0 = (empty, view.revision, view.revision) }
+            }
+            return empty
+        }
+        if view.revision <= known.through { return known.cache }
+        let isValid = try view.reader.isUnchanged(
+            Self.definitionPrefixes, after: known.through, through: view.revision)
+        let new =
+            isValid
+            ? (known.cache, known.from, view.revision)
+            : (LoadedDefinitions(), view.revision, view.revision)
+        profiles.withLock { if $0.through < view.revision { $0 = new } }
+        return new.0
+    }
+}
+
+extension RecordReader {
+    /// Beyond this many changes, loading the definitions again is cheaper than looking for a changed one.
+    private static let changesMax = 20_000
+
+    /// False if a key under one of the prefixes may have changed between the revisions.
+    func isUnchanged(_ prefixes: [Bytes], after first: Revision, through last: Revision) throws
+        -> Bool
+    {
+        guard first >= historyFloor, first > .none, first <= last,
+            last.rawValue - first.rawValue <= Self.changesMax
+        else { return false }
+        let log = try changeLog(
+            in: .first(of: first.next) ..< .first(of: last.next), descending: false)
+        var count = 0
+        while let change = try log.next() {
+            count += 1
+            if count > Self.changesMax || prefixes.contains(where: change.key.starts(with:)) {
+                return false
+            }
+        }
+        return true
+    }
+}

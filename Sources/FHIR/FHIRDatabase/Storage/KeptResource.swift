@@ -1,0 +1,154 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// A resource as it is kept: one record with key `Type/id`, whose value is the resource's JSON with
+/// its id and without `meta.versionId` and `meta.lastUpdated`, which are those of the record.
+package struct KeptResource: Sendable {
+    package var type: String
+    package var id: String
+    private(set) var filing: Filing
+    package var tree: JSONObject {
+        get { filing.tree }
+        set { filing = Filing(newValue) }
+    }
+    package var terms: [IndexTerm]
+    /// The number of the bundle entry that writes it.
+    package var entry: Int?
+    package let method: FHIRMethod
+    /// The server chose the id, and the write has a compare that it is unused.
+    package var hasNewID = false
+    /// The server made it from the stored version, as for a patch.
+    package var isEdit: Bool
+    /// It is an update that says nothing of security labels and tags, so the stored ones stay.
+    let keepsLabels: Bool
+
+    /// The term that records a POST or a PATCH for the history. A version without it was written by PUT.
+    package static let methodTerm = Bytes("_method".utf8)
+
+    func located(_ failure: FHIRFailure) -> FHIRFailure { entry.map(failure.at(entry:)) ?? failure }
+
+    package static func key(_ type: String, _ id: String) -> Bytes { Array("\(type)/\(id)".utf8) }
+
+    package var key: Bytes { Self.key(type, id) }
+
+    package var put: PutRequest {
+        let key = key
+        let value = JSONValue.object(tree).serialized()
+        return PutRequest(
+            key: key, value: value, wantsPrevious: true, terms: terms,
+            checksum: RecordChecksum.of(key: key, value: value, contentType: Bytes(), terms: terms))
+    }
+
+    /// Takes a resource that a client sent.
+    ///
+    /// - Parameter id: the one it gets, whatever its own was.
+    package init(_ resource: JSONValue, type: String, id: String, method: FHIRMethod)
+        throws(FHIRFailure)
+    {
+        guard ResourceID.isValid(id) else {
+            throw FHIRFailure(
+                400, .value,
+                "Not a FHIR id: 1 to \(ResourceID.charactersMax) of A-Z a-z 0-9 - . are allowed",
+                expression: "id")
+        }
+        self.type = type
+        self.id = id
+        self.method = method
+        isEdit = method == .patch
+        keepsLabels = method == .put && !Self.decidesLabels(resource["meta"]?.object)
+        var tree = try Self.checked(resource, type: type)
+        tree.set("id", to: .string(id), after: "resourceType")
+        if let meta = tree["meta"] {
+            guard case .object(var members) = meta else {
+                throw FHIRFailure(400, .structure, "meta is not an object", expression: "meta")
+            }
+            let before = members.members.count
+            members["versionId"] = nil
+            members["lastUpdated"] = nil
+            if members.members.count < before {
+                tree["meta"] = members.members.isEmpty ? nil : .object(members)
+            }
+        }
+        filing = Filing(tree)
+        do {
+            terms = try SearchTerms.terms(of: .object(tree), type: type, id: id).map {
+                IndexTerm(name: $0.name, value: $0.value)
+            }
+        } catch {
+            throw Self.failure(error)
+        }
+        if method != .put {
+            terms.append(IndexTerm(name: Self.methodTerm, value: Bytes(method.rawValue.utf8)))
+        }
+        terms = terms.sortedWithoutDuplicates()
+    }
+
+    /// The resource as an object of the type; `id`, when it is there, a string.
+    package static func checked(_ resource: JSONValue, type: String) throws(FHIRFailure)
+        -> JSONObject
+    {
+        guard case .object(let tree) = resource else {
+            throw FHIRFailure(400, .structure, "The resource must be a JSON object")
+        }
+        guard let named = tree["resourceType"]?.string else {
+            throw FHIRFailure(
+                400, .required, "The resource has no resourceType", expression: "resourceType")
+        }
+        if named != type {
+            throw FHIRFailure(
+                400, .value, "The resource's resourceType is not \(type)",
+                expression: "resourceType")
+        }
+        if let id = tree["id"], id.string == nil {
+            throw FHIRFailure(400, .value, "id is not a string", expression: "id")
+        }
+        return tree
+    }
+
+    private static func failure(_ error: SearchTermError) -> FHIRFailure {
+        switch error {
+        case .tokenTooLong(let code, let bytes):
+            FHIRFailure(
+                422, .tooLong,
+                "System and value of search parameter '\(code)' have \(bytes) bytes, the limit is "
+                    + "\(SearchTermLayout.tokenBytesMax)")
+        case .nulInToken(let code):
+            FHIRFailure(
+                422, .value,
+                "The value for search parameter '\(code)' contains the character U+0000. Remove it")
+        }
+    }
+
+    /// The resource as clients get it.
+    package static func rendered(
+        _ tree: JSONObject, version: Revision, timestamp: HybridTimestamp
+    ) -> JSONValue {
+        var tree = SubscriptionSecrets.masked(tree)
+        var meta = tree["meta"]?.object ?? JSONObject()
+        meta.set("versionId", to: .string(String(version.rawValue)), after: nil)
+        let instant = Moment.instant(microseconds: timestamp.microseconds)
+        meta.set("lastUpdated", to: .string(instant), after: "versionId")
+        tree.set("meta", to: .object(meta), after: "id")
+        return .object(tree)
+    }
+
+    /// - Throws: 410 if the record is not a resource, 500 if it is damaged.
+    package static func rendered(_ record: Record) throws(FHIRFailure) -> JSONValue {
+        guard let stored = try StoredResource(record) else {
+            throw StoredResource.overwritten(record)
+        }
+        return stored.rendered
+    }
+}
+
+/// The verb of a request, which a version records for its history.
+package enum FHIRMethod: String, Sendable {
+    case get = "GET"
+    case post = "POST"
+    case put = "PUT"
+    case delete = "DELETE"
+    case patch = "PATCH"
+}

@@ -1,0 +1,66 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// A record that holds the resource that its key names.
+///
+/// Not every record does: key-value clients may write any terms under other keys, and earlier
+/// releases and their backups let them write anything under a resource's key too.
+package struct StoredResource: Sendable {
+    package var record: Record
+    package var key: ResourceKey
+    private var tree: JSONObject
+
+    /// nil if the key names no resource, or the value is not JSON of that type and id.
+    ///
+    /// - Throws: 500 if the record is damaged, which must not look like a missing resource.
+    package init?(_ record: Record) throws(FHIRFailure) {
+        guard let key = ResourceKey(record.key) else { return nil }
+        guard record.matchesChecksum else {
+            throw FHIRFailure(
+                500, .exception,
+                "Revision \(record.modRevision) of this record is corrupt: it fails its checksum. An operator should run spinectl doctor"
+            )
+        }
+        guard let tree = Resource.parse(record.value, as: key, revision: record.modRevision) else {
+            return nil
+        }
+        self.record = record
+        self.key = key
+        self.tree = tree
+    }
+
+    /// The resource as clients get it.
+    package var rendered: JSONValue {
+        KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp)
+    }
+
+    /// Whether the content satisfies the query. The record's own terms may not be the FHIR layer's.
+    func satisfies(_ query: RecordQuery) -> Bool {
+        guard let derived = try? SearchTerms.terms(of: .object(tree), type: key.type, id: key.id)
+        else { return false }
+        let terms = derived.map { IndexTerm(name: $0.name, value: $0.value) }
+        return query.clauses.allSatisfy { clause in
+            clause.alternatives.contains { terms.contains(where: $0.matches) }
+        }
+    }
+
+    /// A version that is not a resource has replaced the resource, so it is shown as a deletion.
+    package static func overwritten(_ record: Record) -> FHIRFailure {
+        let key = String(decoding: record.key, as: UTF8.self)
+        return FHIRFailure(
+            410, .deleted,
+            "Version \(record.modRevision) of \(key) was written through the key-value API and is "
+                + "not this FHIR resource, so it counts as a deletion. PUT \(key) replaces it",
+            version: record.modRevision)
+    }
+}
+
+extension Resource {
+    /// The resource as clients get it.
+    package var rendered: JSONValue {
+        KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp)
+    }
+}

@@ -1,0 +1,110 @@
+import AccessModel
+import FHIRSearch
+import Primitives
+import RecordModel
+
+/// The grants that bound a Subscription's notifications, kept in the record terms of each version
+/// (docs/formats/fhir-records.md).
+///
+/// Both the creator's and the last writer's apply. Otherwise an administrator's edit would widen a patient's
+/// Subscription, or a writer could redirect the notifications of a more privileged creator.
+package enum SubscriptionGrants {
+    /// Search scopes of one grant; with more, the write is 422.
+    static let scopesMax = 400
+
+    fileprivate enum Party: String, CaseIterable {
+        case creator = "_creator"
+        case writer = "_writer"
+
+        var name: Bytes { Bytes(rawValue.utf8) }
+        var scopeName: Bytes { Bytes("\(rawValue).scope".utf8) }
+
+        func terms(in record: Record) -> [IndexTerm] {
+            record.terms.filter { $0.name == name || $0.name == scopeName }
+        }
+
+        func terms(of access: FHIRAccess) -> [IndexTerm] {
+            let scopes = access.grant.scopes.filter { $0.permissions.contains(.search) }
+            let names: [String] =
+                scopes.map(\.description) + access.grant.services.subscriptionRights
+            return [IndexTerm(name: name, value: Bytes(access.owner.utf8))]
+                + names.map { IndexTerm(name: scopeName, value: Bytes($0.utf8)) }
+        }
+
+        func access(in record: Record) -> FHIRAccess? {
+            guard let owner = record.terms.first(where: { $0.name == name })?.value else {
+                return nil
+            }
+            let patient = owner.prefix { $0 != 0x20 }
+            let scopes = record.terms.filter { $0.name == scopeName }.map(\.value)
+            return FHIRAccess(
+                grant: SMARTGrant(
+                    scope: String(decoding: Bytes(scopes.joined(separator: [0x20])), as: UTF8.self),
+                    patient: patient.isEmpty ? nil : String(decoding: patient, as: UTF8.self)),
+                actor: String(decoding: owner.dropFirst(patient.count + 1), as: UTF8.self))
+        }
+    }
+
+    package static func term(creator: FHIRAccess) -> IndexTerm {
+        IndexTerm(name: Party.creator.name, value: Bytes(creator.owner.utf8))
+    }
+
+    /// `FHIRAccess.owner` of the creator; nil for a version that was written while authentication was off.
+    static func creator(in terms: [IndexTerm]) -> Bytes? {
+        terms.first { $0.name == Party.creator.name }?.value
+    }
+
+    /// The terms that a new version by the server itself must keep.
+    package static func terms(in record: Record) -> [IndexTerm] {
+        Party.allCases.flatMap { $0.terms(in: record) }
+    }
+
+    /// The actors of the creator and, if that was another, the last writer.
+    package static func owners(of record: Record) -> [String] {
+        Party.allCases.compactMap { $0.access(in: record)?.actor }
+    }
+
+    /// Whether each owner had a topic's right when it wrote the Subscription.
+    package static func include(_ right: String, in record: Record) -> Bool {
+        Party.allCases.compactMap { $0.access(in: record) }
+            .allSatisfy { $0.grant.services.subscriptionRights.contains(right) }
+    }
+
+    /// A notification is no administration, and overrides no rule.
+    package static func screen(of record: Record, _ mode: RecordPolicy.Mode, _ db: Database)
+        -> Screen?
+    {
+        let callers = Party.allCases.compactMap { $0.access(in: record) }.map {
+            RecordPolicy.Caller($0.grant, mode, administers: false)
+        }
+        return (callers.first { $0.kind == .user } ?? callers.first).flatMap {
+            PolicyCheck(caller: $0, services: db.settings.services).screen
+        }
+    }
+
+    /// nil for a version that was written while authentication was off.
+    package static func confinement(of record: Record, base: String?) -> Confinement? {
+        let parties = Party.allCases.compactMap { $0.access(in: record) }
+        guard !parties.isEmpty else { return nil }
+        return Confinement(base: base) { type in parties.map { $0.rules(.search, type) } }
+    }
+}
+
+extension KeptResource {
+    /// Records the writer of a Subscription. A write by the creator renews the creator's grant.
+    package mutating func addGrants(of writer: FHIRAccess, replacing stored: Record?)
+        throws(FHIRFailure)
+    {
+        let inherited = stored.map { SubscriptionGrants.Party.creator.terms(in: $0) } ?? []
+        let isCreator =
+            inherited.isEmpty || inherited.contains(SubscriptionGrants.term(creator: writer))
+        let own = (isCreator ? SubscriptionGrants.Party.creator : .writer).terms(of: writer)
+        guard own.count <= SubscriptionGrants.scopesMax + 1 else {
+            throw FHIRFailure(
+                422, .tooCostly,
+                "A token that writes a Subscription may have at most \(SubscriptionGrants.scopesMax) search scopes"
+            )
+        }
+        terms = (terms + own + (isCreator ? [] : inherited)).sortedWithoutDuplicates()
+    }
+}

@@ -1,0 +1,167 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Takes a `WriteSet` through all checks, and applies it.
+struct Commit: Sendable {
+    let db: Database
+    let base: String
+    let wantsWarnings: Bool
+    let subscriptions: SubscriptionRules
+
+    /// It repeats the write itself if one of its own conditions fails. The caller repeats it for the others.
+    func run(_ writes: WriteSet) async throws(FHIRFailure) -> Committed {
+        let (sent, first, broken) = try await prepared(writes)
+        var validating = db.unscreened
+        // The same resources are validated again.
+        if writes.ids?.isRenewal == true {
+            (validating.validationBudget, validating.impliedRulesBudget) = (nil, nil)
+        }
+        try await subscriptions.check(sent, base: base, db)
+        let findings = try await Validation(validating).validate(
+            sent, base: base, wantsWarnings: wantsWarnings)
+        let unique = UniquenessRule(db: db.unscreened)
+        var (allowed, rules, attempts) = (first, broken, 0)
+        var failed: (result: Committed, isOwnFault: Bool)?
+        return try await db.transact(retries: db.limits.rereadsMax) { () -> Committed? in
+            if let failed {
+                let before = allowed.allCompares
+                (_, allowed, rules) = try await prepared(writes)
+                if !failed.isOwnFault, allowed.allCompares == before {
+                    attempts += 1
+                    // The failed condition may be one of the reference checks.
+                    guard db.settings.checksReferences, attempts <= db.limits.conflictRetriesMax
+                    else { return failed.result }
+                }
+            }
+            var checked = allowed
+            let uniqueness = try await unique.check(checked)
+            var result = Committed(
+                applied: .unsent, resources: allowed.resources, findings: findings,
+                warning: uniqueness.warning)
+            if uniqueness.outdatesCriteria { return result }
+            uniqueness.protect(&checked)
+            if db.settings.checksReferences {
+                try await ReferentialIntegrity(db: db.unscreened).check(&checked)
+            }
+            db.audit?.review?.noteWrite(breaking: rules)
+            result.applied = try await applyAudited(checked)
+            if result.succeeded { return result }
+            let isOutdated = try await unique.isOutdated(
+                uniqueness, after: result.applied.result, of: writes)
+            let hasOwn = allowed.allCompares.count > writes.allCompares.count
+            guard isOutdated || hasOwn || db.settings.checksReferences else { return result }
+            failed = (
+                result, isOutdated || hasOwn && writes.allCompares.isEmpty && writes.guards.isEmpty
+            )
+            return nil
+        }
+    }
+
+    /// Completes and authorizes the writes, and adds the compares under which the result holds.
+    ///
+    /// - Returns: also the resources with only their links resolved. The writer answers for that content.
+    private func prepared(_ given: WriteSet) async throws(FHIRFailure) -> (
+        sent: [KeptResource], writes: WriteSet, broken: Set<RecordPolicy.Rule>
+    ) {
+        var writes = given
+        let replaced = try await replacedVersions(of: given.resources)
+        let stored = replaced.compactMapValues(\.tree)
+        for resource in writes.resources {
+            try resource.checkWhole(replacing: stored[resource.key])
+        }
+        try await LinkResolver(db: db, requestBase: base).resolve(&writes, stored: stored)
+        let (sent, pinned) = (writes.resources, Set(given.compares))
+        for (number, resource) in sent.enumerated() where resource.needsStoredVersion {
+            if let tree = stored[resource.key] { writes.resources[number].inherit(from: tree) }
+            let version = replaced[resource.key].map { Precondition.version($0.version) } ?? .absent
+            let compares = version.compares(resource.key)
+            // Without a compare of its own, a conflict is left to the caller's retries.
+            if !resource.isEdit { writes.compares += compares.filter { !pinned.contains($0) } }
+        }
+        writes = try await ScopeCheck(db: db.unscreened).authorized(writes)
+        let broken = try await db.policy?.check(&writes, in: db) ?? []
+        for resource in writes.resources { try resource.checkNoMask() }
+        writes.compares += try await SubscriptionQuota(db: db, rules: subscriptions).check(writes)
+        return (sent, writes, broken)
+    }
+
+    /// The stored versions that affect the resources. They may be stale, which saves a round to the leader: the write
+    /// then fails its compare, and the next read sees the change.
+    private func replacedVersions(of resources: [KeptResource]) async throws(FHIRFailure)
+        -> [Bytes: (version: Revision, tree: JSONObject?)]
+    {
+        let keys = resources.filter(\.needsStoredVersion).map {
+            ($0.key, $0.isEdit, $0.keepsLabels)
+        }
+        guard !keys.isEmpty else { return [:] }
+        return try await db.withView(linearizable: false) { view in
+            var versions: [Bytes: (version: Revision, tree: JSONObject?)] = [:]
+            for (key, isEdit, keepsLabels) in keys {
+                guard let record = try view.record(key) else { continue }
+                guard record.matchesChecksum || !keepsLabels else {
+                    throw FHIRFailure(
+                        409, .conflict,
+                        "The stored version of \(String(decoding: key, as: UTF8.self)) fails its checksum, so its security "
+                            + "labels and tags cannot be kept. Send them in meta, or send meta.versionId if there are none"
+                    )
+                }
+                // A record that is damaged or is no resource can still be replaced.
+                let json = record.matchesChecksum ? try? JSONParser.parse(record.value) : nil
+                // An update inherits from two elements only, and may replace a much larger resource.
+                let members = json?.object?.members.filter {
+                    isEdit || $0.name == "meta" || $0.name == "channel"
+                }
+                versions[key] = (record.modRevision, members.map { JSONObject($0) })
+            }
+            return versions
+        }
+    }
+
+    private func applyAudited(_ writes: WriteSet) async throws(FHIRFailure)
+        -> AppliedTxn
+    {
+        guard let audit = db.audit, audit.admission.auditsWrites else {
+            return try await apply(writes)
+        }
+        func noteResources() {
+            for resource in writes.resources { audit.noteWritten(resource.key, resource.filing) }
+        }
+        let applied: AppliedTxn
+        do throws(FHIRFailure) {
+            applied = try await apply(writes)
+        } catch {
+            // The write may have been applied.
+            if error.status == 504 {
+                noteResources()
+                for key in writes.deletions { audit.noteWritten(key, nil) }
+            }
+            throw error
+        }
+        guard applied.result.succeeded else { return applied }
+        noteResources()
+        // The replaced versions may belong to other patients.
+        var replaced: [Record] = []
+        for result in applied.result.results.prefix(writes.deletions.count + writes.resources.count)
+        {
+            if case .put(let previous?) = result { replaced.append(previous) }
+            if case .deleteRange(_, let previous) = result { replaced += previous }
+        }
+        await EventLoopExecutor.leave(toParse: replaced) {
+            for record in replaced { audit.noteWritten(record) }
+        }
+        return applied
+    }
+
+    private func apply(_ writes: WriteSet) async throws(FHIRFailure) -> AppliedTxn {
+        if db.settings.partitioned != nil {
+            return try await PartitionedWrite(db: db).apply(writes, base: base)
+        }
+        return try await db.replica.run(writes.call(db, base: base))
+    }
+
+}

@@ -1,0 +1,198 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import Threading
+
+/// Finds the resource that the criteria of a conditional interaction or reference name.
+package struct Conditions: Sendable {
+    package let db: Database
+    package let base: String
+
+    package init(_ db: Database, base: String) { (self.db, self.base) = (db, base) }
+
+    /// For a caller that will see or change the match.
+    ///
+    /// - Throws: 403 if the record policy hides it.
+    package func matches(_ type: String, criteria: [QueryItem]) async throws(FHIRFailure) -> Matches
+    {
+        var found = try await target(type, criteria: criteria)
+        if let record = found.record, db.policy?.mayWithhold(record) == true {
+            found.record = try await db.withView { [db] in
+                try db.disclosed(RecordVersion(record, subRevision: 0), in: $0).content
+            }
+        }
+        return found
+    }
+
+    /// An identifier also finds a resource that the record policy hides, which would otherwise be created again.
+    package func target(_ type: String, criteria: [QueryItem]) async throws(FHIRFailure) -> Matches
+    {
+        let items = criteria.filter { !QueryItem.formatNames.contains($0.name) }
+        let identifies = items.allSatisfy { Screen.identifyingCodes.contains($0.name) }
+        return try await Conditions(identifies ? db.unscreened : db, base: base).search(type, items)
+    }
+
+    /// What the criteria of a conditional interaction match. Everything in them must be understood:
+    /// a condition ignored would be another condition.
+    private func search(_ type: String, _ items: [QueryItem])
+        async throws(FHIRFailure) -> Matches
+    {
+        try db.access.require(.some(.search, of: type))
+        if items.isEmpty {
+            throw FHIRFailure(400, .required, "A conditional interaction needs search criteria")
+        }
+        let identity = Set(items + [QueryItem(name: "_type", value: type)])
+
+        if db.settings.partitioned != nil {
+            return try await partitionedMatches(type, items, identity: identity)
+        }
+        if !db.settings.caches.isIndexReady, db.seesAll(of: type),
+            let clauses = try? TermSearch(db: db).clauses(type, items)
+        {
+            return try await matchesByRecordTerms(type, clauses, identity)
+        }
+        return try await db.withView(base: base) { view in
+            let search = try view.condition(items, on: type)
+            let page = try search.page(from: nil, count: 2, bytesMax: .max)
+            return Matches(
+                record: try Self.onlyMatch(page.matches, isComplete: page.next == nil, type),
+                stillAll: WriteGuard(
+                    items, of: type, identity, since: view.revision,
+                    derived: view.isIndexed ? search.guards : []))
+        }
+    }
+
+    private func partitionedMatches(
+        _ type: String, _ items: [QueryItem], identity: Set<QueryItem>
+    ) async throws(FHIRFailure) -> Matches {
+        let lead = db.leadPartition(.type(type), items)
+        let call = SearchCall(
+            path: type, base: base, items: items, now: Int(wallClockMicroseconds()),
+            mode: .condition)
+        let search = try await PartitionedSearch(
+            call, on: db, lead: lead, into: MergedPage(skipping: 0, count: 2, bytesMax: 1 << 30))
+        let record = try Self.onlyMatch(
+            search.matches, isComplete: search.merged.cursors.isEmpty, type)
+        var stillAll = WriteGuard(since: .none, criteria: identity)
+        for (partition, reply) in search.replies {
+            stillAll.byPartition[partition] = WriteGuard(
+                items, of: type, identity, since: reply.snapshot.revisions[partition] ?? .none,
+                derived: reply.guards)
+        }
+        if record == nil {
+            // Neither the order of the criteria nor the caller may decide where the exclusion is kept.
+            let sorted = items.sorted { ($0.name, $0.value) < ($1.name, $1.value) }
+            let anyone = db.anonymous
+            stillAll.exclusion = Exclusion(
+                names: [Bytes("\(type)?\(PercentCoding.encode(sorted))".utf8)],
+                keptIn: anyone.leadPartition(.type(type), sorted)
+            ) { () throws(FHIRFailure) in
+                try await partitionedMatches(type, items, identity: identity).record
+                    == nil
+            }
+        }
+        return Matches(record: record, stillAll: stillAll)
+    }
+
+    static func onlyMatch(_ matches: [Resource], isComplete: Bool, _ type: String)
+        throws(FHIRFailure) -> Record?
+    {
+        if matches.count > 1 { throw multipleMatches(type) }
+        guard isComplete else {
+            throw FHIRFailure(
+                400, .tooCostly,
+                "The criteria need too many resources to be examined. Add a parameter that few match"
+            )
+        }
+        return matches.first?.record
+    }
+
+    private func matchesByRecordTerms(
+        _ type: String, _ clauses: [SearchClause], _ identity: Set<QueryItem>
+    ) async throws(FHIRFailure) -> Matches {
+        var query = RecordQuery(clauses, limit: 2)
+        var records: [Record] = []
+        var since: Revision?
+        let end = db.searchEnd
+        repeat {
+            let page = try await db.replica.query(query)
+            records += page.records.filter { Self.isMatch($0, type, query) }
+            // A write between two pages is news to the guard.
+            since = since ?? page.revision
+            query.after = page.next
+            // Or a record that is written meanwhile could be found twice.
+            query.revision = page.revision
+        } while records.count < 2 && query.after != nil && ContinuousClock.now < end
+            && !Task.isCancelled
+        if records.count > 1 { throw Self.multipleMatches(type) }
+        // Another may match among those that have not been looked at.
+        if query.after != nil {
+            throw FHIRFailure(
+                503, .tooCostly,
+                "The request was not applied: the search for its criteria took longer than "
+                    + "\(db.limits.searchSecondsMax) seconds. Add a parameter that few resources match"
+            )
+        }
+        return Matches(
+            record: records.first,
+            stillAll: WriteGuard(
+                since: since ?? .none, criteria: identity,
+                query: QueryGuard(query.clauses, since: since ?? .none)))
+    }
+
+    private static func isMatch(_ record: Record, _ type: String, _ query: RecordQuery) -> Bool {
+        do {
+            return try StoredResource(record)?.satisfies(query) == true
+        } catch {
+            // A damaged resource matches by its terms, so that it is replaced and not duplicated.
+            return ResourceKey(record.key)?.type == type
+        }
+    }
+
+    package static func multipleMatches(_ type: String) -> FHIRFailure {
+        FHIRFailure(412, .multipleMatches, "More than one \(type) matches the criteria")
+    }
+}
+
+extension SearchView {
+    func condition(_ items: [QueryItem], on type: String) throws -> Search {
+        matchesWholeNames = true
+        var search = Search(self, types: [type])
+        for item in items where try !search.addFilter(item.name, item.value) {
+            throw SearchParameterError.unknown(parameter: item.name)
+        }
+        return search
+    }
+}
+
+extension WriteGuard {
+    /// - Parameter derived: the search's own guards; none without the index.
+    init(
+        _ items: [QueryItem], of type: String, _ identity: Set<QueryItem>, since: Revision,
+        derived: [DerivedGuard]
+    ) {
+        self.init(since: since, criteria: identity)
+        // A guard on an identifier or id is checked by hash, so a bundle can have thousands.
+        let exact = items.compactMap {
+            try? SearchClause.parse(type: type, name: $0.name, value: $0.value)
+        }.filter { $0.selectivity <= .token }
+        if exact.isEmpty, !derived.isEmpty {
+            self.derived = derived
+        } else {
+            query = QueryGuard(
+                RecordQuery(exact.isEmpty ? [.all(of: type)] : exact, limit: 1).clauses,
+                since: since)
+        }
+    }
+}
+
+/// What criteria found: one record, or none.
+package struct Matches: Sendable {
+    package var record: Record?
+    /// A condition for the write that follows: two requests with the same criteria at the same moment
+    /// would otherwise both find nothing, and both create.
+    package var stillAll: WriteGuard
+}

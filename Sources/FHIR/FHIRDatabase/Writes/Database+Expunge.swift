@@ -1,0 +1,42 @@
+import FHIRSearch
+import RecordModel
+
+extension Database {
+    /// The newest versions whose patients the audit event names.
+    private static let auditedVersionsMax = 100
+
+    /// Erases one resource with all its versions and index rows. References to it are not checked.
+    ///
+    /// - Returns: the number of versions.
+    package func expunge(_ type: String, _ id: String) async throws(FHIRFailure) -> Int {
+        let key = KeptResource.key(type, id)
+        let name = String(decoding: key, as: UTF8.self)
+        if let audit,
+            let denial = await audit.gatekeeper.authorizeExpunge(audit.admission, resource: name)
+        {
+            throw FHIRFailure(denial)
+        }
+        if let audit, audit.admission.auditsWrites {
+            // One version at a time, since each may be large.
+            var before: Revision?
+            for _ in 0..<Self.auditedVersionsMax {
+                guard let version = try await lastVersion(of: key, before: before) else {
+                    break
+                }
+                if case .put(let record) = version.kind { audit.noteWritten(record) }
+                before = version.modRevision
+            }
+        }
+        var deletion = WriteSet(deletions: [key])
+        let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
+        audit?.review?.noteWrite(breaking: broken)
+        let count = try await call(ExpungeCall(key: key), in: partition(of: key))
+        if settings.partitioned != nil, SharedDefinitions.types.contains(type) {
+            _ = try await execute(
+                TxnRequest(success: [.put(PutRequest(key: DefinitionLease.changeKey, value: []))]))
+            await outlastDefinitionLeases()
+        }
+        guard count > 0 else { throw FHIRFailure(404, .notFound, "\(name) is not known") }
+        return count
+    }
+}

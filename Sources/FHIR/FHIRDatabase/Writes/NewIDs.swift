@@ -1,0 +1,79 @@
+import AccessModel
+import FHIRSearch
+import JSON
+import RecordModel
+
+/// A version 4 UUID (RFC 9562), which is a FHIR id.
+@Sendable package func randomResourceID() -> String {
+    let high = UInt64.random(in: 0 ... .max) & ~0xF000 | 0x4000
+    let low = UInt64.random(in: 0 ... .max) & ~(0b11 << 62) | 0b10 << 62
+    var id: [UInt8] = []
+    id.reserveCapacity(36)
+    for index in 0..<32 {
+        if index == 8 || index == 12 || index == 16 || index == 20 { id.append(UInt8(ascii: "-")) }
+        let digit = UInt8((index < 16 ? high : low) >> (60 - index % 16 * 4) & 0xF)
+        id.append(digit + (digit < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10))
+    }
+    return String(decoding: id, as: UTF8.self)
+}
+
+/// Makes the ids of resources that are written together.
+package struct NewIDs: Sendable {
+    package let next: @Sendable () -> String
+    /// The ids of an earlier attempt belonged to the wrong partition.
+    var isRenewal = false
+}
+
+extension Database {
+    /// The ids belong to the partition that will most likely take these resources.
+    package func newIDs(for resources: @autoclosure () -> [JSONValue]) -> NewIDs {
+        guard settings.partitioned != nil else { return NewIDs(next: newID) }
+        // A bundle's patient shows in its first entries, or is created by it.
+        let names: [String] = resources().prefix(4).compactMap(\.object).compactMap { tree in
+            tree["resourceType"] == "Patient"
+                ? PatientMentions.numbers(of: tree).min() : Filing(tree).subjects.min()
+        }
+        let partition = layout.home(of: names.first ?? newID())
+        return NewIDs { layout.id(like: newID(), in: partition) }
+    }
+
+    /// For a resource that is filed under an NHS number.
+    package func newID(prefix: String, for number: String) -> String {
+        layout.id(like: prefix + newID(), in: layout.home(of: number))
+    }
+
+    /// Runs `write`, and again with other ids if its commit needs them. It must put them in `WriteSet.ids`.
+    package func withNewIDs(
+        for resources: @autoclosure () -> [JSONValue],
+        _ write: (NewIDs) async throws(FHIRFailure) -> Void
+    ) async throws(FHIRFailure) {
+        do { try await write(newIDs(for: resources())) } catch {
+            guard let partition = error.neededPartition else { throw error }
+            try await write(
+                NewIDs(next: { layout.id(like: newID(), in: partition) }, isRenewal: true))
+        }
+    }
+
+    /// Patients' bundles often repeat a practitioner, who is in the partition of the first. Such a PUT writes nothing.
+    ///
+    /// - Returns: the stored records, by the number of their entry.
+    package func unchanged(among writes: WriteSet) async throws(FHIRFailure) -> [Int?: Record] {
+        guard settings.partitioned != nil,
+            writes.resources.contains(where: { !RecordTypes.shared.contains($0.type) })
+        else { return [:] }
+        let shared = writes.resources.filter {
+            $0.method == .put && !$0.hasNewID && RecordTypes.shared.contains($0.type)
+                && !isConfined(.update, $0.type)
+        }
+        guard !shared.isEmpty else { return [:] }
+        return try await withView { view in
+            var found: [Int?: Record] = [:]
+            for resource in shared {
+                if let stored = try view.record(resource.key), stored.value == resource.put.value {
+                    found[resource.entry] = stored
+                }
+            }
+            return found
+        }
+    }
+}

@@ -1,0 +1,87 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Rejects dangling references.
+struct ReferentialIntegrity: Sendable {
+    let db: Database
+
+    /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
+    func check(_ writes: inout WriteSet) async throws(FHIRFailure) {
+        // Only a referrer in the same partition can be guarded against.
+        let before =
+            try await db.settings.partitioned == nil || writes.deletions.isEmpty
+            ? [] : db.currentRevisions()
+        let (compares, guards) = try await db.withView(for: .read) { [writes] view in
+            try view.prefetch(writes.referencedKeys)
+            let ownPatient = db.access.grant.patient.map { KeptResource.key("Patient", $0) }
+            let (written, deleted) = (Set(writes.resources.map(\.key)), Set(writes.deletions))
+            var existing: Set<Bytes> = []
+            for resource in writes.resources {
+                for key in IndexDefinition.referencedKeys(in: .object(resource.tree))
+                where !written.contains(key) && !existing.contains(key) {
+                    // A hidden target counts as missing, or the outcome would show that it exists.
+                    let target = try view.confined(to: key == ownPatient ? nil : view.confinement) {
+                        try view.resource(key)
+                    }
+                    guard !deleted.contains(key), target != nil else {
+                        let isConfined = view.isConfined(ResourceKey(key)?.type ?? "")
+                        throw resource.located(
+                            FHIRFailure(
+                                422, .notFound,
+                                "The resource refers to \(String(decoding: key, as: UTF8.self)), which does not exist"
+                                    + (isConfined ? " or is outside the scopes for reading" : "")
+                            ))
+                    }
+                    existing.insert(key)
+                }
+            }
+            for key in writes.deletions {
+                let referrers = try view.confined(to: nil) {
+                    try view.resource(key) == nil
+                        ? [] : view.referrers(of: key, limit: written.count + deleted.count + 1)
+                }
+                if let other = referrers.first(where: {
+                    !written.contains($0.key) && !deleted.contains($0.key)
+                }) {
+                    let name = try view.resource(other.key) == nil ? "another resource" : other.name
+                    throw FHIRFailure(
+                        409, .businessRule,
+                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name) refers to it"
+                    )
+                }
+            }
+            var guards: [WriteGuard] = []
+            for (number, revision) in before.enumerated() {
+                var referrers = view.referrerGuard(writes.deletions)
+                referrers.since = revision
+                guards.append(
+                    WriteGuard(
+                        since: .none, criteria: [],
+                        byPartition: [
+                            number + 1: WriteGuard(
+                                since: revision, criteria: [], derived: [referrers])
+                        ]))
+            }
+            if !deleted.isEmpty, before.isEmpty {
+                // Without the index, any put counts as a possible new reference.
+                guards = [
+                    view.isIndexed
+                        ? WriteGuard(
+                            since: view.revision, criteria: [],
+                            derived: [view.referrerGuard(writes.deletions)])
+                        : WriteGuard(
+                            since: view.revision, criteria: [],
+                            query: QueryGuard([], since: view.revision))
+                ]
+            }
+            return (existing.flatMap(Precondition.exists.compares), guards)
+        }
+        writes.observed += compares
+        writes.guards += guards
+    }
+}

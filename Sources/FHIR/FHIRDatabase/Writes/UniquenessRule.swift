@@ -1,0 +1,158 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// The result of checking a write against the unique parameters.
+struct Uniqueness: Sendable {
+    var parameters: UniqueParameters
+    var guards: [DerivedGuard] = []
+    var exclusion: Exclusion?
+    /// Set if the write may change the parameters.
+    var marker: PutRequest?
+    var warning: String?
+    /// The duplicate is newer than the caller's criteria, which may match it and so must be evaluated again.
+    var outdatesCriteria = false
+
+    /// Adds the conditions under which the result holds.
+    func protect(_ writes: inout WriteSet) {
+        writes.compares += parameters.compares
+        if let exclusion { writes.exclusions.append(exclusion) }
+        if let since = guards.first?.since {
+            writes.guards.append(WriteGuard(since: since, criteria: [], derived: guards))
+        }
+        if let marker { writes.records.append(marker) }
+    }
+}
+
+/// Enforces unique search parameters.
+struct UniquenessRule: Sendable {
+    let db: Database
+
+    /// - Throws: 409 for a duplicate.
+    func check(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
+        guard let base = db.settings.partitioned else {
+            return try await check(writes, db.settings.caches.uniqueParameters)
+        }
+        do {
+            return try await check(
+                writes, UniqueParameters(base.definitions.current(db)))
+        } catch {
+            guard error.code == .duplicate,
+                try await !Fencing(db: db).areFree(writes.guards.compactMap(\.exclusion))
+            else { throw error }
+            return Uniqueness(parameters: UniqueParameters(), outdatesCriteria: true)
+        }
+    }
+
+    private func check(_ writes: WriteSet, _ known: UniqueParameters)
+        async throws(FHIRFailure) -> Uniqueness
+    {
+        let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
+        guard
+            !definitions.isEmpty
+                || known.all.contains(where: { unique in
+                    writes.resources.contains { $0.type == unique.type }
+                })
+        else { return Uniqueness(parameters: known) }
+        let inFirst: Revision? =
+            try await known.isLeased && !definitions.isEmpty
+            ? db.call(LookupCall(lookups: []), in: PartitionLayout.first).revision : nil
+        return try await db.withView { view in
+            var result = Uniqueness(parameters: known)
+            if !known.isLeased {
+                result.parameters = try db.settings.caches.uniqueParameters(in: view)
+            }
+            if inFirst != nil { result.parameters = try UniqueParameters(view) }
+            let current = result.parameters.all
+            let added = UniqueParameter.added(by: definitions, to: current)
+            for unique in added { try checkMayAdd(unique) }
+            if let taken = (current + added).first(where: {
+                definitions.contains(where: $0.isShadowed)
+            }) {
+                throw FHIRFailure(
+                    409, .duplicate,
+                    "SearchParameter/\(taken.source) defines '\(taken.code)' of \(taken.type) as unique. Update that resource, or choose another code"
+                )
+            }
+            if !added.isEmpty || !definitions.isEmpty && result.parameters.marker != nil {
+                result.marker = result.parameters.markerRecord(after: inFirst ?? view.revision)
+            }
+            var check = UniquenessCheck(
+                view, writing: writes.resources.map { ($0.key, $0.tree) },
+                deleting: writes.deletions)
+            for (number, unique) in (current + added).enumerated() {
+                guard
+                    let duplicate = try check.duplicate(of: unique, isNew: number >= current.count)
+                else { continue }
+                guard !known.isLeased, case .stored(_, let revision) = duplicate.first,
+                    writes.guards.contains(where: { $0.since < revision })
+                else { throw failure(duplicate, writes) }
+                result.outdatesCriteria = true
+                return result
+            }
+            result.guards = check.guards
+            if !check.gainedValues.isEmpty {
+                result.exclusion = Exclusion(names: Array(check.gainedValues)) {
+                    () throws(FHIRFailure) in try await !self.check(writes).outdatesCriteria
+                }
+            }
+            if check.skippedStored {
+                result.warning =
+                    "The stored resources are too many to compare, so they may have duplicates. New ones are refused"
+            }
+            return result
+        }
+    }
+
+    /// Whether a write may have failed only by the conditions that `Uniqueness.protect` added.
+    func isOutdated(_ checked: Uniqueness, after failed: TxnResult, of writes: WriteSet)
+        async throws(FHIRFailure) -> Bool
+    {
+        if checked.parameters.isLeased { return false }
+        if db.settings.partitioned != nil {
+            return try await db.record(UniqueParameters.markerKey)?.modRevision
+                != checked.parameters.marker
+        }
+        // A caller with guards of its own starts again by itself.
+        if !checked.guards.isEmpty, writes.guards.isEmpty, failed.results.isEmpty { return true }
+        return try await db.withView(linearizable: false) {
+            try db.settings.caches.uniqueParameters(in: $0).marker != checked.parameters.marker
+        }
+    }
+
+    private func checkMayAdd(_ unique: UniqueParameter) throws(FHIRFailure) {
+        // Any expression can be tested for duplicates, and the outcome tells of every resource.
+        try db.access.require(.all(.search, of: unique.type))
+        guard db.clusterLevel >= .three else {
+            throw FHIRFailure(
+                422, .notSupported,
+                "A unique parameter needs cluster level 3 (spinectl upgrade status)")
+        }
+    }
+
+    private func failure(_ duplicate: UniquenessCheck.Duplicate, _ writes: WriteSet) -> FHIRFailure
+    {
+        let (type, code) = (duplicate.parameter.type, duplicate.parameter.code)
+        func name(_ holder: UniquenessCheck.Holder) -> String {
+            switch holder {
+            case .written(let number):
+                guard case .written = duplicate.first else { return "this \(type)" }
+                return "entry \(writes.resources[number].entry ?? number)"
+            case .stored(let key, _):
+                db.audit?.noteRead(key, nil)
+                // Only the author of a new parameter is known to see every resource: a facade applies its own rules.
+                guard case .stored = duplicate.second else { return "another \(type)" }
+                return String(decoding: key, as: UTF8.self)
+            }
+        }
+        let failure = FHIRFailure(
+            409, .duplicate,
+            "The parameter '\(code)' must be unique, but \(name(duplicate.second)) and \(name(duplicate.first)) share a value"
+        )
+        guard case .written(let number) = duplicate.second else { return failure }
+        return writes.resources[number].located(failure)
+    }
+}

@@ -1,0 +1,166 @@
+import AccessModel
+import FHIRCore
+import FHIRProfiles
+import FHIRSearch
+import FHIRTerminology
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+
+/// The issues of a resource that is stored in spite of them.
+package typealias Findings = [ValidationIssue]
+
+extension Findings {
+    /// `OperationOutcome.issue` elements. The outcome of a write that succeeded must not contain errors.
+    package var asWarnings: [JSONValue] {
+        guard !isEmpty else { return [] }
+        let warnings = map {
+            ValidationIssue(
+                $0.severity == .error ? .warning : $0.severity, $0.code, at: $0.location, $0.message
+            )
+        }
+        return ValidationResult(warnings).operationOutcome["issue"]?.array ?? []
+    }
+}
+
+extension ValidationIssue {
+    package var isAboutClaimedProfile: Bool { location.contains(".meta.profile") }
+}
+
+/// Validates resources within a request's budget.
+package struct Validation: Sendable {
+    package let db: Database
+
+    package init(_ db: Database) { self.db = db }
+
+    package static let validator = ResourceValidator()
+
+    package var budget: ValidationBudget {
+        db.validationBudget ?? ValidationBudget(limit: db.limits.validationStepsMax)
+    }
+
+    /// For the terminology operations, whose work counts towards the request's validation budget.
+    package func meteredTerminology(_ view: SearchView) throws -> Terminology {
+        var metered = try Definitions(db).terminology(view)
+        metered.charge = { [budget] steps in
+            budget.charge(steps)
+            if budget.isExhausted { throw FHIRFailure(422, .tooCostly, budget.exhaustedMessage) }
+        }
+        return metered
+    }
+
+    /// Checks resources against the base definitions and their `meta.profile`, as `--fhir-validation` says.
+    package func validate(_ resources: [KeptResource], base: String, wantsWarnings: Bool)
+        async throws(FHIRFailure)
+        -> [Findings]
+    {
+        // These configure the server, so they are checked in every mode.
+        for resource in resources { try checkUsable(resource) }
+        guard db.settings.validation != .off else { return resources.map { _ in [] } }
+        let budget = self.budget
+        var findings: [Findings] = []
+        defer {
+            if db.settings.validation == .warn {
+                let invalid = findings.count { $0.contains { $0.severity == .error } }
+                db.settings.metrics.invalidAccepted.add(invalid)
+            }
+        }
+        for resource in resources {
+            findings.append(
+                Self.validator.validate(
+                    .object(resource.tree), warnings: wantsWarnings,
+                    tolerated: resource.entry == nil, budget: budget
+                ).issues)
+            try reject(resource, findings[findings.count - 1])
+        }
+        let profiled = resources.indices.filter { Self.claimsProfile(.object(resources[$0].tree)) }
+        for (number, issues) in try await impliedIssues(
+            resources, wantsWarnings: wantsWarnings, base: base)
+        { findings[number] += issues }
+        guard !profiled.isEmpty else { return findings }
+        let more = try await db.withView(base: base) { view in
+            let validator = try Definitions(db).profileValidator(view)
+            return try profiled.map {
+                try validator.validate(.object(resources[$0].tree), budget: budget).issues
+            }
+        }
+        for (number, issues) in zip(profiled, more) {
+            try reject(resources[number], issues, byProfile: true)
+            // A mistyped profile would otherwise turn its checks off unnoticed.
+            let isAlone = resources[number].entry == nil
+            findings[number] += issues.filter {
+                wantsWarnings || $0.severity == .error || isAlone && $0.isAboutClaimedProfile
+            }
+        }
+        return findings
+    }
+
+    /// By the index of the resource. Without `wantsWarnings`, only a vital sign outside a transaction is checked.
+    private func impliedIssues(
+        _ resources: [KeptResource], wantsWarnings: Bool, base: String
+    ) async throws(FHIRFailure) -> [(Int, Findings)] {
+        let checked = resources.indices.filter {
+            wantsWarnings
+                || resources[$0].entry == nil
+                    && VitalSigns.profile(of: .object(resources[$0].tree)) != nil
+        }
+        guard !checked.isEmpty else { return [] }
+        return try await db.withView(base: base, linearizable: false) { view in
+            // These checks must not fail a write, so they leave the request's budget alone.
+            let (validator, budget) = (
+                try Definitions(db).profileValidator(view),
+                db.impliedRulesBudget ?? ValidationBudget(limit: db.limits.validationStepsMax)
+            )
+            return try checked.map { number in
+                do {
+                    return (
+                        number,
+                        try validator.checkImpliedRules(
+                            .object(resources[number].tree), budget: budget)
+                    )
+                } catch let error as SearchError {
+                    let message = "Implied profiles and codes were not checked: \(error.message)"
+                    return (
+                        number,
+                        [
+                            ValidationIssue(
+                                .warning, .processing, at: resources[number].type, message)
+                        ]
+                    )
+                }
+            }
+        }
+    }
+
+    private func reject(
+        _ resource: KeptResource, _ issues: [ValidationIssue], byProfile: Bool = false
+    ) throws(FHIRFailure) {
+        guard db.settings.validation == .strict,
+            let first = issues.first(where: { $0.severity == .error })
+        else { return }
+        db.settings.metrics.invalidRejected.add()
+        var failure = FHIRFailure(
+            first.code == .structure && !byProfile ? 400 : 422, .invalid,
+            "\(first.location): \(first.message)", expression: first.location)
+        failure.issues = issues.filter { $0.severity == .error }
+        throw resource.located(failure)
+    }
+
+    private func checkUsable(_ resource: KeptResource) throws(FHIRFailure) {
+        if resource.type == "SearchParameter",
+            let problem = Parameter.problem(withDefinition: .object(resource.tree))
+        {
+            throw resource.located(
+                FHIRFailure(422, .invalid, "The SearchParameter cannot be active: \(problem)"))
+        }
+    }
+
+    private static func claimsProfile(_ resource: JSONValue) -> Bool {
+        let inner =
+            (resource["contained"]?.array ?? [])
+            + (resource["entry"]?.array ?? []).compactMap { $0["resource"] }
+        return resource["meta"]?["profile"] != nil || inner.contains(where: claimsProfile)
+    }
+
+}

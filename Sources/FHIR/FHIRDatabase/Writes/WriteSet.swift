@@ -1,0 +1,97 @@
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// The writes of one request, which are applied together or not at all.
+package struct WriteSet: Sendable {
+    /// Each is enforced with the write, or the write is rejected.
+    package var compares: [Compare] = []
+    /// `Precondition`s on records that were only read. One in another partition is checked just before the write.
+    package var observed: [Compare] = []
+    /// Their results come first.
+    package var deletions: [Bytes] = []
+    package var resources: [KeptResource] = []
+    /// Puts of records that are not resources.
+    package var records: [PutRequest] = []
+    package var guards: [WriteGuard] = []
+    /// The readers of these resources do not know the FHIR base, so they need absolute URLs.
+    var keepsAttachmentURLs = false
+    /// For unique values in a partitioned base.
+    var exclusions: [Exclusion] = []
+    /// Set within `Database.withNewIDs`.
+    package var ids: NewIDs?
+
+    package init(
+        compares: [Compare] = [], deletions: [Bytes] = [], resources: [KeptResource] = [],
+        guards: [WriteGuard] = [], keepsAttachmentURLs: Bool = false
+    ) {
+        (self.compares, self.deletions, self.resources) = (compares, deletions, resources)
+        (self.guards, self.keepsAttachmentURLs) = (guards, keepsAttachmentURLs)
+    }
+
+    var allCompares: [Compare] { compares + observed }
+    /// The caller can start again with other new ids.
+    var mayRenew: Bool { ids?.isRenewal == false }
+
+    func call(_ db: Database, base: String, subscriptionStarts: [Revision] = [])
+        -> WriteCall
+    {
+        let isAudited = db.audit?.admission.auditsWrites == true
+        let deletions = self.deletions.map {
+            DeleteRangeRequest(range: .key($0), wantsPrevious: isAudited)
+        }
+        let guards = self.guards.flatMap(\.derived)
+        // A failed derived guard runs neither branch, so a result tells it from a failed compare.
+        let probe = RangeRequest(range: .key(UniqueParameters.markerKey), countOnly: true)
+        let txn = TxnRequest(
+            compares: allCompares,
+            success: deletions.map { .deleteRange($0) }
+                + resources.map { .put($0.put) }
+                + cursorOperations(base: base, starts: subscriptionStarts)
+                + records.map { .put($0) },
+            failure: guards.isEmpty ? [] : [.range(probe)],
+            guards: self.guards.compactMap(\.query))
+        return WriteCall(
+            txn: txn, guards: guards,
+            trees: Dictionary(resources.map { ($0.key, $0.tree) }) { $1 })
+    }
+
+    /// The targets of the relative references, other than the resources of this set.
+    var referencedKeys: [Bytes] {
+        Array(
+            Set(resources.flatMap { IndexDefinition.referencedKeys(in: .object($0.tree)) })
+                .subtracting(resources.map(\.key)))
+    }
+}
+
+/// Holds while no resource has been written that the criteria of a conditional interaction may match.
+package struct WriteGuard: Sendable {
+    /// The revision at which the criteria were evaluated.
+    package var since: Revision
+    /// Identifies the criteria.
+    package var criteria: Set<QueryItem>
+    package var query: QueryGuard?
+    package var derived: [DerivedGuard] = []
+    /// In a partitioned base, in place of the above: the guard for a write to each partition that was searched.
+    var byPartition: [Int: WriteGuard] = [:]
+    /// In a partitioned base, if nothing matched.
+    var exclusion: Exclusion?
+}
+
+extension AppliedTxn {
+    /// For a transaction whose conditions are known not to hold.
+    static let unsent = AppliedTxn(
+        revision: .none, timestamp: .zero, result: TxnResult(succeeded: false, results: []))
+}
+
+package struct Committed: Sendable {
+    package var applied: AppliedTxn
+    /// As they were written.
+    package var resources: [KeptResource]
+    /// For each resource, the validation findings that did not stop the write.
+    package var findings: [Findings]
+    package var warning: String?
+
+    package var succeeded: Bool { applied.result.succeeded }
+}

@@ -1,0 +1,61 @@
+import JSON
+import Synchronization
+
+/// Whose a resource is. Routing, scopes, the record policy and the audit log share it, and each part is worked out
+/// when it is first needed.
+package final class Filing: Sendable {
+    /// The types that hold a person's address.
+    package static let personTypes: Set = ["Patient", "RelatedPerson", "Person"]
+
+    package let tree: JSONObject
+    private let known = Mutex<(mentions: PatientMentions?, routing: RoutingNames?)>((nil, nil))
+
+    package init(_ tree: JSONObject) { self.tree = tree }
+
+    package var type: String { tree["resourceType"]?.string ?? "" }
+    package var id: String { tree["id"]?.string ?? "" }
+    package var label: Demographics.Confidentiality { .init(restrictionOf: tree) }
+    /// The ids and NHS numbers of the patients that it is about.
+    package var subjects: Set<String> { routing.patients }
+
+    package var mentions: PatientMentions {
+        known.withLock { known in
+            let mentions = known.mentions ?? PatientMentions(in: tree)
+            known.mentions = mentions
+            return mentions
+        }
+    }
+
+    package var routing: RoutingNames {
+        known.withLock { known in
+            let routing = known.routing ?? RoutingNames(of: tree)
+            known.routing = routing
+            return routing
+        }
+    }
+
+    /// The resource itself if it describes a person, and the people that it contains or bundles.
+    package var people: [JSONObject] {
+        func people(in json: JSONValue) -> [JSONObject] {
+            guard let object = json.object else { return json.array?.flatMap(people) ?? [] }
+            return (Self.personTypes.contains(object["resourceType"]?.string ?? "") ? [object] : [])
+                + Self.nesting.compactMap { object[$0] }.flatMap(people)
+        }
+        return people(in: .object(tree))
+    }
+
+    /// The elements through which one resource can hold another.
+    package static let nesting = [
+        "contained", "entry", "resource", "parameter", "part", "response", "outcome",
+    ]
+}
+
+extension Demographics.Confidentiality {
+    /// The stricter of the labels `R` and `V`, under any system. An invalidation does not hide them.
+    package init(restrictionOf resource: JSONObject) {
+        let codes = (resource["meta"]?["security"]?.array ?? []).map { $0["code"]?.string }
+        self =
+            codes.contains("V")
+            ? .veryRestricted : codes.contains("R") ? .restricted : .unrestricted
+    }
+}

@@ -1,0 +1,92 @@
+import FHIRCore
+import FHIRValidation
+import JSON
+import RecordModel
+
+/// One person: a surviving Patient, and those that `replaced-by` links have merged into it.
+package struct PatientIdentity: Hashable, Sendable {
+    /// Records of one person. With more, reads fail, since they would be incomplete.
+    package static let recordsMax = 100
+    /// A longer chain of links counts as broken.
+    package static let linksMax = 10
+
+    /// The Patients' ids, the survivor's first.
+    package var ids: [String]
+    /// The strictest `R` or `V` of all the records.
+    package var restriction = Demographics.Confidentiality.unrestricted
+    /// The survivor is labelled `REDACTED`, or its link leads to no record.
+    package var isInvalidated = false
+    package var isDead = false
+    /// An ODS code.
+    package var nominatedPharmacy: String?
+    /// By id. It is empty if the records are in another base.
+    package var versions: [String: Revision] = [:]
+
+    package init(ids: [String]) { self.ids = ids }
+
+    /// The survivor's id. In PDS it is the current NHS number.
+    package var current: String { ids[0] }
+    /// The current and former NHS numbers that PDS has given.
+    package var numbers: [String] { ids.filter { NHSNumber.isValid($0) } }
+
+    /// - Parameter records: the survivor first.
+    init(_ records: [Resource]) {
+        let survivor = records[0].tree
+        ids = records.map(\.key.id)
+        restriction =
+            records.map { Demographics.Confidentiality(restrictionOf: $0.tree) }.max()
+            ?? .unrestricted
+        isInvalidated =
+            Demographics.Confidentiality(survivor) == .invalidated
+            || Self.successorLink(in: survivor) != nil
+        isDead = Self.isDead(survivor)
+        nominatedPharmacy = Self.nominatedPharmacy(of: survivor)
+        for record in records { versions[record.key.id] = record.record.modRevision }
+    }
+
+    package static func isDead(_ patient: JSONObject) -> Bool {
+        patient["deceasedBoolean"] == true || patient["deceasedDateTime"] != nil
+    }
+
+    package static func nominatedPharmacy(of patient: JSONObject) -> String? {
+        let url = "https://fhir.hl7.org.uk/StructureDefinition/Extension-UKCore-NominatedPharmacy"
+        return patient["extension"]?.array?.first { $0["url"]?.string == url }?["valueReference"]?[
+            "identifier"]?["value"]?.string
+    }
+
+    package static func successorLink(in patient: JSONObject) -> JSONValue? {
+        patient["link"]?.array?.first { $0["type"] == "replaced-by" }
+    }
+
+    /// The id that a `Patient.link` names. A URL or an identifier counts only as an NHS number, which is the same everywhere.
+    package static func target(of link: JSONValue) -> String? {
+        var number = link["other"]?["identifier"]?["value"]?.string
+        switch link["other"]?["reference"]?.string.map({ ReferenceTarget($0) }) {
+        case .relative("Patient", let id, _)?: return id
+        case .absolute(_, "Patient", let id, _)?: number = id
+        default: break
+        }
+        return number.flatMap { NHSNumber.isValid($0) ? $0 : nil }
+    }
+
+    package static func successor(of patient: JSONObject) -> String? {
+        successorLink(in: patient).flatMap(target)
+    }
+}
+
+/// What one run of a view knows of PDS, when that is in another base. It works as `PartitionReads` does.
+package final class RegistryReads {
+    /// By NHS number; nil for a number that PDS does not hold.
+    package typealias Known = [String: PatientIdentity?]
+
+    private let known: Known
+    package private(set) var missing: Set<String> = []
+
+    package init(_ known: Known) { self.known = known }
+
+    func identity(of number: String) -> PatientIdentity? {
+        if let found = known[number] { return found }
+        missing.insert(number)
+        return nil
+    }
+}

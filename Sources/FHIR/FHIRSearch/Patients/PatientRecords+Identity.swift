@@ -1,0 +1,147 @@
+import FHIRCore
+import FHIRPath
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+
+/// Resolves ids and NHS numbers to people.
+extension PatientRecords {
+    private static let cachedPatientsMax = 256
+    /// For more patients, listing the base's merges is cheaper than looking for each one's.
+    private static let resolvedSinglyMax = 100
+
+    /// The newest version of a Patient, without confinement.
+    package func patient(_ id: String) throws -> Resource? {
+        if let known = patientsByID[id] { return known }
+        if patientsByID.count >= Self.cachedPatientsMax { patientsByID = [:] }
+        let found = try current(LocalReference(type: "Patient", id: id).key)
+        patientsByID[id] = .some(found)
+        return found
+    }
+
+    /// What PDS knows of a number; nil if it does not hold it.
+    package func identity(ofNumber number: String) throws -> PatientIdentity? {
+        guard NHSNumber.isValid(number) else { return nil }
+        guard let registry = view.registry else { return try identity(ofPatient: number) }
+        return registry.identity(of: number)
+    }
+
+    /// By the links in this base; nil if there is no such Patient.
+    package func identity(ofPatient id: String) throws -> PatientIdentity? {
+        if let known = identitiesByPatient[id] { return known }
+        let plan = view.plan
+        defer { view.plan = plan }
+        guard var records = try patient(id).map({ [$0] }) else { return nil }
+        func isNew(_ id: String) -> Bool { !records.contains { $0.key.id == id } }
+        while records.count <= PatientIdentity.linksMax,
+            let next = PatientIdentity.successor(of: records[0].tree), isNew(next),
+            let found = try patient(next)
+        {
+            records.insert(found, at: 0)
+        }
+        var number = 0
+        while number < records.count {
+            let earlier = try predecessors(of: records[number].key.id).filter { isNew($0.key.id) }
+            records += earlier
+            number += 1
+            guard records.count <= PatientIdentity.recordsMax else {
+                throw SearchError(
+                    .tooCostly,
+                    "More than \(PatientIdentity.recordsMax) Patients are merged into one. Undo the wrong merges"
+                )
+            }
+        }
+        let identity = PatientIdentity(
+            [records[0]] + records.dropFirst().sorted { $0.key.id < $1.key.id })
+        identitiesByPatient[id] = identity
+        return identity
+    }
+
+    /// The ids, with those of the Patients that a merge, here or in PDS, has made the same people.
+    package func linked(to ids: Set<String>) throws -> Set<String> {
+        guard ids.count > Self.resolvedSinglyMax, view.registry == nil,
+            let merged = try newest({ try $0.findFew("Patient", Self.superseded(by: nil)) }),
+            merged.count < ids.count
+        else { return try ids.reduce(into: ids) { $0.formUnion(try linked(to: $1)) } }
+        let people = try merged.compactMap { ResourceKey($0.key)?.id }.map { try linked(to: $0) }
+        return people.filter { !$0.isDisjoint(with: ids) }.reduce(into: ids) { $0.formUnion($1) }
+    }
+
+    package func linked(to id: String) throws -> Set<String> {
+        let own = try identity(ofPatient: id)?.ids ?? [id]
+        var all = Set(own)
+        for number in try own.flatMap(numbers(of:)) {
+            guard let person = try identity(ofNumber: number), person.ids.count > 1 else {
+                continue
+            }
+            for holder in try person.numbers.flatMap({ try holders(of: $0) }) {
+                all.formUnion(try identity(ofPatient: holder)?.ids ?? [holder])
+            }
+        }
+        return all
+    }
+
+    /// The NHS numbers that merges have linked to this one, without itself.
+    package func otherNumbers(of number: String) throws -> Set<String> {
+        let ids = try holders(of: number)
+        let all = try linked(to: ids)
+        return all == ids ? [] : Set(try all.flatMap(numbers(of:))).subtracting([number])
+    }
+
+    /// The strictest restriction of the people with these ids or NHS numbers. A disputed number counts for each claimant.
+    package func restriction(ids: Set<String>, numbers given: Set<String>) throws
+        -> Demographics.Confidentiality
+    {
+        var people = try ids.union(given.flatMap { try holders(of: $0) }).compactMap(
+            identity(ofPatient:))
+        let numbers = try given.union(ids.union(people.flatMap(\.ids)).flatMap(claimedNumbers(of:)))
+        people += try numbers.compactMap(identity(ofNumber:))
+        return people.map(\.restriction).max() ?? .unrestricted
+    }
+
+    /// The Patients for which a token with this NHS number may stand. A former number leads to the survivor.
+    package func patients(ofToken number: String) throws -> Set<String> {
+        let present = try holders(ofNumber: number)
+        guard present.isEmpty else { return Set(present) }
+        var found = Set(try (identity(ofNumber: number)?.numbers ?? []).flatMap(holders(ofNumber:)))
+        for id in try holders(of: number) where found.isEmpty {
+            guard try patient(id).map({ Self.presentNumbers(of: $0.tree) }) == [number],
+                let person = try identity(ofPatient: id), person.current != id,
+                !person.isInvalidated
+            else { continue }
+            found = [person.current]
+        }
+        return found
+    }
+
+    private func predecessors(of id: String) throws -> [Resource] {
+        try newest { view in
+            var named = Self.superseded(by: id)
+            let (parser, target) = (view.parser(Self.link), LocalReference(type: "Patient", id: id))
+            named.filters = parser.relative(target).inexact.filters
+            if NHSNumber.isValid(id) {
+                named.filters? +=
+                    parser.token(system: nil, code: id, ofReference: true).inexact.filters ?? []
+                named.filters?.append(.exact(ResourceLink.term(target.key), isExact: false))
+            }
+            named.names = [id]
+            // The second keeps out the other resources that have the patient's URL.
+            return try view.findAll("Patient", [named, Self.superseded(by: nil)]).map {
+                try $0.resource(in: view)
+            }
+        }
+    }
+
+    private static let link = Parameter.standard("link", of: "Patient")!
+
+    /// - Parameter id: nil for any.
+    private static func superseded(by id: String?) -> Criterion {
+        Criterion(
+            matches: { subject in
+                subject.node.json.object.flatMap(PatientIdentity.successor).map {
+                    id == nil || $0 == id
+                } ?? false
+            }, filters: [.prefix(link.id, isExact: false)])
+    }
+}

@@ -1,0 +1,58 @@
+import FHIRDatabase
+import FHIRSearch
+
+extension RequestAudit {
+    /// Notes the patients that a request, or an entry of a bundle, asks about.
+    func noteRequest(_ request: FHIRRequest, isWrite: Bool? = nil) {
+        note(PatientClues(request), isWrite: isWrite ?? request.isWrite)
+    }
+
+    /// Ignores a failure that is not a denial by scope.
+    func noteFailure(_ failure: FHIRFailure, of request: FHIRRequest) {
+        guard failure.isDeniedByScope else { return }
+        noteDenial(
+            of: Self.name(request), isWrite: request.isWrite, status: failure.status,
+            resource: failure.deniedResource, asked: PatientClues(request))
+    }
+
+    /// Records the events that have been noted since the last call.
+    ///
+    /// - Parameter isFirst: the request gets an event even if it touched no resource.
+    /// - Returns: the failure to send instead of the response, if the gatekeeper withholds the data.
+    func flush(_ request: FHIRRequest, status: Int, isFirst: Bool = true) async -> FHIRFailure? {
+        await flush(Self.name(request), isWrite: request.isWrite, status: status, isFirst: isFirst)
+    }
+
+    private static func name(_ request: FHIRRequest) -> String {
+        request.interaction?.rawValue ?? "unknown"
+    }
+
+}
+
+extension PatientClues {
+    init(_ request: FHIRRequest) {
+        self.init()
+        let type = request.route.resourceType
+        if let type, let id = request.route.id { add(resource: "\(type)/\(id)") }
+        switch request.route {
+        case .search(let scope), .compartment(let scope):
+            if let owner = scope.compartment { add(resource: "\(owner.type)/\(owner.id)") }
+        default: break
+        }
+        let criteria = request.ifNoneExist.flatMap { try? FHIRService.criteria($0) } ?? []
+        add(request.parameters + criteria, of: type)
+        // The entries of a bundle are requests of their own.
+        if case .json(let body) = request.body, request.route != .base { add(body: body) }
+    }
+
+    /// For a request to a facade, or one that has no FHIR route.
+    init(_ head: RequestHead) {
+        self.init()
+        guard let target = try? head.target() else { return }
+        for (type, id) in zip(target.path, target.path.dropFirst()) {
+            add(resource: "\(type)/\(id)")
+        }
+        add(target.query, of: nil)
+    }
+
+}

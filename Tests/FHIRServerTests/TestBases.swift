@@ -1,0 +1,82 @@
+import FHIRDatabase
+import FHIRServer
+import Logging
+import NHSAPI
+import Synchronization
+
+enum ServiceLayout: CaseIterable, Sendable {
+    /// All services in `/fhir`.
+    case shared
+    /// PDS in `/fhir`, and the others in a second base.
+    case separate
+    /// The same, with four partitions in the second base.
+    case partitioned
+}
+
+/// The bases of the NHS's services in memory.
+///
+/// Fault model: while PDS is lost, its base cannot be located.
+final class TestBases: FHIRBaseDirectory {
+    let isPDSLost = Mutex(false)
+    /// The name of the base of EPS, the SCR and the NRL.
+    let name: String
+    private let all = Mutex<[String: FHIRBase]>([:])
+    private let second = Mutex<[(TestRecordService, FHIRServerSettings)]>([])
+    private let partitions = Mutex<TestPartitions?>(nil)
+
+    init(_ layout: ServiceLayout) { name = layout == .shared ? "fhir" : "fhir-records" }
+
+    /// That base's URL, with a slash at the end.
+    var records: String { "\(FHIRClient.origin)/\(name)/" }
+    /// Its partitions, for background work.
+    var replicas: [(TestRecordService, FHIRServerSettings)] { second.withLock { $0 } }
+    var stores: [TestRecordService] { replicas.map(\.0) }
+
+    func locate(_ name: String, confirming: Bool) -> FHIRBaseLocation {
+        if name == "fhir", isPDSLost.withLock({ $0 }) { return .unavailable(reason: "it is lost") }
+        return all.withLock { $0[name] }.map { .here($0) } ?? .unknown
+    }
+
+    fileprivate func open(_ layout: ServiceLayout, beside fhir: FHIRClient) async throws {
+        let settings = fhir.settings
+        let first = FHIRBase(
+            name: "fhir", records: fhir.service, gatekeeper: settings.gatekeeper,
+            caches: settings.caches)
+        let store = layout == .shared ? fhir.service : try TestRecordService()
+        var base =
+            layout == .shared
+            ? first
+            : FHIRBase(
+                name: name, records: store, gatekeeper: settings.gatekeeper, caches: FHIRCaches())
+        let parts = layout == .partitioned ? try TestPartitions(4, settings.of(base)) : nil
+        base.partitioned = parts?.settings.partitioned
+        partitions.withLock { $0 = parts }
+        second.withLock { $0 = parts?.replicas ?? [(store, settings.of(base))] }
+        all.withLock { $0 = ["fhir": first].merging([name: base]) { $1 } }
+        for (records, own) in [(fhir.service, settings)] + replicas {
+            let indexer = FHIRIndexer(
+                records: records, settings: own.database, logger: Logger(label: "test"))
+            while try await indexer.step() {}
+        }
+    }
+}
+
+/// Runs a test with all the NHS's APIs, and with the record policy enforced. The client is an administrator.
+func withServices(
+    _ layout: ServiceLayout, _ change: (inout FHIRServerSettings) -> Void = { _ in },
+    _ test: @Sendable (FHIRClient, TestGatekeeper, TestBases) async throws -> Void
+) async throws {
+    let (gatekeeper, bases) = (TestGatekeeper(), TestBases(layout))
+    gatekeeper.state.withLock { $0.policy = .enforced }
+    var (settings, facades) = (FHIRServerSettings(), NHSFacades())
+    (facades.epsBase, facades.scrBase, facades.nrlBase) = (bases.name, bases.name, bases.name)
+    settings.facades = facades.all()
+    settings.gatekeeper = gatekeeper
+    settings.bases = bases
+    settings.validation = .off
+    change(&settings)
+    try await withFHIR(settings) { fhir in
+        try await bases.open(layout, beside: fhir)
+        try await test(fhir.with("system/*.cruds", actor: "admin"), gatekeeper, bases)
+    }
+}
