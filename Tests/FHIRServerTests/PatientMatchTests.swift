@@ -56,7 +56,7 @@ import Testing
             ("\(ada),'address':[{'postalCode':'M1 1AA'}]", "ada:possible twin:possible"),
             ("\(one),'birthDate':'1981-03-01'", "ada:possible"),
             ("\(one),'name':[{'family':'Oak'}]", "ada:possible"),
-            (Self.number(3), "ben:probable copy:probable"), (Self.number(4), "merged:possible"),
+            (Self.number(3), "ben:probable copy:probable"), (Self.number(4), "ben:certain"),
             (Self.person("Zoe", "Quill"), ""),
             ("'name':[{'family':'Ash'}]", "400"), (Self.person("Ada", born: "1980"), "400"),
             ("'identifier':[{'value':'1'}]", "400"),

@@ -12,7 +12,7 @@ import Testing
 /// | `mount /path` | The API of the following rows |
 /// | `> fields` | The `RuleRequest` that the following rows change |
 /// | `400 CODE cause \| fields` | A refusal. It must name the cause, be in the API's OpenAPI document, and store nothing |
-/// | `200 - text \| fields` | A success whose body has the text. It sets `<etag>`, and `<id>` from `Location` |
+/// | `200 - text \| fields` | A success whose body has the text, or lacks a `!text`. It sets `<etag>`, and `<id>` from `Location` |
 /// | `bodies 201 CODE` | The body in valid and malformed encodings, and at the size limit. `<born>` is a new date each time |
 struct RuleTable {
     private let fhir: FHIRClient
@@ -125,7 +125,9 @@ struct RuleTable {
         let severity = isRefusal ? "error" : "information"
         check(issues.allSatisfy { $0["severity"]?.string == severity }, "wrong severity: \(text)")
         guard isRefusal else {
-            check(cause.isEmpty || text.contains(cause), "the body lacks \(cause): \(text)")
+            let holds =
+                cause.hasPrefix("!") ? !text.contains(cause.dropFirst()) : text.contains(cause)
+            check(cause.isEmpty || holds, "the body does not fit \(cause): \(text)")
             if let etag = reply.etag { variables["etag"] = etag }
             if let location = reply.location {
                 variables["id"] = location.components(separatedBy: "/").last

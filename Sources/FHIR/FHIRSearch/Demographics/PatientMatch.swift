@@ -111,6 +111,10 @@ package struct PatientMatch: Sendable {
                     .tooCostly, "$match has too many candidates. Give more of the name")
             }
         }
+        // Merged records are one candidate, with the best of their scores.
+        found = Array(
+            Dictionary(found.map { ($0.patient.key.id, $0) }) { $0.score < $1.score ? $1 : $0 }
+                .values)
         if found.count(where: { $0.grade == .certain }) > 1 {
             for number in found.indices where found[number].grade == .certain {
                 found[number].grade = .probable
@@ -139,6 +143,18 @@ package struct PatientMatch: Sendable {
         guard sharesIdentifier || hasNumberAsID || name != nil && !traces.isEmpty else {
             return nil
         }
+        var survivor = patient
+        if let person = try view.patientRecords.identity(ofPatient: patient.key.id) {
+            if person.current != patient.key.id, !person.isInvalidated {
+                survivor =
+                    try view.resource(LocalReference(type: "Patient", id: person.current).key)
+                    ?? patient
+            }
+            if person.restriction > stored.confidentiality {
+                stored.confidentiality = person.restriction
+                (stored.postcodes, stored.phones, stored.emails) = ([], [], [])
+            }
+        }
         let genders = Set([wanted.gender, stored.gender].compactMap(\.self)).subtracting(["unknown"]
         )
         let order: JSONValue? = patient.tree["multipleBirthInteger"]
@@ -147,7 +163,7 @@ package struct PatientMatch: Sendable {
             isSibling,
             name == nil, comparable.contains(false), genders.count > 1,
             birthDate != nil && birthDate != patient.tree["birthDate"]?.string,
-            Self.isRetired(patient.tree) || stored.confidentiality == .invalidated,
+            Self.isRetired(survivor.tree) || stored.confidentiality == .invalidated,
         ]
         // People move house, so these only lower the score where an identifier agrees.
         let changes: [Bool] = [
@@ -175,7 +191,7 @@ package struct PatientMatch: Sendable {
         }
         // The upper half of the band is for the same name, so that a patient who has moved ranks above a twin.
         let lift: Double = hasSameName || sharesIdentifier ? 1 : 0
-        return Candidate(patient: patient, grade: grade, likeness: (lift + likeness) / 2)
+        return Candidate(patient: survivor, grade: grade, likeness: (lift + likeness) / 2)
     }
 
     private static func isRetired(_ patient: JSONObject) -> Bool {

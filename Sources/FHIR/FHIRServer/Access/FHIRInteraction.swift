@@ -15,6 +15,8 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case everything = "$everything"
     case lastN = "$lastn"
     case match = "$match"
+    case merge = "$merge"
+    case unmerge = "$unmerge"
     case document = "$document"
     case meta = "$meta"
     case metaAdd = "$meta-add"
@@ -41,6 +43,7 @@ extension FHIRRequest {
         case .history(let type, let id):
             id != nil ? .instanceHistory : type != nil ? .typeHistory : .systemHistory
         case .version: .vread
+        case .operation(FHIROperation.hapiUnmerge, _, _, _): .unmerge
         case .operation(let name, _, _, _): FHIRInteraction(rawValue: "$" + name)
         case .type, .instance:
             switch method {
@@ -73,6 +76,8 @@ extension FHIRRequest {
         // A patch can test the stored content, and its response shows it.
         case .patch, .metaAdd, .metaDelete:
             return .some(conditional.union([.read, .update]), of: type)
+        // A merge opens each record to those who may read the other.
+        case .merge, .unmerge: return .all([.read, .update], of: type)
         case .meta: return .some(isInstance ? .read : .search, of: type)
         case .validate: return isInstance ? .some(.read, of: type) : .anyScope
         // These find definitions by URL, among all that are stored.
@@ -89,6 +94,7 @@ extension FHIRRequest {
     var isWrite: Bool {
         switch interaction {
         case .create, .update, .patch, .delete, .metaAdd, .metaDelete, .expunge: true
+        case .merge, .unmerge: (try? MergeParameters(OperationCall(self)))?.isPreview != true
         case .reindex: method == .post
         default: false
         }

@@ -1,0 +1,90 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+
+extension PatientMerge {
+    /// Versions of the source that are searched for the merge. Beyond them, the review covers all time.
+    private static let versionsMax = 1_000
+    private static let confidentiality: JSONValue =
+        "http://terminology.hl7.org/CodeSystem/v3-Confidentiality"
+
+    /// Removes the source's link.
+    ///
+    /// Both people keep the restriction that they had while merged: it may have been set for either, and either record
+    /// may now hold the other's address. The survivor is labelled first, so a failure in between uncovers nobody.
+    package func undo() async throws -> MergeReview {
+        var hasLabelled = false
+        var review = try await db.transact(retries: db.limits.conflictRetriesMax + 1) {
+            () -> MergeReview? in
+            let (old, survivor) = try await db.withView(for: .read, merged)
+            let person = old.person
+            if !hasLabelled { try checkVersions(of: person) }
+            if !isPreview, let labelled = Self.labelled(survivor, person.restriction) {
+                if try await commit(Self.writing(labelled, over: survivor, of: [person])) {
+                    hasLabelled = true
+                }
+                return nil
+            }
+            let start = try await start(of: old.stored)
+            var tree = Self.labelled(old.stored, person.restriction) ?? old.stored.rendered
+            tree = tree.with(
+                "link", items: tree.items("link").filter { $0["type"] != "replaced-by" })
+            if tree["active"] == false { tree = tree.with("active", start?.before["active"]) }
+            guard
+                try await isPreview
+                    ? true : commit(Self.writing(tree, over: old.stored, of: [person]))
+            else { return nil }
+            return MergeReview(of: person, source: source, since: start?.time)
+        }
+        await review.gather(in: db, base: base)
+        return review
+    }
+
+    private func merged(in view: SearchView) throws -> (source: Side, survivor: Resource) {
+        let old = try side(source, in: view)
+        guard let next = PatientIdentity.successor(of: old.stored.tree),
+            [next, old.person.current].contains(target)
+        else {
+            throw Self.refusal("Patient/\(source) is not merged into Patient/\(target)")
+        }
+        return (old, try side(old.person.current, in: view).stored)
+    }
+
+    /// When the link was added, and the content before that; nil if the history does not show it.
+    private func start(of linked: Resource) async throws -> (
+        time: HybridTimestamp, before: JSONObject
+    )? {
+        var first = linked.record
+        for _ in 0..<Self.versionsMax {
+            guard
+                let earlier = try await db.lastVersion(of: first.key, before: first.modRevision)?
+                    .content,
+                let tree = Resource.parse(
+                    earlier.value, as: linked.key, revision: earlier.modRevision)
+            else { break }
+            if PatientIdentity.successorLink(in: tree) == nil { return (first.timestamp, tree) }
+            first = earlier
+        }
+        return nil
+    }
+
+    /// nil if its own label is strict enough.
+    private static func labelled(_ patient: Resource, _ level: Demographics.Confidentiality)
+        -> JSONValue?
+    {
+        guard Demographics.Confidentiality(restrictionOf: patient.tree) < level else { return nil }
+        let tree = patient.rendered
+        let meta = tree["meta"] ?? [:]
+        let others = meta.items("security").filter {
+            $0["system"] != confidentiality || $0["code"] == "REDACTED"
+        }
+        let label: JSONValue = [
+            "system": confidentiality, "code": level == .restricted ? "R" : "V",
+        ]
+        return tree.with("meta", meta.with("security", items: others + [label]))
+    }
+}
