@@ -3,6 +3,7 @@ import FHIRServer
 import HTTPTypes
 import JSON
 import Logging
+import NHSAPI
 import NHSRecords
 import NIOHTTP1
 import Primitives
@@ -241,6 +242,10 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
                         == (attempt < 4
                             ? "active" : "error: The endpoint responded with status 503"))
             }
+            try await fhir.expect(
+                "200 PATCH Subscription?status=error [{'op':'add','path':'/error','value':'Other'}]"
+            )
+            #expect(try await leader.run() == delay && leader.receiver.takeIDs() == "")
             leader.receiver.respond(with: 204)
             try await leader.run(after: delay)
             #expect(leader.receiver.takeIDs() == "a b")
@@ -451,6 +456,34 @@ private struct PatientTopic: TopicProvider {
 
     private func attribute(_ name: String, of requests: [HookRequest]) throws -> [String] {
         try requests.map { try JSONParser.parse($0.body)[name]?.string ?? "" }
+    }
+
+    @Test func aMergedRecordsRestrictionHoldsInEvents() async throws {
+        try await withIndexedFHIR({
+            $0.validation = .off
+            $0.facades = NHSFacades().all()
+            $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
+        }) { fhir in
+            let (old, new) = ("9990000018", "9990000026")
+            let (change, death) = ("pds-record-change-2", "pds-death-notification-2")
+            try await fhir.store(
+                "Patient/\(old) 'meta':{'security':[{'code':'R'}]}\nPatient/\(new)")
+            try await fhir.subscribe(
+                subscription(
+                    criteria: "eventType=\(change),\(death),pds-change-of-gp-2",
+                    channel: ["payload": "application/cloudevents+json"]))
+            try await fhir.expect(
+                "200 POST Patient/$merge?source-patient=Patient/\(old)&target-patient=Patient/\(new)"
+            )
+            try await fhir.store(
+                "Patient/\(new) 'deceasedBoolean':true,'generalPractitioner':[{'identifier':{'value':'Y11111'}}]"
+            )
+            var leader = Leader(fhir)
+            try await leader.run()
+            let delivered = leader.receiver.take()
+            #expect(try attribute("type", of: delivered) == [change, change, change, death])
+            #expect(try attribute("subject", of: delivered) == [old, new, new, new])
+        }
     }
 
     @Test func eventsOutlastAnHourOfFailuresAndTwoLeaders() async throws {

@@ -1,6 +1,7 @@
 """PDS and the NRL with authentication on: access modes, limits, audit events and metrics (docs/reference/nhs-access.md)."""
 
 import functools
+import json
 
 import jwt
 import pytest
@@ -159,6 +160,17 @@ def test_a_patient_reaches_only_their_own_record(site, twins):
     assert pds.search(both).status in (401, 403)
     pds.create(p.registration()).error(403, "INVALID_METHOD")
     assert PDS(site.node, site.unchecked_token(PATIENT)).read(own).status in (401, 403)
+
+
+def test_a_patients_token_follows_a_merge(site, twins):
+    """a patient's token follows a merge, until it is undone"""
+    own, other, _ = twins
+    pds, pair = site.pds(PATIENT, patient=own), f"source-patient=Patient/{own}&target-patient=Patient/{other}"
+    assert site.fhir.request("POST", f"Patient/$merge?{pair}").status == 200
+    assert pds.update(other, [p.add("/contact/-", p.contact())]).ok().json["id"] == other
+    undone = site.fhir.request("POST", f"Patient/$unmerge?{pair}")
+    assert {"name": "review", "valueReference": {"reference": f"Patient/{other}"}} in json.loads(undone.body)["parameter"], undone
+    pds.read(other).error(403, "ACCESS_DENIED")
 
 
 def test_a_patient_updates_only_the_listed_fields(site, twins):

@@ -39,11 +39,9 @@ extension FacadeRequest {
 }
 
 extension JSONValue {
-    /// Parses a request's body. RFC 8259 §8.1 lets a parser skip a byte order mark.
-    init(body: [UInt8], _ code: ServiceError.Code) throws(ServiceError) {
+    init(body: FacadeBody, _ code: ServiceError.Code) throws(ServiceError) {
         do {
-            self = try JSONParser.parse(
-                body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body[...])
+            self = try body.json()
         } catch {
             throw ServiceError(code, "The body is not JSON: \(error)")
         }
@@ -51,12 +49,10 @@ extension JSONValue {
 }
 
 extension ServiceError {
-    /// How often a write starts again because a record that it depends on has changed.
-    static let attemptsMax = 20
-
     static let contended = ServiceError(
         .serviceUnavailable,
-        "Not done: other writes changed the records \(attemptsMax) times in a row. Try again")
+        "Not done: other writes changed the records \(ResourceStore.attemptsMax) times in a row. Try again"
+    )
 
     /// Any error of a request in an API's terms.
     ///
@@ -67,6 +63,7 @@ extension ServiceError {
             return
         }
         switch failure.status {
+        case _ where failure.isContended: self = .contended
         case 401, 403: self.init(.accessDenied, failure.diagnostics, status: failure.status)
         case 408: self.init(.unableToCallService, failure.diagnostics)
         case 429: self.init(.tooManyRequests, failure.diagnostics)

@@ -58,7 +58,7 @@ struct SubscriptionScan: Sendable {
                         "The \(hook.type) of revision \(version.modRevision) fails its checksum")
                 }
                 if let topic = hook.topic {
-                    let written = try ResourceChange(change, version, in: reader)
+                    let written = try ResourceChange(change, version, in: view)
                     let events = (try written.map { try topic.events($0, root) } ?? [])
                         .filter { !delivered.contains($0["id"]?.string ?? "") }
                     notification = events.first.map {

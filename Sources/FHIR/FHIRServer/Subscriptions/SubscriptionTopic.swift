@@ -43,10 +43,13 @@ package struct ResourceChange: Sendable {
     package let written: JSONObject?
     /// The newest content, at the time of delivery.
     package let latest: JSONObject?
+    /// Of a Patient, at the time of delivery.
+    package let patient: PatientIdentity?
 
     /// - Returns: nil if the key names no resource.
     /// - Throws: if retention has erased the previous version.
-    init?(_ change: LoggedChange, _ version: RecordVersion, in reader: RecordReader) throws {
+    init?(_ change: LoggedChange, _ version: RecordVersion, in view: SearchView) throws {
+        let reader = try view.reader
         guard let key = ResourceKey(change.key) else { return nil }
         func tree(_ version: RecordVersion?) -> JSONObject? {
             guard let record = version?.content, record.matchesChecksum else { return nil }
@@ -62,6 +65,7 @@ package struct ResourceChange: Sendable {
                 .versions.first)
         let newest = try reader.history(of: change.key, limit: 2).first { $0.content != nil }
         latest = newest?.position == position ? written : tree(newest)
+        patient = key.type == "Patient" ? try view.patientRecords.identity(ofPatient: key.id) : nil
     }
 }
 

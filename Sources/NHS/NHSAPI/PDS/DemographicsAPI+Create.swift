@@ -40,11 +40,7 @@ extension DemographicsAPI {
         async throws
         -> FacadeResponse
     {
-        for attempt in 0..<ServiceError.attemptsMax {
-            // Creates at other nodes compete for the block.
-            if attempt > 0 {
-                try await Task.sleep(for: .milliseconds(Int.random(in: 0...5 * attempt)))
-            }
+        try await store.transact { () -> FacadeResponse? in
             let found: Found<NumberBlocks.Allocation> = try await store.read { view in
                 if let response = try PatientRecord.repeated(201, receipt, in: view, store) {
                     return .repeated(response)
@@ -59,17 +55,16 @@ extension DemographicsAPI {
                 var changes = allocation.changes
                 guard let number = allocation.number else {
                     _ = try await store.commit(changes)
-                    continue
+                    return nil
                 }
                 let numbered = PatientUpdate.numbered(patient, number)
                 try changes.put(numbered, type: "Patient", id: number, method: "POST")
                 receipt.add(to: &changes, id: number)
-                guard let version = try await store.commit(changes) else { continue }
+                guard let version = try await store.commit(changes) else { return nil }
                 return PatientRecord.response(
                     201, numbered.object ?? JSONObject(), version, .unrestricted)
             }
         }
-        throw ServiceError.contended
     }
 
     private static func checkNew(_ patient: JSONValue, in view: SearchView, _ store: ResourceStore)

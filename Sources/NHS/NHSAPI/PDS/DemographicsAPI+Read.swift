@@ -46,6 +46,7 @@ extension DemographicsAPI {
         return bundle.with("entry", items: entries)
     }
 
+    /// The search also finds those of the records that are merged into this one.
     private static func people(of record: PatientRecord, in view: SearchView) throws -> [Resource] {
         guard record.confidentiality == .unrestricted,
             let criterion = try view.criterion(
@@ -65,10 +66,10 @@ extension DemographicsAPI {
         var confidentiality = Demographics.Confidentiality(person.tree)
         guard confidentiality != .invalidated else { return nil }
         var number = RelatedPersonView.number(of: person.tree)
-        if let own = try number.flatMap({ try view.resource(PatientRecord.key($0)) }) {
-            let record = try PatientRecord.surviving(own, in: view)
-            number = record?.number
-            confidentiality = max(confidentiality, record?.confidentiality ?? .restricted)
+        if let own = try number.flatMap(view.patientRecords.identity(ofNumber:)) {
+            number = own.currentNumber
+            confidentiality = max(
+                confidentiality, own.restriction, number == nil ? .restricted : .unrestricted)
         }
         return RelatedPersonView.resource(
             person.tree, number: number, confidentiality: confidentiality)

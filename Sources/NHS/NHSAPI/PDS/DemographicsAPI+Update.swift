@@ -22,7 +22,7 @@ extension DemographicsAPI {
             // Without If-Match, because a client may read the patient again before it repeats the request.
             let receipt = try Receipt(
                 identity: ["pds", request.owner, call.requestID], content: [.string(number), body])
-            for _ in 0..<ServiceError.attemptsMax {
+            return try await store.transact { () -> FacadeResponse? in
                 let found: Found<PatientRecord> = try await store.read { view in
                     try PatientRecord.repeated(200, receipt, ifMatch: expected, in: view, store)
                         .map(Found.repeated)
@@ -34,18 +34,15 @@ extension DemographicsAPI {
                     let patient = try Self.patched(
                         record, expected, patch, Self.context(call, store))
                     var changes = ResourceStore.Changes()
-                    for each in record.superseded + [record.resource] {
-                        changes.require(each.record.key, at: each.record.modRevision)
-                    }
+                    changes.require(record.identity)
                     try changes.put(
                         .object(patient), type: "Patient", id: record.number, method: "PATCH")
                     receipt.add(to: &changes, id: record.number)
-                    guard let version = try await store.commit(changes) else { continue }
+                    guard let version = try await store.commit(changes) else { return nil }
                     return Self.warned(
                         PatientRecord.response(200, patient, version, .unrestricted), request)
                 }
             }
-            throw ServiceError.contended
         }
     }
 

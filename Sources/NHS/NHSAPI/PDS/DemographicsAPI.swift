@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import FHIRValidation
 import NHSRecords
@@ -35,7 +36,14 @@ struct DemographicsAPI: FHIRFacade {
         ) -> FacadeOperation {
             let resource = number.flatMap { NHSNumber.isValid($0) ? "Patient/\($0)" : nil }
             return FacadeOperation("pds-" + name, isWrite: isWrite, resource: resource) {
-                try prepare(try Self.call(request, modes: modes, number: number, isWrite: isWrite))
+                let call = try Self.call(request, modes: modes, number: number, isWrite: isWrite)
+                guard call.mode == .patient, let number, number != request.grant.patient else {
+                    return try prepare(call)
+                }
+                return { store, body in
+                    try await Self.requireOwn(number, request, store)
+                    return try await prepare(call)(store, body)
+                }
             }
         }
         switch (request.method, path.first, number, Array(path.dropFirst(2))) {
@@ -65,6 +73,20 @@ struct DemographicsAPI: FHIRFacade {
         ServiceError(error, invalid: .validationError).response(system: Self.codeSystem)
     }
 
+    /// It resolves the token's number, so the refusal says nothing about the other.
+    private static func requireOwn(
+        _ number: String, _ request: FacadeRequest, _ store: ResourceStore
+    ) async throws {
+        guard let own = request.grant.patient,
+            try await store.identity(of: own)?.numbers.contains(number) == true
+        else {
+            throw ServiceError(
+                .accessDenied,
+                "Patient access covers only the NHS number in the token's patient claim, and those merged with it"
+            )
+        }
+    }
+
     /// - Parameter modes: those that allow the operation, the widest first.
     private static func call(
         _ request: FacadeRequest, modes: [Mode], number: String?, isWrite: Bool
@@ -92,11 +114,6 @@ struct DemographicsAPI: FHIRFacade {
                     .invalidResourceID,
                     "\(quoted(number)) is not an NHS number: 10 digits, the last a valid check digit"
                 )
-            }
-            guard mode != .patient || request.grant.patient == number else {
-                throw ServiceError(
-                    .accessDenied,
-                    "Patient access covers only the NHS number in the token's patient claim")
             }
             try request.requireNoQuery(.additionalProperties)
         }

@@ -16,14 +16,14 @@ extension EventsAPI {
 
     /// - Parameter id: nil creates a subscription. An update keeps the position of its deliveries.
     static func write(
-        _ body: [UInt8], id: String?, _ request: FacadeRequest, _ store: ResourceStore
+        _ body: FacadeBody, id: String?, _ request: FacadeRequest, _ store: ResourceStore
     )
         async throws -> FacadeResponse
     {
         try store.requireLevelThree()
         let wanted = try EventSubscription(submitted: JSONValue(body: body, .badRequest), id: id)
         let name = id ?? store.newID()
-        for _ in 0..<ServiceError.attemptsMax {
+        return try await store.transact { () -> FacadeResponse? in
             let changes = try await store.read { view in
                 let stored = try id.map { try own($0, request, in: view) }
                 let others = try all(of: request, in: view).filter { $0.resource.key.id != name }
@@ -44,13 +44,12 @@ extension EventsAPI {
                     subscription: wanted.resource, id: name, by: request, replacing: stored)
                 return changes
             }
-            guard try await store.commit(changes) != nil else { continue }
+            guard try await store.commit(changes) != nil else { return nil }
             guard id == nil else { return FacadeResponse(204, .null) }
             return FacadeResponse(
                 201, ["id": .string(name)],
                 headers: ["Location": "\(request.base)/subscriptions/\(name)"])
         }
-        throw ServiceError.contended
     }
 
     static func read(_ id: String, _ request: FacadeRequest, _ store: ResourceStore) async throws
@@ -76,14 +75,14 @@ extension EventsAPI {
     static func delete(_ id: String, _ request: FacadeRequest, _ store: ResourceStore) async throws
         -> FacadeResponse
     {
-        for _ in 0..<ServiceError.attemptsMax {
+        try await store.transact { () -> FacadeResponse? in
             let record = try await store.read { try own(id, request, in: $0).resource.record }
             var changes = ResourceStore.Changes()
             changes.require(record.key, at: record.modRevision)
             changes.delete(record.key)
             if try await store.commit(changes) != nil { return FacadeResponse(204, .null) }
+            return nil
         }
-        throw ServiceError.contended
     }
 
     private static func shown(_ stored: FacadeSubscription, _ store: ResourceStore) -> JSONValue {

@@ -2,6 +2,7 @@ import AccessModel
 import Cryptography
 import FHIRCore
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import JSON
 import NHSRecords
@@ -95,33 +96,43 @@ struct EventsAPI: TopicProvider {
             throw FHIRFailure(422, .value, error.message, expression: "Subscription.criteria")
         }
         return SubscriptionTopic(type: "Patient", right: Self.right) { change, root in
-            try PatientEvent.all(
+            let own = PatientEvent.all(
                 id: change.id, previous: change.previous, written: change.written,
-                latest: change.latest
-            ).filter(wanted.contains).map { try Self.cloudEvent($0, of: change, root: root) }
+                latest: change.latest, restriction: change.patient?.restriction ?? .unrestricted)
+            let survivors = PatientEvent.survivorsAffected(
+                previous: change.previous, written: change.written, patient: change.patient
+            ).filter { $0 != change.id }
+            let events: [(PatientEvent, String)] =
+                own.map { ($0, change.id) } + survivors.map { (.recordChange, $0) }
+            return try events.filter { wanted.contains($0.0) }.map {
+                try Self.cloudEvent($0, about: $1, of: change, root: root)
+            }
         }
     }
 
     /// CloudEvents 1.0 in its JSON format. `versionid` is an extension attribute.
-    private static func cloudEvent(_ event: PatientEvent, of change: ResourceChange, root: String)
+    private static func cloudEvent(
+        _ event: PatientEvent, about number: String, of change: ResourceChange, root: String
+    )
         throws(CryptoError) -> JSONValue
     {
         [
-            "specversion": "1.0", "id": .string(try id(of: event, change)),
+            "specversion": "1.0", "id": .string(try id(of: event, about: number, change)),
             "source": .string(source), "type": .string(event.rawValue),
             "time": .string(Moment.instant(microseconds: change.timestamp.microseconds)),
-            "subject": .string(change.id),
-            "dataref": .string("\(root)\(DemographicsAPI.path)/Patient/\(change.id)"),
+            "subject": .string(number),
+            "dataref": .string("\(root)\(DemographicsAPI.path)/Patient/\(number)"),
             "versionid": .string("W/\"\(change.position.revision)\""),
         ]
     }
 
     /// A hash in the form of a version 4 UUID. The timestamp tells equal revisions of two clusters apart.
-    private static func id(of event: PatientEvent, _ change: ResourceChange) throws(CryptoError)
+    private static func id(of event: PatientEvent, about number: String, _ change: ResourceChange)
+        throws(CryptoError)
         -> String
     {
         let name =
-            "\(event.rawValue) \(change.id) \(change.position.revision) \(change.position.subRevision) "
+            "\(event.rawValue) \(number) \(change.position.revision) \(change.position.subRevision) "
             + "\(change.timestamp.microseconds)"
         var bytes = Array(try Crypto.sha256(Array(name.utf8)).prefix(16))
         bytes[6] = bytes[6] & 0x0F | 0x40

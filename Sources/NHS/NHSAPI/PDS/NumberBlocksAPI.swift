@@ -33,7 +33,7 @@ struct NumberBlocksAPI: FHIRFacade {
             }
             try request.requireNoQuery(.additionalProperties)
             return { store, body in
-                guard body.isEmpty else {
+                guard body.bytes.isEmpty else {
                     throw ServiceError(.invalidValue, "This request takes no body")
                 }
                 if let name = path.first {
@@ -57,14 +57,14 @@ struct NumberBlocksAPI: FHIRFacade {
     private static func change(_ name: String, isRetiring: Bool, _ store: ResourceStore)
         async throws
     {
-        for _ in 0..<ServiceError.attemptsMax {
+        try await store.transact { () -> Void? in
             let blocks = try await store.read { try NumberBlocks(in: $0) }
             let named = try NumberBlock(name: name, restoreMark: blocks.restoreMark)
             guard let block = try isRetiring ? retired(named, in: blocks) : added(named, to: blocks)
-            else { return }
-            if try await store.commit(blocks.saving(block)) != nil { return }
+            else { return () }
+            if try await store.commit(blocks.saving(block)) != nil { return () }
+            return nil
         }
-        throw ServiceError.contended
     }
 
     /// nil if there is nothing to write.

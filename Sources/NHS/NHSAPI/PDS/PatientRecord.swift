@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRSearch
 import FHIRServer
+import FHIRValidation
 import JSON
 import NHSRecords
 import Primitives
@@ -8,14 +9,11 @@ import RecordModel
 
 /// The record that an NHS number stands for: its own, or the one that has superseded it.
 struct PatientRecord: Sendable {
-    /// A longer chain of superseded records is taken for a cycle.
-    private static let linksMax = 10
-
     let resource: Resource
-    let confidentiality: Demographics.Confidentiality
-    /// The records that lead to it.
-    let superseded: [Resource]
+    let identity: PatientIdentity
 
+    /// The strictest of all the patient's records.
+    var confidentiality: Demographics.Confidentiality { identity.restriction }
     var number: String { resource.key.id }
     var version: Revision { resource.record.modRevision }
 
@@ -23,36 +21,25 @@ struct PatientRecord: Sendable {
 
     /// - Throws: 404 if there is no such record, or it has been invalidated.
     init(number: String, in view: SearchView) throws {
-        guard let first = try view.resource(Self.key(number)) else {
+        guard let identity = try view.patientRecords.identity(ofNumber: number),
+            let resource = try view.patientRecords.patient(identity.current)
+        else {
             throw ServiceError(.notFound, "No patient has the NHS number \(number)")
         }
-        try self.init(first, in: view)
-    }
-
-    init(_ first: Resource, in view: SearchView) throws {
-        var (current, passed) = (first, [Resource]())
-        while let number = try PatientView.successor(of: current.tree) {
-            passed.append(current)
-            guard passed.count <= Self.linksMax, let next = try view.resource(Self.key(number))
-            else {
-                throw ServiceError(
-                    .invalidated,
-                    "The record has been superseded, and its links lead to no other record")
-            }
-            current = next
-        }
-        (resource, confidentiality, superseded) = (
-            current, Demographics.Confidentiality(current.tree), passed
-        )
-        guard confidentiality != .invalidated else {
+        guard identity.currentNumber != nil else {
             throw ServiceError(
-                .invalidated, "The record has been invalidated, and no other has superseded it")
+                .invalidated,
+                "The record has been invalidated, and no valid record with an NHS number has superseded it"
+            )
         }
+        (self.resource, self.identity) = (resource, identity)
     }
 
     /// nil in place of the 404.
     static func surviving(_ first: Resource, in view: SearchView) throws -> PatientRecord? {
-        do { return try PatientRecord(first, in: view) } catch is ServiceError { return nil }
+        do { return try PatientRecord(number: first.key.id, in: view) } catch is ServiceError {
+            return nil
+        }
     }
 
     /// The response to a read or a write.
@@ -82,7 +69,9 @@ struct PatientRecord: Sendable {
     {
         guard let (number, version) = try receipt.outcome(in: view) else { return nil }
         let present = try PatientRecord(number: number, in: view)
-        guard (present.superseded.first ?? present.resource).record.createRevision <= version else {
+        guard let own = try view.patientRecords.patient(number),
+            own.record.createRevision <= version
+        else {
             throw ServiceError(
                 .notFound, "The request was applied, but the patient has been deleted since")
         }
@@ -97,11 +86,8 @@ struct PatientRecord: Sendable {
                 .notFound, "The request was applied, but the version that it wrote has been erased")
         }
         store.noteRead(written)
-        let labels =
-            present.superseded.map { Demographics.Confidentiality($0.tree) } + [
-                present.confidentiality
-            ]
+        let label = max(Demographics.Confidentiality(own.tree), present.confidentiality)
         return response(
-            status, written.tree, version, min(labels.max() ?? .veryRestricted, .veryRestricted))
+            status, written.tree, version, min(label, .veryRestricted))
     }
 }

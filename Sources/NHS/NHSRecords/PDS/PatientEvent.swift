@@ -35,8 +35,10 @@ package enum PatientEvent: String, CaseIterable, Sendable {
     ///   - previous: nil for a new patient.
     ///   - written: nil for a deletion.
     ///   - latest: the record now. A restriction since the write applies to its events too.
+    ///   - restriction: the strictest of the records that are now merged with it.
     package static func all(
-        id: String, previous: JSONObject?, written: JSONObject?, latest: JSONObject?
+        id: String, previous: JSONObject?, written: JSONObject?, latest: JSONObject?,
+        restriction: Demographics.Confidentiality = .unrestricted
     ) -> [PatientEvent] {
         guard NHSNumber.isValid(id) else { return [] }
         guard let written else { return [.recordChange] }
@@ -46,8 +48,8 @@ package enum PatientEvent: String, CaseIterable, Sendable {
         }
 
         let label = max(
-            Demographics.Confidentiality(written),
-            latest.map(Demographics.Confidentiality.init) ?? .unrestricted)
+            restriction, Demographics.Confidentiality(written),
+            latest.map { Demographics.Confidentiality($0) } ?? .unrestricted)
         let new = PatientView.resource(written, version: 0, confidentiality: label)
         let old: JSONValue? = previous.flatMap {
             guard before == .current else { return nil }
@@ -63,6 +65,24 @@ package enum PatientEvent: String, CaseIterable, Sendable {
         return events
     }
 
+    /// The other NHS numbers whose restriction a write of a merged record may have changed.
+    ///
+    /// - Parameter patient: the written record's identity now.
+    package static func survivorsAffected(
+        previous: JSONObject?, written: JSONObject?, patient: PatientIdentity?
+    ) -> [String] {
+        func passedOn(by record: JSONObject?) -> [String: Demographics.Confidentiality] {
+            guard let record, let next = PatientIdentity.successor(of: record) else { return [:] }
+            let label = Demographics.Confidentiality(restrictionOf: record)
+            guard label != .unrestricted else { return [:] }
+            guard let patient, patient.ids.contains(next) else { return [next: label] }
+            return patient.isInvalidated ? [:] : [patient.current: label]
+        }
+        let (old, new) = (passedOn(by: previous), passedOn(by: written))
+        return old == new
+            ? [] : Set(old.keys).union(new.keys).filter { NHSNumber.isValid($0) }.sorted()
+    }
+
     private static func practice(in view: JSONValue?) -> JSONValue? {
         view?.items("generalPractitioner").first?["identifier"]?["value"]
     }
@@ -70,6 +90,10 @@ package enum PatientEvent: String, CaseIterable, Sendable {
     /// The date of death, and whether its notification is informal or formal.
     private static func death(in view: JSONValue?) -> [String?] {
         let status = view?.part(PatientShapes.deathNotification)?.part("deathNotificationStatus")
-        return [view?["deceasedDateTime"]?.string, status?["valueCodeableConcept"]?.firstCode]
+        let undated: String? = view?["deceasedBoolean"] == true ? "undated" : nil
+        return [
+            view?["deceasedDateTime"]?.string ?? undated,
+            status?["valueCodeableConcept"]?.firstCode,
+        ]
     }
 }

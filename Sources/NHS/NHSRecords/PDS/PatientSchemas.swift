@@ -14,6 +14,7 @@ package enum PatientSchemas {
                 "birthDate": .pattern("^[0-9]{4}(-[0-9]{2}){0,2}$"),
                 "multipleBirthInteger": PatientShapes.birthOrder.responseSchema,
                 "deceasedDateTime": Shape.dateTime.responseSchema,
+                "deceasedBoolean": Schema.boolean.described("True for a death without a date"),
                 "address": list(.address, "Address"), "telecom": list(.telecom, "Telecom"),
                 "contact": list(.contact, "Contact"),
                 "generalPractitioner": list(.generalPractitioner, "Organisation"),

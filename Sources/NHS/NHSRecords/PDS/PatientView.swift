@@ -51,6 +51,9 @@ package enum PatientView {
             PatientShapes.birthOrder.pruned)
         view["deceasedDateTime"] = stored["deceasedDateTime"]?.string.flatMap(inUTC).map(
             JSONValue.string)
+        if view["deceasedDateTime"] == nil, PatientIdentity.isDead(stored) {
+            view["deceasedBoolean"] = true
+        }
         if isOpen {
             add(.address) { detail == .retrieval || $0["use"] == "home" }
             add(.telecom, where: isCurrent)

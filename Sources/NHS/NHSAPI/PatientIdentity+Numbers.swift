@@ -1,0 +1,22 @@
+import FHIRSearch
+import FHIRValidation
+import NHSRecords
+
+extension PatientIdentity {
+    /// nil if the record is invalidated, or has been replaced by a Patient outside PDS.
+    var currentNumber: String? { !isInvalidated && NHSNumber.isValid(current) ? current : nil }
+
+    /// Refuses a write under a number that is no longer the patient's.
+    func requireCurrent(_ number: String, else code: ServiceError.Code) throws(ServiceError) {
+        guard let currentNumber else {
+            throw ServiceError(
+                code, "The NHS number \(number) has been invalidated. Trace the patient in PDS")
+        }
+        guard currentNumber == number else {
+            throw ServiceError(
+                code,
+                "The NHS number \(number) has been superseded by \(currentNumber). Write a new record under that number"
+            )
+        }
+    }
+}
