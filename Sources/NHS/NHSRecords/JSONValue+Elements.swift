@@ -5,7 +5,9 @@ extension JSONValue {
     package func items(_ name: String) -> [JSONValue] { self[name]?.array ?? [] }
 
     /// The first extension with the URL.
-    func part(_ url: String) -> JSONValue? { items("extension").first { $0["url"]?.string == url } }
+    package func part(_ url: String) -> JSONValue? {
+        items("extension").first { $0["url"]?.string == url }
+    }
 
     /// The code of a CodeableConcept's first coding.
     var firstCode: String? { items("coding").first?["code"]?.string }

@@ -112,8 +112,10 @@ struct PolicyCheck: Sendable {
         if !mayBeMessage { facts.service = try owner(of: filing, in: view) }
         guard !people.isEmpty || facts.service != nil || mayBeMessage else { return facts }
         let isPatient = filing.type == "Patient"
-        let numbers = Set(people.flatMap(PatientMentions.numbers)).union(
-            isPatient ? [] : filing.mentions.numbers)
+        // Only a later version may say who the person is.
+        let versions = [filing] + (latest.map { [Filing($0.tree)] } ?? [])
+        let numbers = Set(versions.flatMap(\.people).flatMap(PatientMentions.numbers)).union(
+            isPatient ? [] : versions.flatMap(\.mentions.numbers))
         var labels = people.map { Demographics.Confidentiality(restrictionOf: $0) }
         if Filing.personTypes.contains(filing.type) { labels.append(facts.label) }
         // An invalidation may have replaced the label `R`.
@@ -124,7 +126,8 @@ struct PolicyCheck: Sendable {
         }
         labels.append(
             try view.patientRecords.restriction(
-                ids: isPatient ? [filing.id] : filing.mentions.ids, numbers: numbers))
+                ids: isPatient ? [filing.id] : Set(versions.flatMap(\.mentions.ids)),
+                numbers: numbers))
         facts.restriction = labels.max() ?? .unrestricted
         if mayBeMessage, facts.restriction != .unrestricted {
             facts.service = try owner(of: filing, in: view)
@@ -135,12 +138,9 @@ struct PolicyCheck: Sendable {
 
     /// Under any of the patient's numbers. A Consent that cannot be read counts as a refusal.
     private func isOptedOut(_ number: String, in view: SearchView) throws -> Bool {
-        try (view.patientRecords.identity(ofNumber: number)?.numbers ?? [number]).map { number in
-            let key = KeptResource.key("Consent", SummarySubject.resourceID(number))
-            guard let record = try view.lastVersion(of: key)?.content else { return false }
-            return (try? SummaryPermission(consent: JSONParser.parse(record.value), of: number))
-                != .ask
-        }.contains(true)
+        let numbers = try view.patientRecords.identity(ofNumber: number)?.numbers ?? [number]
+        let consents = try SummaryConsents(of: numbers, in: view)
+        return (try? consents.permission()) != .ask
     }
 }
 
@@ -182,13 +182,18 @@ extension Database {
     /// For a service's response: the content, with the people in it redacted if the patient is restricted. Like PDS, it
     /// does so for administrators too, and with authentication off.
     package func shown(_ json: JSONValue, of patient: PatientIdentity?) -> JSONValue {
-        guard let level = patient?.restriction, level != .unrestricted else { return json }
+        restriction(of: patient).map { Redaction.apply(to: json, $0) } ?? json
+    }
+
+    /// The restriction that `shown` applies; nil if there is none. It notes an override for the audit log.
+    package func restriction(of patient: PatientIdentity?) -> Demographics.Confidentiality? {
+        guard let level = patient?.restriction, level != .unrestricted else { return nil }
         var caller = access.policy
         (caller.kind, caller.mode) = (.system, caller.mode == .off ? .enforced : caller.mode)
         guard RecordPolicy.decide(caller, .read, .init(restriction: level)) == .allow else {
-            return Redaction.apply(to: json, level)
+            return level
         }
         audit?.review?.noteRead(breaking: [.restriction])
-        return json
+        return nil
     }
 }

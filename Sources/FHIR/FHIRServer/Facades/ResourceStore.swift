@@ -36,6 +36,17 @@ package struct ResourceStore: Sendable {
             writes.resources.append(kept)
         }
 
+        /// Updates a resource if it is unchanged since it was read. It keeps its `meta`.
+        package mutating func replace(_ old: Resource, with resource: JSONValue) throws(FHIRFailure)
+        {
+            var tree = try KeptResource.checked(resource, type: old.key.type)
+            // With a version in `meta`, the labels are taken from here, and not read again.
+            tree["meta"] = old.rendered["meta"]
+            require(old.record.key, at: old.record.modRevision)
+            try put(.object(tree), type: old.key.type, id: old.key.id, method: "PUT")
+            writes.replaced[old.record.key] = old
+        }
+
         package mutating func delete(_ key: Bytes) { writes.deletions.append(key) }
 
         /// Writes a record that is not a resource. Its key must start with `$`.
@@ -99,10 +110,13 @@ package struct ResourceStore: Sendable {
     /// Runs `body` on the newest state, after one read-index round. It may be run twice.
     ///
     /// - Throws: what `body` throws, with the errors of the search and the store as `FHIRFailure`.
-    package func read<Value: Sendable>(_ body: @escaping @Sendable (SearchView) throws -> Value)
+    package func read<Value: Sendable>(
+        hints: ReadHints = ReadHints(), _ body: @escaping @Sendable (SearchView) throws -> Value
+    )
         async throws -> Value
     {
-        try await service.db.withView(base: base) { view -> Result<Value, any Error> in
+        try await service.db.withView(base: base, hints: hints) {
+            view -> Result<Value, any Error> in
             do {
                 return .success(try body(view))
             } catch  where !(error is SearchError || error is RecordReadFailure) {
@@ -125,6 +139,8 @@ package struct ResourceStore: Sendable {
             SearchsetRequest(.type(type), items, base: base, service.limits))
         return (found.matches, found.next)
     }
+
+    package var clusterLevel: ClusterLevel { service.db.clusterLevel }
 
     /// For an API that members of release 0.2.0 lack: they would answer its forwarded requests with 404.
     package func requireLevelThree() throws(FHIRFailure) {
@@ -150,6 +166,8 @@ package struct ResourceStore: Sendable {
     /// Notes for the audit log that the response discloses a resource.
     package func noteRead(_ resource: Resource) { service.audit?.noteRead(resource) }
 
+    package func noteRead(_ record: Record) { service.audit?.noteRead(record) }
+
     /// Patient data that a service is about to disclose, without the fields that the record policy hides from its caller.
     package func shown(_ json: JSONValue, of patient: PatientIdentity?) -> JSONValue {
         caller.shown(json, of: patient)
@@ -158,6 +176,18 @@ package struct ResourceStore: Sendable {
     /// What PDS knows of a number; nil if it does not hold it. In a view, use `PatientRecords.identity(ofNumber:)`.
     package func identity(of number: String) async throws(FHIRFailure) -> PatientIdentity? {
         try await service.db.identity(of: number)
+    }
+
+    /// Whether `shown` redacts. A service then also leaves out its own fields that could locate the patient.
+    package func hidesLocation(of patient: PatientIdentity?) -> Bool {
+        caller.restriction(of: patient) != nil
+    }
+
+    /// Needs cluster level 4.
+    package func nominations(of pharmacy: String, after cursor: String?) async throws(FHIRFailure)
+        -> Nominations
+    {
+        try await service.db.nominations(of: pharmacy, after: cursor)
     }
 
     /// `Database.transact`, which passes on the errors of the attempt as they are.

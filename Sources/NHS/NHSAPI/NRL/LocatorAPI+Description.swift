@@ -40,7 +40,9 @@ extension LocatorAPI {
 
     private var reads: [APIDescription.Operation] {
         let found = APIDescription.Response(
-            200, "The pointers, the latest first", .bundle("searchset", of: Pointer.schema))
+            200,
+            "The pointers under the patient's current and former NHS numbers, the latest first",
+            .bundle("searchset", of: Pointer.schema))
         let level: APIDescription.Errors = side == .producer ? [403: [.accessDeniedLevel]] : [:]
         let body = Schema.object(
             members: filters.map { ($0.name, $0.schema.described($0.text)) },
@@ -71,7 +73,9 @@ extension LocatorAPI {
         return [
             .init(
                 id: "createPointer", route: "POST /DocumentReference",
-                summary: "Create a pointer, and delete those that it replaces", scopes: scopes,
+                summary:
+                    "Create a pointer under a current NHS number, and delete those that it replaces",
+                scopes: scopes,
                 body: Pointer.schema, responses: [created],
                 errors: errors.merging([403: [.accessDeniedLevel]], uniquingKeysWith: +)),
             .init(

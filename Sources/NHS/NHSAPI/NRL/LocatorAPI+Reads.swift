@@ -15,13 +15,17 @@ extension LocatorAPI {
     func read(_ id: String, _ call: Call) throws -> FacadeOperation.Handler {
         if side == .producer { try call.requireOwn(id) }
         return { store, _ in
-            guard let (pointer, resource) = try await store.read({ try Self.pointer(id, in: $0) })
-            else {
-                throw Self.notFound(id)
+            let (pointer, resource, patient) = try await store.read { view in
+                guard let (pointer, resource) = try Self.pointer(id, in: view) else {
+                    throw Self.notFound(id)
+                }
+                try call.require(type: pointer.type)
+                return (
+                    pointer, resource, try view.patientRecords.identity(ofNumber: pointer.subject)
+                )
             }
-            try call.require(type: pointer.type)
             store.noteRead(resource)
-            return FacadeResponse(200, pointer.shown)
+            return FacadeResponse(200, store.shown(pointer.shown, of: patient))
         }
     }
 
@@ -35,12 +39,18 @@ extension LocatorAPI {
                     : request.query, side: side,
                 code: side == .consumer && !isPost ? .invalidParameter : .badRequest)
             for type in query.types ?? [] { try call.require(type: type) }
-            let found = try await store.read { try pointers(query, call, in: $0) }
+            let (found, patient) = try await store.read { view in
+                let patient = try view.patientRecords.identity(ofNumber: query.subject)
+                return (
+                    try pointers(query, of: patient?.numbers ?? [query.subject], call, in: view),
+                    patient
+                )
+            }
             for each in found { store.noteRead(each.resource) }
             let entries = found.reversed().map { pointer, resource -> JSONValue in
                 [
                     "fullUrl": .string("\(request.base)/DocumentReference/\(resource.key.id)"),
-                    "resource": pointer.shown,
+                    "resource": store.shown(pointer.shown, of: patient),
                 ]
             }
             let link: JSONValue = [
@@ -57,9 +67,12 @@ extension LocatorAPI {
     }
 
     /// In the order in which they were last written.
-    private func pointers(_ query: PointerQuery, _ call: Call, in view: SearchView) throws -> [(
+    private func pointers(
+        _ query: PointerQuery, of numbers: [String], _ call: Call, in view: SearchView
+    ) throws -> [(
         pointer: Pointer, resource: Resource
     )] {
+        // The first also finds the numbers that are merged with this one.
         let criteria = try [
             ("subject:identifier", "\(NHSNumber.system)|\(query.subject)"),
             ("_tag", "\(Pointer.tag.system)|\(Pointer.tag.code)"),
@@ -67,7 +80,8 @@ extension LocatorAPI {
         var (found, bytes) = ([(pointer: Pointer, resource: Resource)](), 0)
         for hit in try view.findAll("DocumentReference", criteria) {
             let resource = try hit.resource(in: view)
-            guard let pointer = Pointer(stored: resource.rendered), query.matches(pointer),
+            guard let pointer = Pointer(stored: resource.rendered),
+                query.matches(pointer, numbers: numbers),
                 call.types?.contains(pointer.type) != false,
                 side == .consumer || pointer.custodian == call.organisation
             else { continue }
@@ -80,6 +94,8 @@ extension LocatorAPI {
                 )
             }
         }
-        return found
+        // Positions have an order only within a partition.
+        return numbers.count == 1
+            ? found : found.sorted { $0.resource.record.timestamp < $1.resource.record.timestamp }
     }
 }

@@ -6,7 +6,7 @@ import NHSRecords
 import RecordModel
 
 extension LocatorAPI {
-    /// Creates a pointer, and deletes those that it supersedes in the same log entry.
+    /// Creates a pointer, and deletes those that it supersedes.
     func create(_ call: Call) throws -> FacadeOperation.Handler {
         { store, bytes in
             let body = try JSONValue(body: bytes, .notWellFormed)
@@ -18,23 +18,32 @@ extension LocatorAPI {
             let receipts = try PointerReceipts(call, body: body)
             let id = store.newID(prefix: "\(call.organisation)-", for: pointer.subject)
             let resource = pointer.created(id: id, date: Moment.instant(microseconds: store.now))
-            for _ in 0..<ServiceError.attemptsMax {
-                let (earlier, prepared) = try await store.read {
-                    view -> (String?, ResourceStore.Changes) in
+            return try await store.transact { () -> FacadeResponse? in
+                let (earlier, prepared, replaced) = try await store.read {
+                    view -> (String?, ResourceStore.Changes, Supersession) in
+                    let patient = try view.patientRecords.identity(ofNumber: pointer.subject)
                     if let earlier = try receipts.earlierID(of: pointer, in: view) {
-                        return (earlier, .init())
+                        return (
+                            earlier, .init(),
+                            try Supersession(leftBy: pointer, of: patient, in: view)
+                        )
                     }
-                    var changes = try Self.superseding(pointer, in: view)
+                    try patient?.requireCurrent(pointer.subject, else: .unprocessable)
+                    var changes = ResourceStore.Changes()
+                    changes.require(patient)
                     try receipts.add(to: &changes, id: id, in: view)
-                    return (nil, changes)
+                    return (nil, changes, try Supersession(by: pointer, of: patient, in: view))
                 }
-                if let earlier { return Self.created(earlier, pointer, call) }
+                if let earlier {
+                    try await replaced.finish(in: store)
+                    return Self.created(earlier, pointer, call)
+                }
                 var changes = prepared
                 changes.require(Self.key(id), at: nil)
                 try changes.put(resource, type: "DocumentReference", id: id, method: "POST")
-                if try await store.commit(changes) != nil { return Self.created(id, pointer, call) }
+                return try await replaced.commit(with: changes, in: store)
+                    ? Self.created(id, pointer, call) : nil
             }
-            throw ServiceError.contended
         }
     }
 
@@ -46,14 +55,18 @@ extension LocatorAPI {
             guard pointer.id == id else {
                 throw ServiceError(.badRequest, "The pointer's id must be the one in the URL")
             }
-            for _ in 0..<ServiceError.attemptsMax {
-                guard
-                    let (previous, stored) = try await store.read({ try Self.pointer(id, in: $0) })
-                else {
-                    throw Self.notFound(id)
+            return try await store.transact { () -> FacadeResponse? in
+                let (found, patient) = try await store.read { view in
+                    (
+                        try Self.pointer(id, in: view),
+                        try view.patientRecords.identity(ofNumber: pointer.subject)
+                    )
                 }
+                guard let (previous, stored) = found else { throw Self.notFound(id) }
                 try call.require(type: previous.type)
+                try patient?.requireCurrent(pointer.subject, else: .unprocessable)
                 var changes = ResourceStore.Changes()
+                changes.require(patient)
                 changes.require(Self.key(id), at: stored.record.modRevision)
                 try changes.put(
                     try pointer.replacing(previous), type: "DocumentReference", id: id,
@@ -63,8 +76,8 @@ extension LocatorAPI {
                         200,
                         Self.outcome("NRLF-SuccessCode", "RESOURCE_UPDATED", "Resource updated"))
                 }
+                return nil
             }
-            throw ServiceError.contended
         }
     }
 
@@ -74,7 +87,7 @@ extension LocatorAPI {
         return { store, _ in
             let done = FacadeResponse(
                 200, Self.outcome("NRLF-SuccessCode", "RESOURCE_REMOVED", "Resource removed"))
-            for _ in 0..<ServiceError.attemptsMax {
+            return try await store.transact { () -> FacadeResponse? in
                 guard let (pointer, stored) = try await store.read({ try Self.pointer(id, in: $0) })
                 else { return done }
                 try call.require(type: pointer.type)
@@ -82,8 +95,8 @@ extension LocatorAPI {
                 changes.require(Self.key(id), at: stored.record.modRevision)
                 changes.delete(Self.key(id))
                 if try await store.commit(changes) != nil { return done }
+                return nil
             }
-            throw ServiceError.contended
         }
     }
 
@@ -97,22 +110,6 @@ extension LocatorAPI {
         }
         try call.require(type: pointer.type)
         return pointer
-    }
-
-    private static func superseding(_ pointer: Pointer, in view: SearchView) throws
-        -> ResourceStore.Changes
-    {
-        var changes = ResourceStore.Changes()
-        for id in pointer.superseded {
-            guard let (old, stored) = try Self.pointer(id, in: view) else { throw notFound(id) }
-            guard old.subject == pointer.subject, old.type == pointer.type else {
-                throw ServiceError(
-                    .unprocessable, "The superseded pointer \(id) has another subject or type")
-            }
-            changes.require(key(id), at: stored.record.modRevision)
-            changes.delete(key(id))
-        }
-        return changes
     }
 
     private static func created(_ id: String, _ pointer: Pointer, _ call: Call) -> FacadeResponse {

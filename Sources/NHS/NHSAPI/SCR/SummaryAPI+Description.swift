@@ -42,7 +42,8 @@ extension SummaryAPI {
             ],
             responses: [
                 .init(
-                    200, "The entries as they were uploaded, or none if the UUID is not the latest",
+                    200,
+                    "The entries as they were uploaded, with those of merged records, or none if the UUID is not the latest",
                     .bundle(
                         "searchset",
                         of: .object(["resourceType": .string], required: ["resourceType"])))
@@ -66,10 +67,12 @@ extension SummaryAPI {
         }
         return [
             post(
-                "upload-scr", "/Bundle", "Replace the latest summary", uploaders, Summary.schema,
+                "upload-scr", "/Bundle", "Replace the latest summary, under the current NHS number",
+                uploaders, Summary.schema,
                 errors: [.versionMismatch]),
             post(
-                "acs", "/$setPermission", "Set the patient's permission", permissionSetters,
+                "acs", "/$setPermission", "Set the patient's permission, for all their NHS numbers",
+                permissionSetters,
                 SummaryPermission.schema),
             post("alert", "/AuditEvent", "Send a privacy alert", alerters, PrivacyAlert.schema),
         ]

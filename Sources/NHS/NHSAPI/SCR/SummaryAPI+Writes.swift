@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import JSON
@@ -14,17 +15,15 @@ extension SummaryAPI {
                 identity: ["scr-summary", number, summary.id.lowercased()], content: [])
             let write = try SummaryWrite(request, number: number, body: summary.bundle)
             try await write.applyOnce(to: store) {
-                let (record, isSplit, isDuplicate) = try await store.read { view in
-                    let record = try SummaryRecord(number: number, in: view)
-                    return (
-                        record, try record.isSplit(in: view), try firstUse.outcome(in: view) != nil
+                let (record, isDuplicate) = try await store.read { view in
+                    (
+                        try SummaryRecord(number: number, in: view),
+                        try firstUse.outcome(in: view) != nil
                     )
                 }
-                try summary.admit(
-                    latest: record.latest()?.id, permission: record.permission(),
-                    isDuplicate: isDuplicate)
                 var changes = try record.storing(
-                    summary, date: Moment.instant(microseconds: store.now), isSplit: isSplit)
+                    summary, isDuplicate: isDuplicate, date: Moment.instant(microseconds: store.now)
+                )
                 let id = SummarySubject.resourceID(number)
                 firstUse.add(to: &changes, id: id)
                 return (changes, id)
@@ -33,21 +32,50 @@ extension SummaryAPI {
         }
     }
 
-    /// It depends on nothing that is stored, so a withdrawal never loses to an upload.
+    /// Its writes have no conditions, so an opt-out never loses to an upload. The named number's goes last with the
+    /// receipt, so a repeated request completes the others.
     func setPermission(_ request: FacadeRequest) throws -> FacadeOperation.Handler {
         { store, bytes in
             let body = try JSONValue(body: bytes, .notWellFormed)
             let (number, permission) = try SummaryPermission.requested(in: body)
+            var warning: String?
             try await SummaryWrite(request, number: number, body: body).applyOnce(to: store) {
-                let consent = permission.consent(
-                    of: number, date: Moment.instant(microseconds: store.now))
-                var changes = ResourceStore.Changes()
-                let id = SummarySubject.resourceID(number)
-                try changes.put(consent, type: "Consent", id: id, method: "PUT")
-                return (changes, id)
+                let date = Moment.instant(microseconds: store.now)
+                do { try await Self.spread(permission, from: number, date: date, store) } catch let
+                    failure as FHIRFailure where permission == .no
+                {
+                    warning =
+                        "The opt-out is in force, but could not be copied to any NHS numbers that are merged with this one. Send it again with a new X-Request-ID. Cause: \(failure.diagnostics)"
+                }
+                return (
+                    try Self.storing(permission.consent(of: number, date: date), under: number),
+                    SummarySubject.resourceID(number)
+                )
             }
-            return Self.created("Permission successfully updated")
+            return Self.created("Permission successfully updated", warning: warning)
         }
+    }
+
+    /// One commit for each of the patient's other numbers.
+    private static func spread(
+        _ permission: SummaryPermission, from number: String, date: String, _ store: ResourceStore
+    ) async throws {
+        guard let numbers = try await store.identity(of: number)?.numbers, numbers.count > 1 else {
+            return
+        }
+        let consents = try await store.read { try SummaryConsents(of: numbers, in: $0) }
+        for (other, consent) in consents.spreading(permission, from: number, date: date) {
+            _ = try await store.transact { try await store.commit(storing(consent, under: other)) }
+        }
+    }
+
+    private static func storing(_ consent: JSONValue, under number: String) throws
+        -> ResourceStore.Changes
+    {
+        var changes = ResourceStore.Changes()
+        try changes.put(
+            consent, type: "Consent", id: SummarySubject.resourceID(number), method: "PUT")
+        return changes
     }
 
     func alert(_ request: FacadeRequest) throws -> FacadeOperation.Handler {
@@ -64,10 +92,16 @@ extension SummaryAPI {
         }
     }
 
-    private static func created(_ text: String) -> FacadeResponse {
+    private static func created(_ text: String, warning: String? = nil) -> FacadeResponse {
         let issue: JSONValue = [
             "severity": "information", "code": "informational", "details": ["text": .string(text)],
         ]
-        return FacadeResponse(201, ["resourceType": "OperationOutcome", "issue": [issue]])
+        var issues = [issue]
+        if let warning {
+            issues.append([
+                "severity": "warning", "code": "incomplete", "details": ["text": .string(warning)],
+            ])
+        }
+        return FacadeResponse(201, ["resourceType": "OperationOutcome", "issue": .array(issues)])
     }
 }

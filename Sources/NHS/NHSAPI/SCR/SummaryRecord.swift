@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import JSON
@@ -5,54 +6,68 @@ import NHSRecords
 import Primitives
 import RecordModel
 
-/// A patient's stored summary and consent, as of one read.
+/// The summaries and consents under all of a patient's NHS numbers, as of one read.
 struct SummaryRecord: Sendable {
+    /// nil if PDS does not hold the number.
+    let patient: PatientIdentity?
+    /// The current one.
     let number: String
-    let document: Resource?
-    let consent: Resource?
+    let consents: SummaryConsents
+    /// By NHS number.
+    private(set) var documents: [String: Resource] = [:]
 
     init(number: String, in view: SearchView) throws {
-        self.number = number
-        document = try view.resource(Self.key("DocumentReference", number))
-        consent = try view.resource(Self.key("Consent", number))
+        patient = try view.patientRecords.identity(ofNumber: number)
+        self.number = patient?.currentNumber ?? number
+        let numbers = patient?.numbers ?? [number]
+        consents = try SummaryConsents(of: numbers, in: view)
+        for each in numbers {
+            documents[each] = try view.resource(SummarySubject.key("DocumentReference", each))
+        }
     }
 
-    func permission() throws(ServiceError) -> SummaryPermission {
-        try SummaryPermission(consent: consent.map { .object($0.tree) }, of: number)
+    /// The summaries that no upload has replaced. The first counts as the latest: the current number's, or else the newest.
+    func summaries() throws -> [SummaryDocument] {
+        let all = try stored()
+        return all.filter { summary in !all.contains { $0.replaces(summary) } }
     }
 
-    func latest() throws(ServiceError) -> SummaryDocument? {
-        guard let document else { return nil }
-        return try SummaryDocument(stored: .object(document.tree), of: number)
-    }
-
-    /// Whether a partitioned base has bound the two keys to different partitions, or only one of them.
-    func isSplit(in view: SearchView) throws -> Bool {
-        try view.location(of: Self.key("DocumentReference", number))?.partition
-            != view.location(of: Self.key("Consent", number))?.partition
-    }
-
-    /// Changes that store a summary, and apply only while the latest summary and the consent are still these.
-    func storing(_ summary: Summary, date: String, isSplit: Bool) throws -> ResourceStore.Changes {
+    /// Changes that store an upload, and apply only while the latest summary and the consent are still these. An opt-out
+    /// under a former number writes the current number's Consent too.
+    func storing(_ summary: Summary, isDuplicate: Bool, date: String) throws
+        -> ResourceStore.Changes
+    {
+        try patient?.requireCurrent(summary.nhsNumber, else: .invalidValue)
+        let shown = try summaries()
+        try summary.admit(
+            latest: shown.first?.id, merged: shown.dropFirst().map(\.id),
+            permission: consents.permission(), isDuplicate: isDuplicate)
+        let remaining = shown.filter { !summary.replaces($0.id) }.map(\.nhsNumber) + [number]
+        let replaced = try stored().filter { !remaining.contains($0.nhsNumber) }
         var changes = ResourceStore.Changes()
-        let id = SummarySubject.resourceID(number)
-        changes.require(Self.key("DocumentReference", number), at: document?.record.modRevision)
-        changes.require(Self.key("Consent", number), at: consent?.record.modRevision)
+        changes.require(patient)
+        changes.require(
+            SummarySubject.key("DocumentReference", number),
+            at: documents[number]?.record.modRevision)
+        changes.require(
+            SummarySubject.key("Consent", number), at: consents.records[number]?.modRevision)
         try changes.put(
-            SummaryDocument.resource(for: summary, date: date), type: "DocumentReference", id: id,
-            method: "PUT")
-        // A partitioned base drops a compare on a key that is unbound or in another partition. Writing the Consent binds
-        // it to the summary's partition, or fails the commit.
-        if consent == nil || isSplit {
-            let content =
-                consent.map { .object($0.tree) }
-                ?? SummaryPermission.ask.consent(of: number, date: nil)
-            try changes.put(content, type: "Consent", id: id, method: "PUT")
+            SummaryDocument.resource(for: summary, date: date, replacing: replaced),
+            type: "DocumentReference", id: SummarySubject.resourceID(number), method: "PUT")
+        if consents.records[number] == nil {
+            try changes.put(
+                SummaryPermission.ask.consent(of: number, date: nil), type: "Consent",
+                id: SummarySubject.resourceID(number), method: "PUT")
         }
         return changes
     }
 
-    private static func key(_ type: String, _ number: String) -> Bytes {
-        Bytes("\(type)/\(SummarySubject.resourceID(number))".utf8)
+    private func stored() throws -> [SummaryDocument] {
+        func rank(_ each: (key: String, value: Resource)) -> (Int, HybridTimestamp, String) {
+            (each.key == number ? 1 : 0, each.value.record.timestamp, each.key)
+        }
+        return try documents.sorted { rank($0) > rank($1) }.map {
+            try SummaryDocument(stored: .object($1.tree), of: $0)
+        }
     }
 }

@@ -24,18 +24,18 @@ struct SummaryWrite: Sendable {
         _ decide: () async throws -> (changes: ResourceStore.Changes, id: String)
     ) async throws {
         store.noteWrite(nhsNumber: number)
-        for _ in 0..<ServiceError.attemptsMax {
-            if try await isApplied(in: store) { return }
+        try await store.transact { () -> Void? in
+            if try await isApplied(in: store) { return () }
             var decision: (changes: ResourceStore.Changes, id: String)
             do { decision = try await decide() } catch let refusal as ServiceError {
                 // A copy of the request may have committed since the receipt was read.
-                if try await isApplied(in: store) { return }
+                if try await isApplied(in: store) { return () }
                 throw refusal
             }
             receipt?.add(to: &decision.changes, id: decision.id)
-            if try await store.commit(decision.changes) != nil { return }
+            if try await store.commit(decision.changes) != nil { return () }
+            return nil
         }
-        throw ServiceError.contended
     }
 
     private func isApplied(in store: ResourceStore) async throws -> Bool {

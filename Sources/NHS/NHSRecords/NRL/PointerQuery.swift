@@ -107,8 +107,9 @@ package struct PointerQuery: Sendable {
         return parts.joined(separator: "&")
     }
 
-    package func matches(_ pointer: Pointer) -> Bool {
-        pointer.subject == subject && types?.contains(pointer.type) != false
+    /// - Parameter numbers: the subject's current and former NHS numbers.
+    package func matches(_ pointer: Pointer, numbers: [String]) -> Bool {
+        numbers.contains(pointer.subject) && types?.contains(pointer.type) != false
             && categories?.contains(pointer.category) != false
             && custodians?.contains(pointer.custodian) != false
     }

@@ -10,8 +10,8 @@ package struct Summary: Sendable {
     /// The Composition's identifier, as it was sent. Compare it with `isNamed`.
     package let id: String
     package let nhsNumber: String
-    /// The UUID of the summary that it replaces.
-    package let replaced: String?
+    /// The UUIDs of the summaries that it replaces.
+    package let replaced: [String]
 
     static let typeCode = "196981000000101"
     static let snomed = "http://snomed.info/sct"
@@ -46,11 +46,7 @@ package struct Summary: Sendable {
         nhsNumber = try Self.subject(of: resource, in: bundle)
 
         let targets = resource.items("relatesTo").filter { $0["code"] == "replaces" }
-        guard targets.count <= 1 else {
-            throw ServiceError(
-                .tooManyValues, "Field '\(path)/relatesTo' can replace only one summary")
-        }
-        replaced = try targets.first.map { target throws(ServiceError) in
+        replaced = try targets.map { target throws(ServiceError) in
             try Self.uuid(
                 target["targetIdentifier"]?["value"]?.string,
                 in: "field '\(path)/relatesTo/targetIdentifier/value'")
@@ -60,24 +56,36 @@ package struct Summary: Sendable {
     /// UUIDs are compared without regard to case (RFC 4122 §3).
     package func isNamed(_ uuid: String) -> Bool { id.lowercased() == uuid.lowercased() }
 
+    package func replaces(_ uuid: String) -> Bool {
+        replaced.contains { $0.lowercased() == uuid.lowercased() }
+    }
+
     /// Decides whether it may become the patient's latest summary.
     ///
     /// - Parameters:
     ///   - latest: the latest summary's UUID. Without one, the upload may name any, such as one that another service holds.
+    ///   - merged: the UUIDs of the patient's other summaries, which it may replace too.
     ///   - isDuplicate: an earlier upload for this patient had its UUID.
-    package func admit(latest: String?, permission: SummaryPermission, isDuplicate: Bool)
+    package func admit(
+        latest: String?, merged: [String] = [], permission: SummaryPermission, isDuplicate: Bool
+    )
         throws(ServiceError)
     {
+        guard replaced.count <= 1 + merged.count(where: replaces) else {
+            throw ServiceError(
+                .tooManyValues,
+                "Field 'relatesTo' can replace only one summary, besides those of merged records")
+        }
         guard permission == .ask else { throw SummaryPermission.denial }
-        guard !isDuplicate, latest.map(isNamed) != true else {
+        guard !isDuplicate, latest.map(isNamed) != true, !merged.contains(where: isNamed) else {
             throw ServiceError(
                 .badRequest,
                 "[PSIS-30134] - Duplicate event with eventId \(id) and nhsNumber \(nhsNumber). Give each summary a new UUID"
             )
         }
-        guard let latest, replaced?.lowercased() != latest.lowercased() else { return }
+        guard let latest, !replaces(latest) else { return }
         let cause =
-            replaced.map { "The summary \($0) is not the patient's latest" }
+            replaced.first.map { "The summary \($0) is not the patient's latest" }
             ?? "The patient has a summary, and the upload does not replace it"
         throw ServiceError(
             .versionMismatch,

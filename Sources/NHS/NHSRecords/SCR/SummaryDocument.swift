@@ -11,18 +11,32 @@ package struct SummaryDocument: Sendable {
 
     /// The summary's UUID.
     package let id: String
-    private let nhsNumber: String
+    package let nhsNumber: String
     private let data: String
+    /// The `name` of each summary under another NHS number that this one, or an earlier version, has replaced.
+    private let replaced: [String]
+
+    private var name: String { "\(nhsNumber)/\(id.lowercased())" }
+
+    package func replaces(_ other: SummaryDocument) -> Bool { replaced.contains(other.name) }
 
     /// The resource to store for a summary.
-    package static func resource(for summary: Summary, date: String) -> JSONValue {
+    ///
+    /// - Parameter merged: the summaries under former numbers that are no longer shown. They stay stored, for an undo.
+    package static func resource(
+        for summary: Summary, date: String, replacing merged: [SummaryDocument] = []
+    ) -> JSONValue {
+        let relations = merged.map { other -> JSONValue in
+            let name: JSONValue = ["system": "urn:spine:scr:summary", "value": .string(other.name)]
+            return ["code": "replaces", "target": ["identifier": name]]
+        }
         let data = Base64.standard.encode(summary.bundle.serialized())
         let attachment: JSONValue = [
             // Not application/fhir+json, which would promise valid FHIR.
             "contentType": "application/json",
             "data": .string(data + String(repeating: "=", count: -data.utf8.count & 3)),
         ]
-        return [
+        let resource: JSONValue = [
             "resourceType": "DocumentReference",
             "id": .string(SummarySubject.resourceID(summary.nhsNumber)),
             "masterIdentifier": ["system": .string(idSystem), "value": .string(summary.id)],
@@ -30,6 +44,7 @@ package struct SummaryDocument: Sendable {
             "subject": SummarySubject.reference(summary.nhsNumber), "date": .string(date),
             "content": [["attachment": attachment]],
         ]
+        return resource.with("relatesTo", items: relations)
     }
 
     /// - Throws: 500 if the resource is not a summary of this patient.
@@ -44,6 +59,9 @@ package struct SummaryDocument: Sendable {
                 "DocumentReference", number, "it has no UUID or no attachment")
         }
         (self.id, nhsNumber, self.data) = (id, number, data)
+        replaced = stored.items("relatesTo").compactMap {
+            $0["target"]?["identifier"]?["value"]?.string
+        }
     }
 
     /// - Throws: 500 unless the attachment is the summary that the resource names.
@@ -69,7 +87,9 @@ package struct SummaryDocument: Sendable {
     /// The entries of the response that gives the latest summary's UUID.
     ///
     /// - Parameter base: the API's URL.
-    package func entries(permission: SummaryPermission, base: String) -> [JSONValue] {
+    package func entries(for nhsNumber: String, permission: SummaryPermission, base: String)
+        -> [JSONValue]
+    {
         let url =
             "\(base)/Bundle?composition.identifier=\(id)&composition.subject:Patient.identifier=\(NHSNumber.system)%7C\(nhsNumber)"
         let reference: JSONValue = [

@@ -1,11 +1,16 @@
 import FHIRSearch
 import FHIRValidation
 import JSON
+import Primitives
 
 /// The patient of a message to the Summary Care Record, who is known by the NHS number alone.
 package enum SummarySubject {
     /// The id of the patient's DocumentReference, and of their Consent.
     package static func resourceID(_ number: String) -> String { "scr-\(number)" }
+
+    package static func key(_ type: String, _ number: String) -> Bytes {
+        Bytes("\(type)/\(resourceID(number))".utf8)
+    }
 
     /// - Parameter source: names the value in errors.
     static func number(_ text: String?, in source: String) throws(ServiceError) -> String {
