@@ -55,9 +55,9 @@ import Transfers
         var (matching, named, compared) = (0, 0, 0)
         for round in 0..<150 {
             var filter = AuditFilter()
-            if round % 3 == 0 { filter.patient = "n\(round % 20)" }
+            if round % 3 == 0 { filter.patient = AuditSubject(everywhere: ["n\(round % 20)"]) }
             if round % 3 == 1 { filter.actor = "n\(round % 20)" }
-            if round % 12 == 0 { filter.holders = [(.fhir, "n7")] }
+            if round % 12 == 0 { filter.patient?.ids[.fhir] = ["n7"] }
             if Bool.random(using: &random) { filter.since = Self.time(&random) }
             if Bool.random(using: &random) { filter.until = Self.time(&random) }
             guard let selection = try AuditSelection(filter) else { continue }

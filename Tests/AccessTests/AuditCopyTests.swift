@@ -56,7 +56,7 @@ import Testing
         problems: [AuditVerifier.Problem.Kind], actors: [String]
     ) {
         var (filter, actors) = (AuditFilter(), [String]())
-        filter.patient = "ada"
+        filter.patient = AuditSubject(everywhere: ["ada"])
         var reading = AuditReading(
             AuditVerifier(signers: [signer], mayStartAnywhere: true),
             selecting: isIndexed ? try AuditSelection(filter) : nil

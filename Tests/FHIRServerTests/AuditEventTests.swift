@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRDatabase
 import FHIRServer
 import JSON
@@ -14,7 +15,7 @@ import Testing
             gatekeeper.state.withLock { $0.audits = true }
             let cases: [(String, [String])] = [
                 ("GET Observation/a1?_elements=status", ["read read 200 Observation/a1 @ada"]),
-                ("GET Observation/none", ["read read 404"]),
+                ("GET Observation/none", ["read read 404 Observation/none"]),
                 (
                     "POST Observation/$lastn?code=none {'resourceType':'Parameters','parameter':[{'name':'patient','valueId':'ben'}]}",
                     ["read $lastn 200 @ben"]
@@ -59,6 +60,52 @@ import Testing
             for (line, expected) in cases {
                 _ = try await admin.run(line)
                 #expect(gatekeeper.takeEvents() == expected, "\(line)")
+            }
+        }
+    }
+
+    @Test(arguments: [ServiceLayout.shared, .partitioned])
+    func eachResourceHasItsActionVersionAndSubject(layout: ServiceLayout) async throws {
+        try await withServices(layout) { admin, gatekeeper, bases in
+            gatekeeper.state.withLock { $0.audits = true }
+            func uses(_ method: String, _ path: String) async throws -> [String: RecordUse] {
+                _ = gatekeeper.takeEvents()
+                _ = try await admin.run("\(method) \(bases.records)\(path)")
+                let all = gatekeeper.state.withLock { $0.events.flatMap(\.uses) }
+                return Dictionary(all.map { (String(decoding: $0.key, as: UTF8.self), $0.value) }) {
+                    $1
+                }
+            }
+            let (name, focus) = ("Observation/o", ",'focus':[{'reference':'Patient/ben'}]")
+            let created = try await uses(
+                "PUT", "\(name) \(observationText("o", of: "ada", focus))")[name]
+            #expect(created?.action == "create" && created?.patients == ["ada"])
+            let updated = try await uses("PUT", "\(name) \(observationText("o", of: "ada"))")[name]
+            #expect(updated?.action == "update")
+            let (first, last) = (try #require(created?.version), try #require(updated?.version))
+            #expect(try await uses("GET", "\(name)/_history/\(first)")[name]?.version == first)
+            #expect(try await uses("GET", "Observation")[name]?.version == last)
+            #expect(try await uses("GET", "\(name)/_history")[name]?.version == "\(first)-\(last)")
+
+            let file = try await admin.fileURLs(
+                admin.kickOff("\(bases.records)$export?_type=Observation"))[0]
+            _ = gatekeeper.takeEvents()
+            _ = try await admin.download(file)
+            let exported = gatekeeper.state.withLock { $0.events.flatMap(\.uses.values) }
+            #expect(exported.map(\.version) == [last] && exported.map(\.patients) == [["ada"]])
+
+            let changes = bundleText(
+                "transaction", "DELETE \(name)",
+                "PUT Observation/p \(observationText("p", of: "ada"))")
+            #expect(
+                try await uses("POST", " " + changes).mapValues(\.action) == [
+                    name: "delete", "Observation/p": "create",
+                ])
+            for (method, path) in [
+                ("GET", name), ("POST", " " + bundleText("batch", "GET \(name)")),
+            ] {
+                let gone = try await uses(method, path)[name]
+                #expect(gone?.action == "attempt" && gone?.patients == ["ada"])
             }
         }
     }

@@ -3,6 +3,7 @@ import FHIRDatabase
 import FHIRServer
 import HTTPTypes
 import JSON
+import RecordModel
 import Synchronization
 import Testing
 
@@ -83,6 +84,14 @@ final class TestGatekeeper: FHIRGatekeeper {
             $0.events.append(event)
             return $0.recordDenial
         }
+    }
+
+    func subject(_ id: String, related: Set<String>, withKeys: Bool, _ admission: FHIRAdmission)
+        -> Result<AuditSubject, FHIRDenial>
+    {
+        var subject = AuditSubject()
+        for base in related.compactMap(KeyspaceID.init(name:)) { subject.ids[base] = [id] }
+        return .success(subject)
     }
 
     func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int)

@@ -120,7 +120,7 @@ def test_members_write_their_own_chains(folder, clusters):
                 (root, "", 400), (own, "date=yesterday", 400), (own, "agent=root", 400)):
             assert site.fhir(token, "GET", f"fhir/AuditEvent/$log?{query}")[0] == status, query
         assert "entry" not in site.fhir(own, "GET", "fhir/AuditEvent/$log?date=lt2020")[1]
-        assert "looks like an NHS number" in json.dumps(site.fhir(site.users.token("auditor"), "GET", f"fhir/AuditEvent/$log?patient={NUMBER}")[1])
+        assert "Patient/ada" in json.dumps(site.fhir(site.users.token("auditor"), "GET", f"fhir/AuditEvent/$log?patient={NUMBER}")[1])
         assert "FHIR/$log" in [entry["operation"] for entry in site.search("--patient", "ada")]
     site.await_copy(3)
     with check("the cluster and the copy verify, and a backup holds no audit group"):

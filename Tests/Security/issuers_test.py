@@ -1,5 +1,6 @@
 """The settings of docs/reference/identity-providers.md with tokens in each provider's form, and outgoing requests."""
 
+import csv
 import json
 import re
 import select
@@ -47,11 +48,12 @@ def site(module_clusters, module_folder):
     text = re.sub(r"\{fhir: (.*)\}", rf"{{fhir: \1, {PARTITIONED}: \1, fhir-one: \1}}", text)
     (module_folder / "issuers.yaml").write_text("\ufeff" + text.replace("\n", "\r\n"))
     made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "rsa", "--fhir-trusted-proxies", HOST,
-                                          "--fhir-issuers-file", module_folder / "issuers.yaml"])
+                                          "--fhir-issuers-file", module_folder / "issuers.yaml", "--nrl-base", "fhir-nrl"])
     made.use_base(PARTITIONED)
-    for base in ("fhir-one", "fhir-closed"):
+    for base in ("fhir-one", "fhir-closed", "fhir-nrl"):
         made.ok("keyspace", "create", base, "--replicas", 1)
-    made.root = made.ctl(environment=auth.Users(made, made.binaries).ctl("root").environment)
+    made.users = auth.Users(made, made.binaries)
+    made.root = made.ctl(environment=made.users.ctl("root").environment)
     return made
 
 
@@ -106,6 +108,83 @@ def test_an_entry_names_the_client_the_user_and_the_address(site):
         expect(200, at(node, "fhir-one", bearer).request("GET", "Flag", None, {"X-Forwarded-For": "192.0.2.9, 192.0.2.1"}))
     found = eventually("the entries", lambda: len(rows := site.root.json("audit", "search", "--actor", "jwt:entra:traced")) == 3 and rows)
     assert {(entry["address"], entry["detail"]) for entry in found} == {("192.0.2.1:0", "client=app%20fhirUser=x fhirUser=Practitioner/7")}
+
+
+def test_a_patient_learns_who_saw_their_record(site):
+    old, new, other = "9990000050", "9990000069", "9990000077"
+    node, root = site.nodes[0], site.users.token("root")
+    pds, nrl, tenant = (at(node, base, root) for base in ("fhir", "fhir-nrl", PARTITIONED))
+    for base in ("fhir", "fhir-nrl", PARTITIONED):
+        site.root.ok("audit", "set", "all", "--keyspace", base)
+
+    def flag(server, name, patient):
+        body = {"resourceType": "Flag", "id": name, "status": "active", "code": {"text": "Falls"}, "subject": {"reference": f"Patient/{patient}"}}
+        return expect(201, served(lambda: server.put(f"Flag/{name}", body)))["meta"]["versionId"]
+
+    def report(*words):
+        return site.root.json("audit", "search", *words)
+
+    def events(base, bearer, query=""):
+        return [entry["resource"] for entry in expect(200, at(node, base, bearer).get(f"AuditEvent/$log?_count=100&{query}"))["entry"]]
+
+    for number in (old, new, other):
+        store(pds, number, number)
+    store(tenant, "local", old)
+    version = flag(pds, "mine", old)
+    flag(pds, "theirs", other)
+    flag(nrl, "pointer", old)
+    site.root.ok("audit", "set", "reads", "--keyspace", PARTITIONED)
+    flag(tenant, "unaudited", "local")
+    nurse = issued("cis2", sub="nurse", selected_roleid="555", azp="ward-app", fhirUser="Practitioner/7")
+    expect(200, at(node, "fhir", nurse).request("GET", "Flag", None, {"NHSD-End-User-Organisation-ODS": "RR8"}))
+    expect(404, at(node, "fhir", issued("nhs-login", sub="neighbour", nhs_number=other)).get("Flag/mine"))
+    for key in (b"Flag/mine", b"Flag/theirs"):
+        site.users.client("root", keyspace="fhir").get(key)
+    # The request is recorded whichever partition has the key.
+    site.root.run("get", "Flag/unaudited", "--keyspace", f"{PARTITIONED}.1")
+    expect(200, pds.post("", {"resourceType": "Bundle", "type": "transaction", "entry": [{"request": {"method": "DELETE", "url": "Flag/mine"}}]}))
+    store(pds, old, old, link=[{"type": "replaced-by", "other": {"reference": f"Patient/{new}"}}])
+    eventually("the entries", lambda: len(report("--patient", old, "--record", f"Patient/{old}")) == 2
+               and report("--record", "Flag/pointer") and report("--record", "Flag/unaudited"))
+
+    with check("the report follows a merge into every base, from a number or an id, and names nobody else"):
+        found = report("--patient", new)
+        assert {row["keyspace"].partition(".")[0] for row in found} == {"fhir", "fhir-nrl", PARTITIONED}
+        assert found == report("--patient", "local") == report("--patient", old, "--whole-log")
+        assert not re.search(f"{other}|theirs|neighbour", json.dumps(found))
+        assert all(word in json.dumps(report("--patient", new, "--unredacted")) for word in (other, "theirs", "neighbour"))
+    with check("it lists key-value reads, also of a resource that has been deleted"):
+        assert [row["keys"] for row in found if "key-value" in row.get("note", "")] == [["Flag/mine"], ["Flag/unaudited"]], found
+    with check("NHS login's token gets it for the services' bases"):
+        own = events("fhir", issued("nhs-login", nhs_number=new), f"patient={old}")
+        assert {event["source"]["site"] for event in own} == {"fhir", "fhir-nrl"}
+        assert not re.search(f"{other}|theirs|neighbour", json.dumps(own))
+        by_operation = {event["subtype"][-1]["code"]: event for event in own}
+        assert [by_operation[name]["action"] for name in ("FHIR/bundle", "KV/Range")] == ["D", "R"]
+        seen = by_operation["FHIR/search-type"]
+        assert [agent["who"]["identifier"]["value"] for agent in seen["agent"]] == ["jwt:cis2:nurse", "unverified: RR8", "ward-app"]
+        assert seen["agent"][0]["role"] == [{"text": "555"}] and seen["entity"][1]["detail"][1] == {"type": "version", "valueString": version}
+        expect(403, at(node, "fhir", issued("nhs-login", nhs_number=new)).get(f"AuditEvent/$log?patient={other}"))
+    with check("a tenant's token stays in its base, and the cluster's auditor does not"):
+        assert {event["source"]["site"] for event in events(PARTITIONED, issued("nhs-login", nhs_number=old))} == {PARTITIONED}
+        assert {event["source"]["site"] for event in events("fhir", token(scope="spine/audit"), f"patient={old}")} == {"fhir", "fhir-nrl"}
+        assert len({event["source"]["site"] for event in events(PARTITIONED, root, f"patient={old}")}) == 3
+
+    store(pds, new, new, meta={"security": [{"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}]})
+    reason = '=fainted, "twice" role=chief'
+    doctor = token(sub="doctor", name="Zoë Grey", client_id="triage", scope="user/*.rs spine/emergency spine/eps.prescriber:A83008")
+    read = expect(200, at(node, "fhir", doctor).request("GET", f"Patient/{new}", None, {"X-Emergency-Reason": reason}))
+    with check("an auditor lists overrides and emergencies, and the reason stays text"):
+        assert eventually("the entry", lambda: report("--emergency")) == report("--overrides", "--patient", new, "--kind", "read")
+        text = site.root.ok("audit", "search", "--patient", old, "--emergency", "--csv").stdout
+        assert [row[12:] for row in csv.reader(text.splitlines()[1:])] == [[
+            "Zoë Grey", "eps.prescriber", "A83008", "triage", "read", f"Patient/{new} (read version {read['meta']['versionId']})",
+            "label restriction", "'" + reason, ""]]
+        event = events("fhir", root, f"patient={new}")[0]
+        assert event["purposeOfEvent"][0]["text"] == reason
+        assert not [issue for issue in expect(200, pds.post("AuditEvent/$validate", event))["issue"] if issue["severity"] == "error"]
+    with check("a restricted patient's app learns of no place"):
+        assert not re.search("A83008|RR8|Grey|fainted|Flag", json.dumps(events("fhir", issued("nhs-login", nhs_number=new))))
 
 
 def test_pds_takes_the_nhs_number(site):

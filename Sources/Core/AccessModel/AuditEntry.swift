@@ -33,6 +33,8 @@ package struct AuditEntry: Hashable, Sendable {
     package var keys: [KeyRange] = []
     /// The IDs of the FHIR patients whose compartments hold the keys.
     package var patients: [String] = []
+    /// By key, for FHIR resources. Their patients are among `patients`.
+    package var uses: [Bytes: RecordUse] = [:]
     /// Above 1 for a flood of equal denials.
     package var count: UInt64 = 1
 
@@ -41,6 +43,24 @@ package struct AuditEntry: Hashable, Sendable {
         self.actor = actor
         self.operation = operation
         self.keyspace = keyspace
+    }
+
+    /// A read, write or denial in a FHIR base, through any API.
+    package var isAboutResources: Bool {
+        (kind == .read || kind == .write || kind == .denied) && keyspace.isFHIR
+    }
+
+    /// The key-value APIs record no patients.
+    package var isKeyValueAccess: Bool {
+        patients.isEmpty && !keys.isEmpty && isAboutResources && !operation.hasPrefix("FHIR/")
+    }
+
+    /// Whether it may concern patients that it does not name.
+    package var mayLackPatients: Bool {
+        // Only an omission has ": ", and most entries are spared the parsing.
+        isKeyValueAccess
+            || zip(detail.utf8, detail.utf8.dropFirst()).contains { $0 == 0x3A && $1 == 0x20 }
+                && AuditDetail(of: self).omission != nil
     }
 
     package func encode(into writer: inout ByteWriter) {
@@ -56,7 +76,8 @@ package struct AuditEntry: Hashable, Sendable {
         writer.writeVarint(UInt64(keyspace.rawValue))
         keyspace.writeName(to: &writer)
         write(outcome)
-        write(detail, limit: Self.detailBytesMax)
+        let uses = encodedUses
+        write(uses + detail, limit: uses.utf8.count + Self.detailBytesMax)
         writer.writeList(keys) { Self.write($1, into: &$0) }
         writer.writeList(patients) { $0.writeString($1) }
         writer.writeVarint(count)
@@ -103,6 +124,7 @@ package struct AuditEntry: Hashable, Sendable {
         }
         patients = try reader.readStrings("patients")
         count = try reader.readVarint("count")
+        takeUsesFromDetail()
     }
 }
 
@@ -113,33 +135,25 @@ package struct AuditFilter: Sendable {
     package var keyspace: KeyspaceID?
     /// Matches the entries whose keys or ranges include it.
     package var key: Bytes?
-    /// A Patient's id, or an NHS number.
-    package var patient: String?
-    /// The Patients that have that NHS number. An id means something only within its base; nil is any.
-    package var holders: [(base: KeyspaceID?, id: String)] = []
+    package var patient: AuditSubject?
+    /// The entry's detail has all of these.
+    package var fields: Set<AuditDetail.Field> = []
     package var since: UTCTime?
     package var until: UTCTime?
 
     package init() {}
 
     package func matches(_ entry: AuditEntry) -> Bool {
+        matchesAnyPatient(entry) && patient?.matches(entry) != false
+    }
+
+    func matchesAnyPatient(_ entry: AuditEntry) -> Bool {
         if let actor, entry.actor != actor { return false }
         if !kinds.isEmpty, !kinds.contains(entry.kind) { return false }
         if let keyspace, entry.keyspace != keyspace { return false }
         if let since, entry.time < since { return false }
         if let until, until <= entry.time { return false }
         if let key, !entry.keys.contains(where: { $0.contains(key) }) { return false }
-        guard let patient else { return true }
-        return Self.names(entry, patient)
-            || holders.contains {
-                $0.base ?? entry.keyspace == entry.keyspace && Self.names(entry, $0.id)
-            }
-    }
-
-    private static func names(_ entry: AuditEntry, _ patient: String) -> Bool {
-        // The key-value APIs can read the same resources, and know no compartments.
-        let resource = Bytes("Patient/\(patient)".utf8)
-        return entry.patients.contains(patient)
-            || entry.keyspace.isFHIR && entry.keys.contains { $0.contains(resource) }
+        return fields.allSatisfy { AuditDetail(of: entry)[$0] != nil }
     }
 }

@@ -29,6 +29,7 @@ package struct LoggedEntries: Sendable {
     package var entries: [LoggedEntry]
     /// The cluster no longer has its oldest entries, of which some may have matched.
     package var isTrimmed: Bool
+    package var survey = AuditSurvey()
 
     package init(_ entries: [LoggedEntry], isTrimmed: Bool) {
         (self.entries, self.isTrimmed) = (entries, isTrimmed)

@@ -80,14 +80,24 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             return .failure(FHIRDenial(.auditUnavailable))
         }
         let grant = (try? verified?.get().grant) ?? SMARTGrant(principal.privileges, in: keyspace)
-        return .success(
-            FHIRAdmission(
-                actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
-                auditDetail: (try? verified?.get().parties) ?? "",
-                ticket: admitted))
+        var admission = FHIRAdmission(
+            actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
+            auditDetail: AuditDetail(
+                claimed: try? verified?.get().parties, roles: admitted.roles, grant, request),
+            ticket: admitted)
+        admission.isClusterUser = verified == nil
+        admission.policy = admitted.enforcesRecordPolicy ? .enforced : .counting
+        return .success(admission)
     }
 
-    package func policyMode() async -> Result<RecordPolicy.Mode, FHIRDenial> { .success(.off) }
+    package func policyMode() async -> Result<RecordPolicy.Mode, FHIRDenial> {
+        do {
+            guard let standing = try await access.standing() else { return .success(.off) }
+            return .success(standing.enforcesRecordPolicy ? .enforced : .counting)
+        } catch {
+            return .failure(FHIRDenial(error))
+        }
+    }
 
     package func authorizeExpunge(_ admission: FHIRAdmission, resource: String) async -> FHIRDenial?
     {
@@ -142,10 +152,10 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             event.resources.map { .key(Bytes($0.utf8)) }, event.patients
         )
         if let destination = event.destination { entry.address = destination }
-        entry.detail = admission.auditDetail
-        if let cause = event.omission {
-            entry.detail += (entry.detail.isEmpty ? "" : " ") + "patients may be missing: \(cause)"
-        }
+        var detail = admission.auditDetail
+        (detail.omission, detail[.emergency]) = (event.omission, event.emergencyReason)
+        detail[.overrides] = event.overrides.joined(separator: ",")
+        (entry.detail, entry.uses) = (detail.text, event.uses)
         let isAudited = event.isWrite ? admission.auditsWrites : admission.auditsReads
         if event.isDenied, isAudited, !entry.patients.isEmpty, !access.isAuditFull {
             // Other denials are cut short and counted together, which would lose these patients.
@@ -167,13 +177,29 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         return nil
     }
 
+    package func subject(
+        _ id: String, related: Set<String>, withKeys: Bool, _ admission: FHIRAdmission
+    ) async
+        -> Result<AuditSubject, FHIRDenial>
+    {
+        // The cluster's auditors can read the whole log. A token's scope holds only where it was issued for.
+        let isAuditor: Bool =
+            (admission.ticket as? Admission)?.principal?.privileges.duties.contains(.audit) == true
+        do {
+            return .success(
+                try await access.auditSubject(
+                    id, in: keyspace, among: isAuditor ? nil : related, withKeys: withKeys))
+        } catch {
+            return .failure(
+                FHIRDenial(.unavailable, "The patient cannot be looked up: \(error.message)"))
+        }
+    }
+
     package func entries(
         matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int
     )
         async -> Result<LoggedEntries, FHIRDenial>
     {
-        var filter = filter
-        filter.keyspace = keyspace
         do {
             return .success(
                 try await access.newestEntries(matching: filter, before: end, limit: limit))

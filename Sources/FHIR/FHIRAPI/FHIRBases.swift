@@ -1,6 +1,7 @@
 import AccessControl
 import BearerTokens
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import Primitives
 import RPC
@@ -97,18 +98,41 @@ package final class FHIRBases: FHIRBaseDirectory {
 
     /// For a search of the audit log, which has been authorized.
     package func patients(
-        in keyspace: KeyspaceID, numbered number: String, _ settings: FHIRServerSettings
-    )
-        async throws(EtcdError) -> [String]
-    {
+        in keyspace: KeyspaceID, matching request: Spine_V1_FindPatientsRequest,
+        _ settings: FHIRServerSettings
+    ) async throws(EtcdError) -> Spine_V1_FindPatientsResponse {
         guard case .here(let base) = location(of: keyspace) else {
             throw EtcdError(14, "this member no longer serves the base")
         }
-        let direct = StoreRecordService(store: store, keyspace: keyspace) {
-            base.partitioned == nil
+        let person: AuditedPerson
+        do {
+            person = try await base.person(
+                request.id.isEmpty ? .number(request.nhsNumber) : .id(request.id),
+                withKeys: request.withRecords, settings.database)
+        } catch {
+            throw EtcdError(14, error.diagnostics)
         }
-        return try await base.patients(numbered: number, in: direct, settings.database)
-            .mapError { EtcdError(14, $0.message) }.get()
+        var found = Spine_V1_FindPatientsResponse()
+        found.followsMerges = true
+        found.patients = person.ids.union(person.numbers).map { id in
+            var patient = Spine_V1_FoundPatient()
+            (patient.base, patient.id) = (base.name, id)
+            return patient
+        }
+        // Only PDS links numbers for all bases. A tenant's wrong merge must not bring in another person's entries.
+        if !request.id.isEmpty
+            || base.name == settings.database.serviceBases[.pds] ?? FHIRBase.builtInName
+        {
+            found.nhsNumbers = Array(person.numbers)
+        }
+        found.records = person.keys.map { "\(base.name)/\(String(decoding: $0, as: UTF8.self))" }
+        found.failures = person.failure.map { [$0] } ?? []
+        if person.isDisputed {
+            found.warnings = [
+                "Patients that may be different people have the NHS number, so it does not lead to all of them. Search for each by id"
+            ]
+        }
+        return found
     }
 
     private func locate(partition: KeyspaceID, of incarnation: UInt64, confirming: Bool) async

@@ -29,22 +29,32 @@ package struct FHIRBase: Sendable {
         self.caches = caches
     }
 
-    /// The ids under which the audit log records the patient with this NHS number. The lookup itself is not audited.
-    package func patients(
-        numbered number: String, in records: any RecordService, _ common: DatabaseSettings
-    )
-        async -> Result<[String], FHIRDenial>
+    /// The names under which the audit log records a person. The lookup itself is not audited.
+    package func person(_ name: AuditedPerson.Name, withKeys: Bool, _ common: DatabaseSettings)
+        async throws(FHIRFailure) -> AuditedPerson
     {
-        var clues = PatientClues()
-        clues.add(nhsNumber: number)
+        let db = Database(records: directRecords, settings: common.of(self))
+        var person: AuditedPerson
         do {
-            let found = try await Database(records: records, settings: common.of(self))
-                .withView { [clues] in try $0.patientRecords.patients(from: clues) }
-            return found.omission.map { .failure(FHIRDenial(.unavailable, $0)) }
-                ?? .success(found.ids)
+            person = try await db.withView {
+                try $0.patientRecords.person(name, followingMerges: true)
+            }
         } catch {
-            return .failure(FHIRDenial(.unavailable, error.diagnostics))
+            person = try await db.withView {
+                try $0.patientRecords.person(name, followingMerges: false)
+            }
+            person.failure = "merges were not followed: \(error.diagnostics)"
         }
+        guard withKeys else { return person }
+        // Resources outlast a deleted Patient.
+        let ids: Set<String> =
+            if case .id(let id) = name { person.ids.union([id]) } else { person.ids }
+        do {
+            person.keys = try await db.withView { try $0.patientRecords.auditedKeys(of: ids) }
+        } catch {
+            person.failure = person.failure ?? "the record was not listed: \(error.diagnostics)"
+        }
+        return person
     }
 }
 

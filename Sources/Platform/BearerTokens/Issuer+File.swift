@@ -63,7 +63,8 @@ extension Issuer {
 
     private mutating func readClaimNames(_ entry: YAMLValue.Entry) throws(BearerError) {
         let names = try entry.settings([
-            "subject", "client", "user", "scopes", "patient", "nhs-number",
+            "subject", "client", "user", "name", "role", "organisation", "scopes", "patient",
+            "nhs-number",
         ])
         guard names["patient"] == nil || names["nhs-number"] == nil else {
             throw entry.fault("give patient or nhs-number, not both")
@@ -71,6 +72,9 @@ extension Issuer {
         subjectClaims = try names["subject"]?.texts() ?? subjectClaims
         clientClaims = try names["client"]?.texts() ?? clientClaims
         userClaims = try names["user"]?.texts() ?? userClaims
+        nameClaims = try names["name"]?.texts() ?? nameClaims
+        roleClaims = try names["role"]?.texts() ?? roleClaims
+        organisationClaims = try names["organisation"]?.texts() ?? organisationClaims
         scopeClaims = try names["scopes"]?.texts()
         patientClaim = try (names["patient"] ?? names["nhs-number"])?.text() ?? patientClaim
         namesPatientByNumber = names["nhs-number"] != nil

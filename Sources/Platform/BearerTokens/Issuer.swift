@@ -20,6 +20,10 @@ package struct Issuer: Sendable {
     var subjectClaims: [String] = ["sub", "client_id"]
     var clientClaims: [String] = ["client_id", "azp", "appid"]
     var userClaims: [String] = ["fhirUser"]
+    var nameClaims: [String] = ["name"]
+    /// CIS2's ID token has this one.
+    var roleClaims: [String] = ["selected_roleid"]
+    var organisationClaims: [String] = []
     /// They add up. nil for `scope`, or else `scp`.
     var scopeClaims: [String]?
     var patientClaim = "patient"
@@ -117,7 +121,7 @@ package struct Issuer: Sendable {
     }
 
     /// Providers differ in whether they quote numbers and Booleans.
-    private static func texts(_ value: JSONValue?) -> [String] {
+    static func texts(_ value: JSONValue?) -> [String] {
         (value?.array ?? [value ?? .null]).filter {
             $0 != .null && $0.object == nil && $0.array == nil
         }

@@ -13,8 +13,8 @@ package struct VerifiedToken: Equatable, Sendable {
     /// The issuer's prefix and the subject.
     package let actor: String
     package let grant: SMARTGrant
-    /// The client and the user, for the audit log: `client=ID fhirUser=URL`, as far as the token names them.
-    package let parties: String
+    /// The client and the user, for the audit log, as far as the token names them.
+    package let parties: AuditDetail
     /// Seconds since 1970.
     package let expiry: Double
     private let notBefore: Double
@@ -38,12 +38,14 @@ package struct VerifiedToken: Equatable, Sendable {
             )
         }
         actor = issuer.actorPrefix + subject
-        parties = [("client", issuer.clientClaims), ("fhirUser", issuer.userClaims)].compactMap {
-            label, names in
-            names.compactMap { Issuer.claim($0, in: claims)?.string }.first.map {
-                "\(label)=\(Self.word($0))"
-            }
-        }.joined(separator: " ")
+        let sources: [AuditDetail.Field: [String]] = [
+            .client: issuer.clientClaims, .fhirUser: issuer.userClaims, .name: issuer.nameClaims,
+            .role: issuer.roleClaims, .organisation: issuer.organisationClaims,
+        ]
+        parties = sources.reduce(into: AuditDetail()) { parties, source in
+            parties[source.key] = source.value.map { Issuer.texts(Issuer.claim($0, in: claims)) }
+                .first { !$0.isEmpty }?.joined(separator: ",")
+        }
         var grant = SMARTGrant(
             scope: issuer.scopes(in: claims), patient: try Self.patient(in: claims, issuer))
         grant.namesPatientByNumber = issuer.namesPatientByNumber
@@ -77,14 +79,6 @@ package struct VerifiedToken: Equatable, Sendable {
             throw BearerError("The token's \(issuer.patientClaim) claim is not a FHIR id")
         }
         return id
-    }
-
-    /// Cut and percent-encoded, so that one claim cannot pose as another.
-    private static func word(_ text: String) -> String {
-        text.utf8.prefix(256).map { byte -> String in
-            (0x21...0x7E).contains(byte) && byte != UInt8(ascii: "%")
-                ? String(Unicode.Scalar(byte)) : "%" + Hex.encode([byte])
-        }.joined()
     }
 
     private static func isResourceID(_ text: String) -> Bool {

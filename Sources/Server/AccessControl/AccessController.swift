@@ -29,6 +29,8 @@ package final class AccessController: Sendable {
     let denials = Mutex<[String: UInt64]>([:])
     let logins = Atomic(0)
     let exposedKeys = Atomic(0)
+    let keyOverrides = Atomic(0)
+    let unenforcedKeyRequests = Atomic(0)
     /// In flight.
     let auditSearches = Atomic(0)
     private let streams = Mutex<[ObjectIdentifier: Admission]>([:])
@@ -179,6 +181,11 @@ package final class AccessController: Sendable {
         var bounded = entry
         bounded.keys = Array(entry.keys.prefix(4))
         bounded.patients = Array(entry.patients.prefix(4))
+        if bounded.patients != entry.patients {
+            var detail = AuditDetail(of: entry)
+            detail.omission = "this denial names only the first four"
+            bounded.detail = detail.text
+        }
         if isAudited, isEnabled { audit.append(denial: bounded) }
     }
 }

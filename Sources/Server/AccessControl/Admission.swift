@@ -17,6 +17,10 @@ package final class Admission: RPCCallObserver {
 
     /// nil while authentication is off.
     package let principal: Principal?
+    /// Empty unless the caller is one of the cluster's users.
+    package var roles: Set<String> {
+        principal.flatMap { snapshot.policy.users[$0.name]?.roles } ?? []
+    }
     let entry: EntryPoint
     let snapshot: PolicySnapshot
     /// Each operation of a stream is checked against the policy of that moment, and counts as a request.
@@ -48,6 +52,8 @@ package final class Admission: RPCCallObserver {
     package func auditsWrites(of keyspace: KeyspaceID) -> Bool {
         snapshot.policy.auditedWrites.contains(keyspace)
     }
+
+    package var enforcesRecordPolicy: Bool { snapshot.policy.enforcesRecordPolicy }
 
     var isApproved: Bool { approved.load(ordering: .relaxed) }
 

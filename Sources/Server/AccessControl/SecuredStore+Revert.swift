@@ -26,7 +26,7 @@ extension SecuredStore {
             .write, actor: principal.name, operation: admission.entry.name, context
         ).completed(access, result)
         entry.patients = patients
-        if let omission { entry.detail = "patients may be missing: \(omission)" }
+        if let omission { entry.detail = AuditDetail(omission: omission).text }
         if (try? Self.succeeded(result)) == false { entry.outcome = "refused" }
         controller.audit.append(entry)
         guard await controller.audit.mayRespond() else { throw .outcomeUnknown }

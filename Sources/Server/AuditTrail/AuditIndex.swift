@@ -11,7 +11,7 @@ package struct AuditIndex {
     private static let termName = Bytes("a".utf8)
     /// Every entry has it.
     fileprivate static let anyEntry = Bytes(repeating: 0, count: tokenBytes)
-    /// For a range of a FHIR base's keys, which may hold any Patient.
+    /// For a range of a FHIR base's keys, which may hold any Patient, and for an entry that may lack patients.
     fileprivate static let anyPatient = Bytes(repeating: 0xFF, count: tokenBytes)
 
     private struct Posting: Hashable {
@@ -32,6 +32,7 @@ package struct AuditIndex {
             for patient in entry.patients {
                 named.insert(Posting(name: "p" + patient, minute: minute))
             }
+            if entry.mayLackPatients { ranges.insert(minute) }
             for range in entry.keys where entry.keyspace.isFHIR {
                 if range.end != .single {
                     ranges.insert(minute)
@@ -93,7 +94,7 @@ package struct AuditSelection: Sendable {
         minutes = first...max(first, filter.until.map(AuditIndex.minute) ?? .max)
         if let patient = filter.patient {
             tokens = [AuditIndex.anyPatient]
-            for id in Set([patient] + filter.holders.map(\.id)).sorted() {
+            for id in patient.allIDs.sorted() {
                 tokens.append(try AuditIndex.token("p" + id))
             }
         } else if let actor = filter.actor {

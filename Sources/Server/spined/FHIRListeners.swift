@@ -32,7 +32,7 @@ struct FHIRListeners {
                 connection: { node.forwarding.client(of: $0, isLasting: false) }),
             work: try work(given, store, logger: logger))
         node.addMetrics { given.metrics.text(indexes: bases.caches) + (verifier?.metrics() ?? "") }
-        access.auditReplicas.findPatients { try await bases.patients(in: $0, numbered: $1, given) }
+        access.auditReplicas.findPatients { try await bases.patients(in: $0, matching: $1, given) }
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
         common.bases = bases

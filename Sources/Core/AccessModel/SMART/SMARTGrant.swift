@@ -59,10 +59,12 @@ package struct SMARTGrant: Hashable, Sendable {
         readsAuditLog = words.contains(Self.auditScope) && !isConfined
     }
 
-    /// A scope that names the type lets a patient's app read who has used the record. A wildcard does not.
+    /// A scope that names the type lets a patient's app read who has used the record. A wildcard does so only in a
+    /// token with an NHS number, whose provider has identified the caller as that patient.
     package var readsOwnAuditLog: Bool {
         scopes.contains {
-            $0.context == .patient && $0.type == "AuditEvent" && $0.permissions.contains(.search)
+            $0.context == .patient && ($0.type.map { $0 == "AuditEvent" } ?? namesPatientByNumber)
+                && $0.permissions.contains(.search)
                 && $0.filters.isEmpty
         }
     }

@@ -31,7 +31,14 @@ package protocol FHIRGatekeeper: Sendable {
     ///   been applied, only `unrecorded` counts. The result is ignored for denials.
     func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) async -> FHIRDenial?
 
-    /// The newest entries of the audit log that match and concern this base, newest first.
+    /// The person who has an id in this base, in the bases that the caller may learn of.
+    ///
+    /// - Parameter related: the bases that share this one's patients, itself included.
+    func subject(_ id: String, related: Set<String>, withKeys: Bool, _ admission: FHIRAdmission)
+        async
+        -> Result<AuditSubject, FHIRDenial>
+
+    /// The newest entries of the audit log that match, newest first.
     func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int) async
         -> Result<LoggedEntries, FHIRDenial>
 }
@@ -51,6 +58,8 @@ package struct FHIRAdmissionRequest: Sendable {
     package var patients: @Sendable () -> [String] = { [] }
     /// `X-Emergency-Reason`.
     package var emergencyReason: String?
+    /// `NHSD-Session-URID` and `NHSD-End-User-Organisation-ODS`, for the audit log.
+    package var statedRole, statedOrganisation: String?
     /// The console cannot write, so nobody administers patients there.
     package var isConsole = false
 
@@ -79,15 +88,17 @@ package struct FHIRAdmission: Sendable {
     package var auditsReads: Bool
     package var auditsWrites: Bool
     package var policy = RecordPolicy.Mode.off
+    /// The caller is one of the cluster's users, whose scopes stand for permissions on the keyspace.
+    package var isClusterUser = false
     /// For each audit entry of the request.
-    package var auditDetail: String
+    package var auditDetail: AuditDetail
     /// The gatekeeper's own state. Each store call of the request finds it in `FHIRCaller.current`. It is released once
     /// the response has been produced, or its stream has ended.
     package var ticket: (any AnyObject & Sendable)?
 
     package init(
         actor: String?, grant: SMARTGrant, auditsReads: Bool = false, auditsWrites: Bool = false,
-        auditDetail: String = "",
+        auditDetail: AuditDetail = AuditDetail(),
         ticket: (any AnyObject & Sendable)? = nil
     ) {
         self.actor = actor
@@ -136,6 +147,8 @@ package struct FHIRAuditEvent: Equatable, Sendable {
     package var resources: [String]
     /// The ids of the patients that the request asked about, and of those whose records hold the resources, sorted.
     package var patients: [String]
+    /// By the key of each resource.
+    package var uses: [[UInt8]: RecordUse] = [:]
     /// The host of a notification's endpoint.
     package var destination: String?
     /// Why `patients` may be incomplete.

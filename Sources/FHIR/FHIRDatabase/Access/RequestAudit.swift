@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -10,7 +11,7 @@ import Synchronization
 /// Noting a resource twice changes nothing, so the body of a view, which may be run twice, can do it.
 package final class RequestAudit: Sendable {
     private struct Subjects {
-        var resources: Set<String> = []
+        var resources: [Bytes: RecordUse] = [:]
         /// The resources whose content is among the clues.
         var seen: Set<Bytes> = []
         var clues = PatientClues()
@@ -21,17 +22,16 @@ package final class RequestAudit: Sendable {
         init() {}
 
         /// - Parameter content: nil leaves it to the lookup.
-        init(_ key: Bytes, _ content: Filing?) {
-            let name = String(decoding: key, as: UTF8.self)
-            resources = [name]
-            clues.add(resource: name)
+        init(_ key: Bytes, _ content: Filing?, _ use: RecordUse) {
+            resources = [key: use]
+            clues.add(resource: String(decoding: key, as: UTF8.self))
             guard let content else { return }
             clues.add(content, key: key)
             seen = [key]
         }
 
         mutating func formUnion(_ other: Subjects) {
-            resources.formUnion(other.resources)
+            for (key, use) in other.resources { resources[key, default: use].formUnion(use) }
             seen.formUnion(other.seen)
             overrides.formUnion(other.overrides)
             clues.formUnion(other.clues)
@@ -49,6 +49,8 @@ package final class RequestAudit: Sendable {
         var read = Subjects()
         var written = Subjects()
         var denied: [Kind: Subjects] = [:]
+        /// The resources in the URLs, which are listed if the request fails.
+        var named: Set<Bytes> = []
     }
 
     package let gatekeeper: any FHIRGatekeeper
@@ -85,32 +87,67 @@ package final class RequestAudit: Sendable {
         guard admission.auditsReads else { return }
         state.withLock { state in
             for id in patients { state.read.clues.add(patient: id) }
-            state.read.resources.formUnion(resources.map { String(decoding: $0, as: UTF8.self) })
+            for key in resources {
+                state.read.resources[key, default: RecordUse()].actions.insert(.read)
+            }
+        }
+    }
+
+    /// Adds the versions and subjects of resources that a partition has exported, one on each line.
+    func noteExported(_ keys: [Bytes], lines: Bytes) {
+        guard admission.auditsReads else { return }
+        for (key, line) in zip(keys, lines.split(separator: 0x0A)) {
+            guard let tree = (try? JSONParser.parse(line))?.object else { continue }
+            var use = RecordUse(.read, version: Self.version(of: tree))
+            use.patients = Filing(tree).subjects
+            state.withLock { $0.read.resources[key]?.formUnion(use) }
+        }
+    }
+
+    /// - Parameter resource: the `Type/id` that a request, or an entry of a bundle, asks for.
+    package func noteNamed(_ resource: String) {
+        guard admission.auditsReads || admission.auditsWrites else { return }
+        state.withLock { _ = $0.named.insert(Bytes(resource.utf8)) }
+    }
+
+    /// For an entry of a batch that has failed.
+    package func noteAttempt(on resource: String, isWrite: Bool) {
+        guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
+        let subjects = Subjects(Bytes(resource.utf8), nil, RecordUse(.attempt))
+        state.withLock {
+            if isWrite { $0.written.formUnion(subjects) } else { $0.read.formUnion(subjects) }
         }
     }
 
     /// - Parameter content: the whole resource; nil if there is none.
-    package func noteRead(_ key: Bytes, _ content: @autoclosure () -> JSONObject?) {
+    package func noteRead(
+        _ key: Bytes, _ content: @autoclosure () -> JSONObject?, version: Revision? = nil
+    ) {
         let filing = admission.auditsReads ? content().map(Filing.init) : nil
         review?.noteRead(key, filing ?? content().map(Filing.init))
         guard admission.auditsReads else { return }
-        let subjects = Subjects(key, filing)
+        let version = version ?? filing.flatMap { Self.version(of: $0.tree) }
+        let subjects = Subjects(key, filing, RecordUse(.read, version: version))
         state.withLock { $0.read.formUnion(subjects) }
     }
 
-    package func noteRead(_ resource: Resource) { noteRead(resource.record.key, resource.tree) }
+    package func noteRead(_ resource: Resource) {
+        noteRead(resource.record.key, resource.tree, version: resource.record.modRevision)
+    }
 
-    package func noteRead(_ record: Record) { noteRead(record.key, Self.content(record)) }
+    package func noteRead(_ record: Record) {
+        noteRead(record.key, Self.content(record), version: record.modRevision)
+    }
 
-    func noteWritten(_ key: Bytes, _ content: @autoclosure () -> Filing?) {
+    func noteWritten(_ key: Bytes, _ content: @autoclosure () -> Filing?, _ use: RecordUse) {
         guard admission.auditsWrites else { return }
-        let subjects = Subjects(key, content())
+        let subjects = Subjects(key, content(), use)
         state.withLock { $0.written.formUnion(subjects) }
     }
 
     /// For a version that was replaced, deleted or erased.
-    func noteWritten(_ record: Record) {
-        noteWritten(record.key, Self.content(record).map(Filing.init))
+    func noteWritten(_ record: Record, _ use: RecordUse) {
+        noteWritten(record.key, Self.content(record).map(Filing.init), use)
     }
 
     /// - Parameter resource: the `Type/id` that was asked for.
@@ -118,7 +155,8 @@ package final class RequestAudit: Sendable {
         of interaction: String, isWrite: Bool, status: Int, resource: String?, asked: PatientClues
     ) {
         let kind = Kind(interaction: interaction, isWrite: isWrite, status: status)
-        var subjects = resource.map { Subjects(Bytes($0.utf8), nil) } ?? Subjects()
+        var subjects =
+            resource.map { Subjects(Bytes($0.utf8), nil, RecordUse(.attempt)) } ?? Subjects()
         subjects.clues.formUnion(asked)
         state.withLock { $0.denied[kind, default: Subjects()].formUnion(subjects) }
     }
@@ -135,6 +173,8 @@ package final class RequestAudit: Sendable {
         if let overrides = await review?.conclude(in: db) {
             (noted.read.overrides, noted.written.overrides) = overrides
         }
+        // A failed write is no read.
+        if isWrite, !admission.auditsWrites { noted.named = [] }
         if status >= 400 { Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites) }
         let needsEvent = isFirst && noted.denied.isEmpty
         let hasWritten = !noted.written.isEmpty
@@ -165,7 +205,11 @@ package final class RequestAudit: Sendable {
 
     /// A request that fails returns no resource. It gets one event, which still names all its patients.
     private static func foldFailure(_ noted: inout State, isWrite: Bool) {
-        noted.read.resources = []
+        noted.read.resources = [:]
+        for key in noted.named where noted.denied.isEmpty && noted.written.resources[key] == nil {
+            guard ResourceKey(key) != nil else { continue }
+            noted.read.formUnion(Subjects(key, nil, RecordUse(.attempt)))
+        }
         if let kind = noted.denied.keys.first, noted.written.resources.isEmpty {
             noted.denied[kind]?.formUnion(noted.read)
             noted.denied[kind]?.formUnion(noted.written)
@@ -183,25 +227,33 @@ package final class RequestAudit: Sendable {
         clues.markAsRead(subjects.seen)
         var event = FHIRAuditEvent(
             interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
-            status: kind.status, resources: subjects.resources.sorted(),
+            status: kind.status,
+            resources: subjects.resources.keys.map { String(decoding: $0, as: UTF8.self) }.sorted(),
             patients: clues.ids.sorted())
         (event.destination, event.emergencyReason) = (destination, emergencyReason)
         event.overrides = subjects.overrides.map(\.rawValue).sorted()
         var failure: FHIRDenial?
+        var owners = clues.owners
         if clues.needsLookup {
             do throws(FHIRFailure) {
                 // This node has applied all that the request has read or written.
                 let found = try await db.withView(linearizable: false) { [clues] in
                     try $0.patientRecords.patients(from: clues)
                 }
-                (event.patients, event.omission) = (found.ids, found.omission)
+                (event.patients, event.omission, owners) = (found.ids, found.omission, found.owners)
             } catch {
                 event.omission = error.diagnostics
                 failure = FHIRDenial(
                     .unavailable, "The audit log cannot name the patients: \(error.diagnostics)")
             }
         }
+        event.uses = subjects.resources
+        for (key, patients) in owners { event.uses[key]?.patients.formUnion(patients) }
         return await gatekeeper.record(event, admission) ?? failure
+    }
+
+    private static func version(of tree: JSONObject) -> Revision? {
+        tree["meta"]?["versionId"]?.string.flatMap { Int64($0) }.map { Revision($0) }
     }
 
     private static func content(_ record: Record) -> JSONObject? {

@@ -61,8 +61,8 @@ final class ExportChunk {
     /// Adds a resource that is known to be in the exported records, if it passes the filters.
     func addMember(_ resource: Resource) throws {
         guard try passesFilters(resource) else { return }
-        note(resource.record.key, resource.tree)
         let whole = resource.rendered
+        note(resource.record.key, whole.object)
         append(subset.map { Schema.r4.subset(whole, $0) } ?? whole)
     }
 

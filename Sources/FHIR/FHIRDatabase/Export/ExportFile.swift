@@ -91,6 +91,7 @@ struct PartitionedExportFile: ExportFile {
     mutating func read(_ db: Database) async throws(FHIRFailure) -> Bytes {
         let reply = try await db.call(call, in: partitions.lowerBound)
         db.audit?.note(patients: reply.patients, resources: reply.keys)
+        db.audit?.noteExported(reply.keys, lines: reply.lines)
         (call.place, call.checkpoint) = (reply.place, nil)
         if reply.place == nil { partitions.removeFirst() }
         guard written != nil else {

@@ -128,22 +128,20 @@ struct Commit: Sendable {
         guard let audit = db.audit, audit.admission.auditsWrites else {
             return try await apply(writes)
         }
-        func noteResources() {
-            for resource in writes.resources { audit.noteWritten(resource.key, resource.filing) }
-        }
         let applied: AppliedTxn
         do throws(FHIRFailure) {
             applied = try await apply(writes)
         } catch {
             // The write may have been applied.
             if error.status == 504 {
-                noteResources()
-                for key in writes.deletions { audit.noteWritten(key, nil) }
+                for resource in writes.resources {
+                    audit.noteWritten(resource.key, resource.filing, RecordUse(.write))
+                }
+                for key in writes.deletions { audit.noteWritten(key, nil, RecordUse(.write)) }
             }
             throw error
         }
         guard applied.result.succeeded else { return applied }
-        noteResources()
         // The replaced versions may belong to other patients.
         var replaced: [Record] = []
         for result in applied.result.results.prefix(writes.deletions.count + writes.resources.count)
@@ -151,8 +149,22 @@ struct Commit: Sendable {
             if case .put(let previous?) = result { replaced.append(previous) }
             if case .deleteRange(_, let previous) = result { replaced += previous }
         }
+        let (existing, stored) = (Set(replaced.map(\.key)), Set(writes.resources.map(\.key)))
+        for resource in writes.resources {
+            let action: RecordUse.Action = existing.contains(resource.key) ? .update : .create
+            audit.noteWritten(
+                resource.key, resource.filing, RecordUse(action, version: applied.revision))
+        }
         await EventLoopExecutor.leave(toParse: replaced) {
-            for record in replaced { audit.noteWritten(record) }
+            for record in replaced {
+                let action: RecordUse.Action = stored.contains(record.key) ? .update : .delete
+                let use = RecordUse(action, version: applied.revision)
+                if let known = writes.replaced[record.key] {
+                    audit.noteWritten(record.key, Filing(known.tree), use)
+                } else {
+                    audit.noteWritten(record, use)
+                }
+            }
         }
         return applied
     }

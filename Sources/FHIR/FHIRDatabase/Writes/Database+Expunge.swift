@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRSearch
 import RecordModel
 
@@ -23,7 +24,9 @@ extension Database {
                 guard let version = try await lastVersion(of: key, before: before) else {
                     break
                 }
-                if case .put(let record) = version.kind { audit.noteWritten(record) }
+                if case .put(let record) = version.kind {
+                    audit.noteWritten(record, RecordUse(.delete, version: record.modRevision))
+                }
                 before = version.modRevision
             }
         }

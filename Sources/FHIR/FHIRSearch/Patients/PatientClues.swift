@@ -9,12 +9,14 @@ import RecordStore
 package struct PatientClues: Sendable {
     /// The patients that are known without a lookup.
     package private(set) var ids: Set<String> = []
+    /// The patients that each stored resource is about, as far as that is known without a lookup.
+    package fileprivate(set) var owners: [Bytes: Set<String>] = [:]
     /// Search tokens for `Patient.identifier`.
     fileprivate var identifiers: Set<String> = []
     /// Resources whose content has not been seen.
     fileprivate var unread: Set<Bytes> = []
-    /// Resources that a resource without a patient of its own refers to.
-    fileprivate var targets: Set<Bytes> = []
+    /// Resources that a resource without a patient of its own refers to, each with the stored ones that do.
+    fileprivate var targets: [Bytes: Set<Bytes>] = [:]
     /// Resources without a patient of their own, whose referrers may have one.
     fileprivate var unfiled: Set<Bytes> = []
 
@@ -44,7 +46,7 @@ package struct PatientClues: Sendable {
 
     package mutating func add(_ filing: Filing, key: Bytes?) {
         let (content, type, mentions) = (filing.tree, filing.type, filing.mentions)
-        add(mentions)
+        add(filing, asOwnerOf: key.map { [$0] } ?? [])
         guard RecordTypes.personal.contains(type) else { return }
         let isAttachment = RecordTypes.attachments.contains(type)
         guard
@@ -55,7 +57,9 @@ package struct PatientClues: Sendable {
         ).map(\.target)
         // As in `PatientRecords.isFiled`, a target that is a Patient settles it.
         if !links.contains(where: { $0.type == "Patient" }) {
-            targets.formUnion(links.filter { RecordTypes.personal.contains($0.type) }.map(\.key))
+            for link in links where RecordTypes.personal.contains(link.type) {
+                targets[link.key, default: []].formUnion(key.map { [$0] } ?? [])
+            }
         }
         if let key, content["securityContext"] == nil, type != "Provenance",
             isAttachment || !RecordTypes.shared.contains(type)
@@ -68,16 +72,25 @@ package struct PatientClues: Sendable {
         ids.formUnion(other.ids)
         identifiers.formUnion(other.identifiers)
         unread.formUnion(other.unread)
-        targets.formUnion(other.targets)
+        targets.merge(other.targets) { $0.union($1) }
+        owners.merge(other.owners) { $0.union($1) }
         unfiled.formUnion(other.unfiled)
     }
 
     /// Saves reading the resources whose content has been added.
     package mutating func markAsRead(_ keys: some Sequence<Bytes>) { unread.subtract(keys) }
 
-    fileprivate mutating func add(_ mentions: PatientMentions) {
+    fileprivate mutating func add(_ filing: Filing, asOwnerOf keys: Set<Bytes>) {
+        let mentions = filing.mentions
         ids.formUnion(mentions.ids)
         for number in mentions.numbers { add(nhsNumber: number) }
+        var people = mentions.ids.union(mentions.numbers)
+        guard !keys.isEmpty, !people.isEmpty else { return }
+        if people.count > 1 {
+            let subjects = filing.type == "Patient" ? [filing.id] : filing.subjects
+            if !people.isDisjoint(with: subjects) { people.formIntersection(subjects) }
+        }
+        for key in keys { owners[key, default: []].formUnion(people) }
     }
 }
 
@@ -87,6 +100,8 @@ package struct FoundPatients: Sendable {
     package var ids: [String]
     /// Why there may be more.
     package var omission: String?
+    /// As in `PatientClues`.
+    package var owners: [Bytes: Set<String>]
 }
 
 extension PatientRecords {
@@ -108,18 +123,18 @@ extension PatientRecords {
         for key in given.unread {
             if let content = try content(of: key) { clues.add(content, key: key) }
         }
-        for key in clues.targets {
-            if let content = try content(of: key) { clues.add(Filing(content).mentions) }
+        for (key, sources) in clues.targets {
+            if let content = try content(of: key) { clues.add(Filing(content), asOwnerOf: sources) }
         }
         if !withReferrers, !clues.unfiled.isEmpty { omission = "the search index is being built" }
         for key in clues.unfiled where withReferrers {
             for referrer in try referrers(of: key, anyBase: true) ?? [] {
-                clues.add(Filing(referrer.tree).mentions)
+                clues.add(Filing(referrer.tree), asOwnerOf: [key])
             }
         }
         let ids = try clues.ids.union(
             clues.identifiers.flatMap { try patients(withIdentifier: $0).map(\.key.id) })
-        return FoundPatients(ids: ids.sorted(), omission: omission)
+        return FoundPatients(ids: ids.sorted(), omission: omission, owners: clues.owners)
     }
 
     private func lastValue(of key: Bytes) throws -> Bytes? {

@@ -5,6 +5,18 @@ extension RequestAudit {
     /// Notes the patients that a request, or an entry of a bundle, asks about.
     func noteRequest(_ request: FHIRRequest, isWrite: Bool? = nil) {
         note(PatientClues(request), isWrite: isWrite ?? request.isWrite)
+        if let resource = Self.resource(request) { noteNamed(resource) }
+    }
+
+    /// For an entry of a batch, whose failure leaves the status at 200.
+    func noteFailure(_ failure: FHIRFailure, ofEntry request: FHIRRequest) {
+        noteFailure(failure, of: request)
+        guard !failure.isDeniedByScope, let resource = Self.resource(request) else { return }
+        noteAttempt(on: resource, isWrite: request.isWrite)
+    }
+
+    private static func resource(_ request: FHIRRequest) -> String? {
+        request.route.resourceType.flatMap { type in request.route.id.map { "\(type)/\($0)" } }
     }
 
     /// Ignores a failure that is not a denial by scope.

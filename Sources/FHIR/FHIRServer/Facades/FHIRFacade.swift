@@ -49,12 +49,12 @@ package struct FacadeRequest: Sendable {
 
 package struct FacadeOperation: Sendable {
     /// Takes the body, which is empty unless the method is POST, PUT or PATCH.
-    package typealias Handler = @Sendable (ResourceStore, [UInt8]) async throws -> FacadeResponse
+    package typealias Handler = @Sendable (ResourceStore, FacadeBody) async throws -> FacadeResponse
 
     /// The interaction in metrics and audit events. It must come from a fixed set.
     package var name: String
     package var isWrite: Bool
-    /// The `Type/id` that the request names, for the audit event of a denial.
+    /// The `Type/id` that the request names, for the audit event of a denial or failure.
     package var resource: String?
     /// The NHS number that the request names outside FHIR's search parameters, for its audit event.
     package var patient: String?

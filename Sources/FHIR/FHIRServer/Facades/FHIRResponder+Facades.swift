@@ -21,7 +21,8 @@ extension FHIRResponder {
         var result: FacadeResponse
         var audit: RequestAudit?
         var isAdmitted = false
-        var body: [UInt8] = []
+        var body = FacadeBody([])
+        let parsed = ParsedResources()
         var caller = FHIRCaller(peer: upload.client.peer, requestID: requestID)
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
@@ -44,9 +45,11 @@ extension FHIRResponder {
                         )))
             }
             audit?.review?.ignoreReads()
-            body = try await receiveBody(head, &upload)
+            body = FacadeBody(try await receiveBody(head, &upload))
             result = try await FHIRCaller.$current.withValue(caller) {
-                try await run(handler, ResourceStore(service: admitted, base: base), body)
+                try await ParsedResources.$current.withValue(parsed) {
+                    try await run(handler, ResourceStore(service: admitted, base: base), body)
+                }
             }
         } catch {
             result = Self.response(of: facade, for: error)
@@ -61,7 +64,7 @@ extension FHIRResponder {
         func asked() -> PatientClues {
             var clues = PatientClues(head)
             if let number = operation?.patient { clues.add(nhsNumber: number) }
-            if let json = try? JSONParser.parse(body) { clues.add(body: json) }
+            if let json = try? body.json() { clues.add(body: json) }
             return clues
         }
         let status = result.status
@@ -71,9 +74,12 @@ extension FHIRResponder {
                 asked: asked())
         } else {
             audit?.note(asked(), isWrite: isWrite)
+            if let resource = operation?.resource { audit?.noteNamed(resource) }
         }
         let withheld = await FHIRCaller.$current.withValue(caller) {
-            await audit?.flush(name, isWrite: isWrite, status: status)
+            await ParsedResources.$current.withValue(parsed) {
+                await audit?.flush(name, isWrite: isWrite, status: status)
+            }
         }
         if let withheld { result = Self.response(of: facade, for: withheld) }
         let response = await EventLoopExecutor.leave(unless: result.body.isBrief) {
@@ -110,13 +116,13 @@ extension FHIRResponder {
         return Array(buffer: try await upload.receive(limits: limits, memory: memory))
     }
 
-    private func run(_ handler: FacadeOperation.Handler, _ store: ResourceStore, _ body: [UInt8])
+    private func run(_ handler: FacadeOperation.Handler, _ store: ResourceStore, _ body: FacadeBody)
         async throws -> FacadeResponse
     {
         let processing = MemoryReservation(.processing, in: memory)
-        processing.forceResize(to: body.count)
+        processing.forceResize(to: body.bytes.count)
         defer { processing.forceResize(to: 0) }
-        let weight = body.isEmpty ? 0 : BodyDecoder.weight(of: ByteBuffer(bytes: body))
+        let weight = body.bytes.isEmpty ? 0 : BodyDecoder.weight(of: ByteBuffer(bytes: body.bytes))
         var result: Result<FacadeResponse, any Error>?
         _ = await gate.withAdmission(weight: max(service.limits.requestBytesMin, weight)) {
             do { result = .success(try await handler(store, body)) } catch {

@@ -165,6 +165,8 @@ struct FHIRResponder: HTTPResponder {
         var asked = head.admissionRequest(peer: peer, requestID: requestID)
         asked.patients = { (request.map(PatientClues.init) ?? PatientClues(head)).ids.sorted() }
         asked.emergencyReason = head.fields[.emergencyReason]
+        asked.statedRole = head.fields[.sessionRole]
+        asked.statedOrganisation = head.fields[.endUserOrganisation]
         asked.isConsole = head.fields[.console] != nil
         admitted.service.db = try await service.db.admitting(
             asked, through: gatekeeper, findsPatient: request != nil)

@@ -118,6 +118,8 @@ struct RequestHead: Sendable {
 
 extension HTTPField.Name {
     static let emergencyReason = Self("X-Emergency-Reason")!
+    static let sessionRole = Self("NHSD-Session-URID")!
+    static let endUserOrganisation = Self("NHSD-End-User-Organisation-ODS")!
     /// On a request that the console forwards. It only takes rights away, so any client may send it.
     static let console = Self("X-Spine-Console")!
 }

@@ -34,9 +34,18 @@ package struct SubscriptionWorker: Sendable {
         var version: Revision
         /// The endpoint that asked for the wait with `Retry-After`. Only an update that replaces it ends such a wait.
         var requester: JSONValue?
+        /// Another group's worker changes only the status when it reports an error, which is no update.
+        var definition: [JSONValue?]
+
+        static func definition(of subscription: Resource) -> [JSONValue?] {
+            let tree = subscription.treeWithSecrets
+            return [tree["criteria"], tree["channel"]]
+        }
 
         func applies(to subscription: Resource) -> Bool {
             version == subscription.record.modRevision
+                || subscription.tree["status"] == "error"
+                    && definition == Self.definition(of: subscription)
                 || requester != nil && requester == subscription.tree["channel"]?["endpoint"]
         }
     }
@@ -235,7 +244,9 @@ package struct SubscriptionWorker: Sendable {
         case .failure(let denial): throw FHIRFailure(denial)
         case .success(let admission):
             let audit = RequestAudit(gatekeeper, admission, on: replica.db)
-            audit.noteRead(notification.version.key, notification.tree)
+            audit.noteRead(
+                notification.version.key, notification.tree,
+                version: notification.version.modRevision)
             audit.noteRead(subscription)
             let withheld = await audit.flush(
                 "notification", isWrite: false, status: 200,
@@ -287,7 +298,8 @@ package struct SubscriptionWorker: Sendable {
             failures: failures,
             until: now + max(settings.delay(afterFailures: failures), retryAfter ?? .zero),
             version: subscription.record.modRevision,
-            requester: retryAfter == nil ? nil : subscription.tree["channel"]?["endpoint"])
+            requester: retryAfter == nil ? nil : subscription.tree["channel"]?["endpoint"],
+            definition: Backoff.definition(of: subscription))
         if isCertain || failures >= settings.attemptsBeforeError {
             try await setStatus("error", error: cause, of: subscription)
         }
@@ -323,10 +335,14 @@ package struct SubscriptionWorker: Sendable {
         let applied = try await replica.db.execute(txn)
         guard applied.result.succeeded else { return }
         backoff?.version = applied.revision
-        // The cause may quote the criteria, so it is not logged.
+        var metadata: Logger.Metadata = ["id": "\(id)", "status": "\(status)"]
+        // Other causes may quote the criteria.
+        metadata["cause"] = error.map {
+            .string($0.hasPrefix("The endpoint") ? $0 : "see Subscription.error")
+        }
         logger.log(
             level: error == nil ? .info : .warning, "FHIR Subscription status changed",
-            metadata: ["id": "\(id)", "status": "\(status)"])
+            metadata: metadata)
     }
 
     private mutating func save(by deadline: ContinuousClock.Instant) {

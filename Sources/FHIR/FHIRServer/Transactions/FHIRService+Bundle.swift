@@ -108,7 +108,7 @@ extension FHIRService {
                 answer.bytesRead
             )
         } catch {
-            audit?.noteFailure(error, of: entry.request)
+            audit?.noteFailure(error, ofEntry: entry.request)
             return (entry.index, BundleEntry.response(error.at(entry: entry.index)), 0)
         }
     }

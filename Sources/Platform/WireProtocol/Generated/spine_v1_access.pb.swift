@@ -52,6 +52,9 @@ package nonisolated struct Spine_V1_AccessPolicy: Sendable {
 
   package var policy: Data = Data()
 
+  /// Whether the record policy is enforced.
+  package var recordPolicy: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -136,6 +139,18 @@ package nonisolated struct Spine_V1_SetAuditingRequest: Sendable {
 }
 
 package nonisolated struct Spine_V1_SetTwoPersonRuleRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var enabled: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_SetRecordPolicyRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
@@ -401,6 +416,12 @@ package nonisolated struct Spine_V1_FindPatientsRequest: Sendable {
   /// Only this base; empty for all.
   package var base: String = String()
 
+  /// A Patient's id, instead of the number.
+  package var id: String = String()
+
+  /// Also list the person's resources.
+  package var withRecords: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -415,6 +436,18 @@ package nonisolated struct Spine_V1_FindPatientsResponse: Sendable {
 
   /// Each base that could not be searched, with the cause.
   package var failures: [String] = []
+
+  /// False from a release that ignores `id` and `with_records`, and sets no field below.
+  package var followsMerges: Bool = false
+
+  /// The person's current and former numbers.
+  package var nhsNumbers: [String] = []
+
+  /// Each is `BASE/Type/id`.
+  package var records: [String] = []
+
+  /// Doubts about who is meant.
+  package var warnings: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -523,7 +556,7 @@ nonisolated extension Spine_V1_AccessResponse: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Spine_V1_AccessPolicy: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AccessPolicy"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0\u{3}record_policy\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -532,6 +565,7 @@ nonisolated extension Spine_V1_AccessPolicy: SwiftProtobuf.Message, SwiftProtobu
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBytesField(value: &self.policy) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.recordPolicy) }()
       default: break
       }
     }
@@ -541,11 +575,15 @@ nonisolated extension Spine_V1_AccessPolicy: SwiftProtobuf.Message, SwiftProtobu
     if !self.policy.isEmpty {
       try visitor.visitSingularBytesField(value: self.policy, fieldNumber: 1)
     }
+    if self.recordPolicy != false {
+      try visitor.visitSingularBoolField(value: self.recordPolicy, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_AccessPolicy, rhs: Spine_V1_AccessPolicy) -> Bool {
     if lhs.policy != rhs.policy {return false}
+    if lhs.recordPolicy != rhs.recordPolicy {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -714,6 +752,36 @@ nonisolated extension Spine_V1_SetTwoPersonRuleRequest: SwiftProtobuf.Message, S
   }
 
   package static func ==(lhs: Spine_V1_SetTwoPersonRuleRequest, rhs: Spine_V1_SetTwoPersonRuleRequest) -> Bool {
+    if lhs.enabled != rhs.enabled {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_SetRecordPolicyRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SetRecordPolicyRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}enabled\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.enabled) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.enabled != false {
+      try visitor.visitSingularBoolField(value: self.enabled, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_SetRecordPolicyRequest, rhs: Spine_V1_SetRecordPolicyRequest) -> Bool {
     if lhs.enabled != rhs.enabled {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
@@ -1219,7 +1287,7 @@ nonisolated extension Spine_V1_AppendAuditResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".FindPatientsRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}nhs_number\0\u{1}base\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}nhs_number\0\u{1}base\0\u{1}id\0\u{3}with_records\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1229,6 +1297,8 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.nhsNumber) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.base) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.withRecords) }()
       default: break
       }
     }
@@ -1241,12 +1311,20 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
     if !self.base.isEmpty {
       try visitor.visitSingularStringField(value: self.base, fieldNumber: 2)
     }
+    if !self.id.isEmpty {
+      try visitor.visitSingularStringField(value: self.id, fieldNumber: 3)
+    }
+    if self.withRecords != false {
+      try visitor.visitSingularBoolField(value: self.withRecords, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_FindPatientsRequest, rhs: Spine_V1_FindPatientsRequest) -> Bool {
     if lhs.nhsNumber != rhs.nhsNumber {return false}
     if lhs.base != rhs.base {return false}
+    if lhs.id != rhs.id {return false}
+    if lhs.withRecords != rhs.withRecords {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1254,7 +1332,7 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".FindPatientsResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}patients\0\u{1}failures\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}patients\0\u{1}failures\0\u{3}follows_merges\0\u{3}nhs_numbers\0\u{1}records\0\u{1}warnings\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1264,6 +1342,10 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.patients) }()
       case 2: try { try decoder.decodeRepeatedStringField(value: &self.failures) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.followsMerges) }()
+      case 4: try { try decoder.decodeRepeatedStringField(value: &self.nhsNumbers) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.records) }()
+      case 6: try { try decoder.decodeRepeatedStringField(value: &self.warnings) }()
       default: break
       }
     }
@@ -1276,12 +1358,28 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
     if !self.failures.isEmpty {
       try visitor.visitRepeatedStringField(value: self.failures, fieldNumber: 2)
     }
+    if self.followsMerges != false {
+      try visitor.visitSingularBoolField(value: self.followsMerges, fieldNumber: 3)
+    }
+    if !self.nhsNumbers.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.nhsNumbers, fieldNumber: 4)
+    }
+    if !self.records.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.records, fieldNumber: 5)
+    }
+    if !self.warnings.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.warnings, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_FindPatientsResponse, rhs: Spine_V1_FindPatientsResponse) -> Bool {
     if lhs.patients != rhs.patients {return false}
     if lhs.failures != rhs.failures {return false}
+    if lhs.followsMerges != rhs.followsMerges {return false}
+    if lhs.nhsNumbers != rhs.nhsNumbers {return false}
+    if lhs.records != rhs.records {return false}
+    if lhs.warnings != rhs.warnings {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

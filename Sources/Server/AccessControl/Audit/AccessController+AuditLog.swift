@@ -5,6 +5,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import StoreAPI
+import SwiftProtobuf
 import Synchronization
 import WireProtocol
 
@@ -13,7 +14,7 @@ extension AccessController {
     private static let searchesMax = 4
 
     /// The newest entries of the cluster's log that match, newest first. It fails rather than leave any out.
-    /// Those of an earlier keyspace with the filter's name do not match: its ids were other patients'.
+    /// Those of an earlier keyspace with the same name do not match: its ids were other patients'.
     ///
     /// - Parameter end: only entries before this one.
     package func newestEntries(
@@ -23,7 +24,7 @@ extension AccessController {
         guard auditSearches.wrappingAdd(1, ordering: .relaxed).newValue <= Self.searchesMax else {
             throw .tooManyRequests
         }
-        var filter = filter
+        var survey = AuditSurvey()
         var (found, blocks) = ([LoggedEntry](), Set<Bytes>())
         func keepNewest() {
             found = Array(found.sorted { $0.position > $1.position }.prefix(limit))
@@ -32,12 +33,11 @@ extension AccessController {
         let isTrimmed: Bool
         do {
             // A name that may have been used before starts at the time of its creation.
-            let start: UInt64 =
-                try await store.keyspaces(linearizable: false, .system).get().placements
-                .first { $0.keyspace.whole == filter.keyspace }?.startRevision ?? 0
-            if start > 1 {
-                filter.since = UTCTime(microseconds: max(start, filter.since?.microseconds ?? 0))
-            }
+            let placements = try await store.keyspaces(linearizable: false, .system).get()
+                .placements
+            let starts: [KeyspaceID: UInt64] = Dictionary(
+                placements.map { ($0.keyspace.whole, $0.startRevision) }
+            ) { first, _ in first }
             let key = try await ClusterKey.audit.read(.linearizable, from: store)?.key()
             let verifier = AuditVerifier(
                 signers: key.map { [$0.signer] } ?? [], mayStartAnywhere: false)
@@ -45,7 +45,10 @@ extension AccessController {
                 block, entries in
                 guard blocks.insert(block.batch).inserted else { return true }
                 let name: String = Hex.encode(Bytes(block.entriesHash.prefix(12)))
-                for (index, entry) in entries.enumerated() where filter.matches(entry) {
+                for (index, entry) in entries.enumerated()
+                where entry.time.microseconds >= starts[entry.keyspace.whole] ?? 0 {
+                    survey.add(entry, filter)
+                    guard filter.matches(entry) else { continue }
                     let logged = LoggedEntry(entry, id: "\(name)-\(index)", member: block.member)
                     if end.map({ logged.position < $0 }) ?? true { found.append(logged) }
                 }
@@ -59,7 +62,30 @@ extension AccessController {
         }
         if let problem { throw EtcdError(14, problem.description) }
         keepNewest()
-        return LoggedEntries(found, isTrimmed: isTrimmed)
+        var result = LoggedEntries(found, isTrimmed: isTrimmed)
+        result.survey = survey
+        return result
+    }
+
+    /// The person who has an id in one base. It matches no entry of a base that is not allowed.
+    ///
+    /// - Parameter allowed: names of bases; nil for all.
+    package func auditSubject(
+        _ id: String, in home: KeyspaceID, among allowed: Set<String>?, withKeys: Bool
+    )
+        async throws(EtcdError) -> AuditSubject
+    {
+        var subject = AuditSubject()
+        subject.ids[home] = [id]
+        do {
+            subject.add(
+                try await auditReplicas.findPatients(
+                    .with { ($0.id, $0.withRecords) = (id, withKeys) }, startingIn: home,
+                    among: allowed))
+        } catch {
+            throw EtcdError(policy: error)
+        }
+        return subject
     }
 
     /// Records that an audit group is about to be deleted, so that a verifier can tell that from its loss.

@@ -40,14 +40,26 @@ struct AuditQueue {
     mutating func append(_ entry: AuditEntry) {
         let names = max(entry.keys.count, entry.patients.count)
         guard names > Self.namesMax else { return encode(entry) }
-        for start in stride(from: 0, to: names, by: Self.namesMax) {
+        func owners(_ keys: [KeyRange]) -> Set<String> {
+            let all: [Set<String>] = keys.compactMap { entry.uses[$0.lower]?.patients }
+            return Set(all.filter { $0.count <= RecordUse.patientsMax }.joined())
+        }
+        let filed = owners(entry.keys)
+        let others = entry.patients.filter { !filed.contains($0) }
+        for start in stride(from: 0, to: max(entry.keys.count, others.count), by: Self.namesMax) {
             var part = entry
             part.keys = Array(entry.keys.dropFirst(start).prefix(Self.namesMax))
-            // Each part names the patients, unless they too are split.
+            // Each part names the patients, unless they too are split. They then go with their resources.
             if entry.patients.count > Self.namesMax {
-                part.patients = Array(entry.patients.dropFirst(start).prefix(Self.namesMax))
-                // A single patient would seem to own the part's keys.
-                if part.patients.count == 1 { part.patients = entry.patients.suffix(2) }
+                part.patients =
+                    owners(part.keys).sorted() + others.dropFirst(start).prefix(Self.namesMax)
+                // A single patient, who may have several names, would seem to own all the part's keys.
+                if (1...RecordUse.patientsMax).contains(part.patients.count),
+                    part.keys.contains(where: { owners([$0]).isEmpty }),
+                    let other = entry.patients.last(where: { !part.patients.contains($0) })
+                {
+                    part.patients.append(other)
+                }
             }
             encode(part)
         }

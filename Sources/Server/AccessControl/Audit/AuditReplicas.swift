@@ -17,9 +17,10 @@ import WireProtocol
 
 /// Both sides of `spine.v1.AuditReplica`: runs the audit log's calls here, or at a member that has the replica.
 package final class AuditReplicas: StoreService {
-    /// The ids of the Patients that have an NHS number, in a base that this member serves.
+    /// Looks a person up in a base that this member serves.
     package typealias PatientFinder =
-        @Sendable (KeyspaceID, _ number: String) async throws -> [String]
+        @Sendable (KeyspaceID, Spine_V1_FindPatientsRequest) async throws ->
+        Spine_V1_FindPatientsResponse
 
     private static let pageBytes = 2 << 20
     private static let pageBlocks = 1_000
@@ -262,26 +263,22 @@ package final class AuditReplicas: StoreService {
         return response
     }
 
-    // MARK: NHS numbers
+    // MARK: Patients
 
-    func findPatients(_ request: Spine_V1_FindPatientsRequest) async throws
-        -> Spine_V1_FindPatientsResponse
-    {
+    /// - Parameter allowed: the names of the bases that the caller may learn of; nil for all.
+    package func findPatients(
+        _ request: Spine_V1_FindPatientsRequest, startingIn home: KeyspaceID? = nil,
+        among allowed: Set<String>? = nil
+    ) async throws -> Spine_V1_FindPatientsResponse {
         let created = try await store.keyspaces(linearizable: true, .system).get().placements
             .filter { !$0.isDeleted }.map(\.keyspace.whole).filter(\.isFHIR)
-        var response = Spine_V1_FindPatientsResponse()
-        for base in Set([.fhir] + created).sorted() where ["", base.name].contains(request.base) {
-            var one = request
-            one.base = base.name
-            do {
-                response.patients += try await call(
-                    MethodPath.AuditReplica.findPatients, one, of: base, here: findHere
-                ).patients
-            } catch {
-                response.failures.append("\(base): \(EtcdError(policy: error).message)")
-            }
+        let bases: [KeyspaceID] = Set([.fhir] + created).sorted().filter {
+            ["", $0.name].contains(request.base) && allowed?.contains($0.name) != false
         }
-        return response
+        var lookup = PatientLookup(bases: bases) { [self] base, one in
+            try await call(MethodPath.AuditReplica.findPatients, one, of: base, here: findHere)
+        }
+        return await lookup.run(request, startingIn: home)
     }
 
     private func findHere(_ request: Spine_V1_FindPatientsRequest) async throws
@@ -290,11 +287,7 @@ package final class AuditReplicas: StoreService {
         guard let base = KeyspaceID(name: request.base), let finder = finder.withLock(\.self) else {
             throw KeyspaceRouter.notHere
         }
-        var response = Spine_V1_FindPatientsResponse()
-        for id in try await finder(base, request.nhsNumber) {
-            response.patients.append(.with { ($0.base, $0.id) = (base.name, id) })
-        }
-        return response
+        return try await finder(base, request)
     }
 }
 

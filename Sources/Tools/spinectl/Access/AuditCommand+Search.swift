@@ -24,8 +24,17 @@ extension AuditCommand {
             [AuditEntry.Kind] = []
         @Option(help: "A key that the request named, or that its range included.") var record:
             String?
-        @Option(help: "An NHS number, or the ID of a FHIR Patient: any request about that patient.")
+        @Option(
+            help:
+                "An NHS number, or the ID of a FHIR Patient: any request about that person, across bases and merges, with nothing of other patients."
+        )
         var patient: String?
+        @Flag(help: "With --patient: print whole entries, which may name other patients.")
+        var unredacted = false
+        @Flag(help: "Only requests that overrode a rule of the record policy.") var overrides =
+            false
+        @Flag(help: "Only requests that stated a reason for emergency access.") var emergency =
+            false
         @Option(
             help: ArgumentHelp(
                 "From this time on, or from the start of this date in the local time zone.",
@@ -48,6 +57,9 @@ extension AuditCommand {
 
         func validate() throws {
             guard limit > 0 else { throw ValidationError("--limit must be at least 1") }
+            guard !unredacted || patient != nil else {
+                throw ValidationError("--unredacted needs --patient")
+            }
             guard !csv || source.access.output.output == .table else {
                 throw ValidationError("give --csv or --output json, not both")
             }
@@ -61,58 +73,46 @@ extension AuditCommand {
         }
 
         private struct Report: Encodable {
-            var entries: [Row]
+            var entries: [AuditRow]
             var unauditedReads, unauditedWrites: [String]
         }
 
-        private struct Row: Encodable {
-            var time: UTCTime
-            var kind, actor, address, requestId, operation, keyspace, outcome, detail,
-                member: String
-            var keys, patients: [String]
-            var count, block: UInt64
+        /// The result of one pass over the log.
+        private struct Matches {
+            var rows: [AuditRow] = []
+            var total = 0
+            var isActorKnown = false
+            /// Their entries have one of the patient's ids from another base.
+            var otherBases: Set<KeyspaceID> = []
+            var survey = AuditSurvey()
+        }
 
-            init(_ entry: AuditEntry, in checkpoint: AuditCheckpoint) {
-                (time, kind, actor, address) = (
-                    entry.time, entry.kind.name, entry.actor, entry.address
-                )
-                (requestId, operation, keyspace) = (
-                    entry.requestID, entry.operation, entry.keyspace.name
-                )
-                (outcome, detail, member) = (
-                    entry.outcome, entry.detail, hexadecimal(checkpoint.member)
-                )
-                (keys, patients, count, block) = (
-                    entry.keys.map(\.displayed), entry.patients, entry.count, checkpoint.sequence
-                )
-            }
+        private var usesIndex: Bool { !wholeLog && !source.needsWholeLog }
 
-            static let fieldNames: [String] = [
-                "time", "kind", "actor", "address", "operation", "keyspace", "outcome", "patients",
-                "keys", "detail", "count", "request_id",
-            ]
-
-            var fields: [String] {
-                [
-                    "\(time)", kind, actor, address, operation, keyspace, outcome,
-                    patients.joined(separator: " "), keys.joined(separator: " "), detail,
-                    "\(count)", requestId,
-                ]
-            }
-
-            var cells: [String] {
-                let listed = keys.prefix(3) + (keys.count > 3 ? ["and \(keys.count - 3) more"] : [])
-                let what = (listed + [detail, count > 1 ? "(\(count) times)" : ""]).filter {
-                    !$0.isEmpty
-                }.joined(separator: " ")
-                let about: String =
-                    patients.prefix(3).joined(separator: ",")
-                    + (patients.count > 3 ? ",+\(patients.count - 3)" : "")
-                return ["\(time)", kind, actor, address, operation, keyspace, outcome, about, what]
-                    .map {
-                        $0.isEmpty ? "-" : escaped($0)
+        private func search(_ filter: AuditFilter) async throws -> (Matches, AuditReading) {
+            var (found, batches, anyBase) = (Matches(), Set<Bytes>(), filter)
+            anyBase.patient = filter.patient.map { AuditSubject(everywhere: $0.allIDs) }
+            let reader: AuditSubject? = unredacted ? nil : filter.patient
+            func keepNewest() { found.rows = found.rows.sorted { $0.time < $1.time }.suffix(limit) }
+            let log = try await source.read(usesIndex ? try AuditSelection(filter) : nil) {
+                checkpoint, entries in
+                found.isActorKnown = found.isActorKnown || entries.contains { $0.actor == actor }
+                guard !batches.contains(checkpoint.batch) else { return true }
+                for entry in entries {
+                    found.survey.add(entry, filter)
+                    if filter.matches(entry) {
+                        batches.insert(checkpoint.batch)
+                        found.total += 1
+                        found.rows.append(AuditRow(entry, in: checkpoint, for: reader))
+                    } else if filter.patient != nil, anyBase.matches(entry) {
+                        found.otherBases.insert(entry.keyspace)
                     }
+                }
+                if found.rows.count / 2 > limit { keepNewest() }
+                return true
             }
+            keepNewest()
+            return (found, log)
         }
 
         func run() async throws {
@@ -122,35 +122,21 @@ extension AuditCommand {
             )
             filter.keyspace = source.access.connection.namedKeyspace.flatMap(KeyspaceID.init(name:))
             filter.key = record.map { Bytes($0.utf8) }
-            filter.patient = patient.map {
-                $0.hasPrefix("Patient/") ? String($0.dropFirst("Patient/".count)) : $0
-            }
+            if overrides { filter.fields.insert(.overrides) }
+            if emergency { filter.fields.insert(.emergency) }
             try await reportingFailures {
-                let failures: [String] = try await addHolders(to: &filter)
-                let selection = wholeLog || source.needsWholeLog ? nil : try AuditSelection(filter)
-                var (rows, total, isActorKnown) = ([Row](), 0, actor == nil)
-                var batches: Set<Bytes> = []
-                var (anyBase, otherBases) = (filter, Set<KeyspaceID>())
-                anyBase.holders = filter.holders.map { (nil, $0.id) }
-                func keepNewest() { rows = rows.sorted { $0.time < $1.time }.suffix(limit) }
-                let log = try await source.read(selection) { [filter] checkpoint, entries in
-                    isActorKnown = isActorKnown || entries.contains { $0.actor == actor }
-                    let found = entries.filter(filter.matches)
-                    if !filter.holders.isEmpty {
-                        otherBases.formUnion(
-                            entries.filter { anyBase.matches($0) && !filter.matches($0) }.map(
-                                \.keyspace))
-                    }
-                    guard !found.isEmpty, batches.insert(checkpoint.batch).inserted else {
-                        return true
-                    }
-                    total += found.count
-                    rows += found.map { Row($0, in: checkpoint) }
-                    if rows.count / 2 > limit { keepNewest() }
-                    return true
+                filter.patient = try await subject(in: filter.keyspace, withKeys: false)
+                var (found, log) = try await search(filter)
+                if found.survey.needsKeys {
+                    filter.patient = try await subject(in: filter.keyspace, withKeys: true).map(
+                        found.survey.addingKeys)
+                    (found, log) = try await search(filter)
                 }
-                keepNewest()
-                if !isActorKnown, selection != nil, patient != nil || since ?? until != nil {
+                let (rows, total, failures) = (
+                    found.rows, found.total, filter.patient?.failures ?? []
+                )
+                var isActorKnown: Bool = actor == nil || found.isActorKnown
+                if !isActorKnown, usesIndex, patient != nil || since ?? until != nil {
                     var anyTime = AuditFilter()
                     anyTime.actor = actor
                     _ = try await source.read(try AuditSelection(anyTime)) { _, entries in
@@ -177,7 +163,15 @@ extension AuditCommand {
                         "nothing matches. --patient takes a valid NHS number, or a Patient's resource id"
                     )
                 }
-                for base in otherBases.sorted() {
+                for warning in filter.patient?.warnings ?? [] {
+                    complain("warning: \(escaped(warning))")
+                }
+                if found.survey.unresolved > 0 {
+                    complain(
+                        "warning: the patients of \(found.survey.unresolved) other entries could not all be worked out. Without --patient, they show \"patients may be missing\""
+                    )
+                }
+                for base in found.otherBases.sorted() {
                     complain(
                         "warning: entries of \(base) have the same id, which may be another person's. If the patient was moved from there, also search by id with --keyspace \(base)"
                     )
@@ -196,47 +190,49 @@ extension AuditCommand {
                 }
                 for failure in failures {
                     complain(
-                        "entries may be missing, because the NHS number was not looked up in \(escaped(failure))"
+                        "entries may be missing, because the patient was not looked up in \(escaped(failure))"
                     )
                 }
                 if !log.problems.isEmpty || !failures.isEmpty { throw ExitCode(1) }
             }
         }
 
-        /// Most entries name a patient only by id, so an NHS number is looked up in the FHIR bases.
-        ///
-        /// - Returns: the bases in which that failed, with the causes.
-        private func addHolders(to filter: inout AuditFilter) async throws -> [String] {
-            guard let given = filter.patient else { return [] }
+        /// Looks `--patient` up in the FHIR bases, for the person's other ids and NHS numbers.
+        private func subject(in base: KeyspaceID?, withKeys: Bool) async throws -> AuditSubject? {
+            guard let given = patient.map({ String($0.trimmingPrefix("Patient/")) }) else {
+                return nil
+            }
+            guard !given.isEmpty else { return AuditSubject() }
             let number: String = given.filter { !$0.isWhitespace && $0 != "-" }
-            guard NHSNumber.isValid(number) else { return [] }
-            filter.patient = number
+            let isNumber = NHSNumber.isValid(number)
             // With hyphens it may be an id as well.
-            if given != number { filter.holders = [(nil, given)] }
+            var subject = AuditSubject(everywhere: isNumber ? [given, number] : [given])
+            let advice = "also search by each id and NHS number that the patient has had"
             guard source.repository == nil else {
-                complain(
-                    "warning: in a repository, an NHS number finds only the entries that used it; also search by the Patient's id"
-                )
-                return []
+                subject.warnings = [
+                    "in a repository, an id or NHS number finds only the entries that used it; \(advice)"
+                ]
+                return subject
             }
             let request = Spine_V1_FindPatientsRequest.with {
-                ($0.nhsNumber, $0.base) = (number, filter.keyspace?.name ?? "")
+                if isNumber { $0.nhsNumber = number } else { $0.id = given }
+                ($0.base, $0.withRecords) = (base?.name ?? "", withKeys)
             }
             let found: Spine_V1_FindPatientsResponse? = try await source.access.connection.run(
                 keyspace: "default"
             ) {
                 try await $0.findPatients(request)
             }
-            guard let found else {
-                complain(
-                    "warning: this release of the server cannot look up NHS numbers; also search by the Patient's id"
-                )
-                return []
+            if found?.followsMerges != true {
+                subject.warnings = [
+                    "this release of the server cannot find all of a patient's records; \(advice)"
+                ]
             }
-            filter.holders += found.patients.compactMap { patient in
-                KeyspaceID(name: patient.base).map { ($0, patient.id) }
+            if let found, isNumber || found.followsMerges {
+                subject.add(found)
+                subject.everywhere.formUnion(found.nhsNumbers)
             }
-            return found.failures
+            return subject
         }
 
         /// nil for a repository's copy.
@@ -247,7 +243,7 @@ extension AuditCommand {
             }
         }
 
-        private func show(_ rows: [Row], _ coverage: AuditCoverage?) throws {
+        private func show(_ rows: [AuditRow], _ coverage: AuditCoverage?) throws {
             func show(json: some Encodable) throws {
                 try source.access.output.print(
                     columns: [
@@ -256,7 +252,7 @@ extension AuditCommand {
                     ], rows: rows.map(\.cells), json: json, inSnakeCase: true)
             }
             if csv {
-                print(CSV.text([Row.fieldNames] + rows.map(\.fields)), terminator: "")
+                print(CSV.text([AuditRow.fieldNames] + rows.map(\.fields)), terminator: "")
             } else if withCoverage, let coverage {
                 try show(
                     json: Report(

@@ -1,0 +1,105 @@
+import Primitives
+
+/// The `detail` of an entry about FHIR resources: words of `NAME=VALUE`, then free text (docs/formats/access.md).
+///
+/// A value is percent-encoded, so that a caller's text cannot pass for another field.
+package struct AuditDetail: Hashable, Sendable {
+    package enum Field: String, CaseIterable, Sendable {
+        case client, fhirUser, name, role, organisation
+        /// From headers, which nobody has verified.
+        case statedRole, statedOrganisation
+        /// The caller is this patient, by id or NHS number.
+        case asPatient
+        /// Rules of the record policy, separated by commas.
+        case overrides
+        /// The stated reason.
+        case emergency
+    }
+
+    /// Longer values are cut. With all fields, the text still fits in an entry.
+    private static let valueBytesMax = 256
+    private static let omissionLabel = "patients may be missing: "
+
+    private var values: [Field: String] = [:]
+    /// Why the entry may concern patients that it does not name.
+    package var omission: String?
+
+    package init(omission: String? = nil) { self.omission = omission }
+
+    /// Empty for an entry whose detail has another form.
+    package init(of entry: AuditEntry) {
+        guard entry.isAboutResources else { return }
+        var rest = Bytes(entry.detail.utf8)[...]
+        while let equals = rest.prefix(while: { $0 != 0x20 }).firstIndex(of: UInt8(ascii: "=")) {
+            let value = rest[(equals + 1)...].prefix { $0 != 0x20 }
+            if let field = Field(rawValue: String(decoding: rest[..<equals], as: UTF8.self)) {
+                self[field] = Self.decoded(value)
+            }
+            rest = rest[value.endIndex...].dropFirst()
+        }
+        if rest.starts(with: Self.omissionLabel.utf8) {
+            omission = String(
+                decoding: rest.dropFirst(Self.omissionLabel.utf8.count), as: UTF8.self)
+        }
+    }
+
+    /// An empty value counts as none.
+    package subscript(field: Field) -> String? {
+        get { values[field] }
+        set { values[field] = newValue == "" ? nil : newValue }
+    }
+
+    package var person: String? { self[.name] ?? self[.fhirUser] }
+    package var role: String? { combined(.role, .statedRole) }
+    package var organisation: String? { combined(.organisation, .statedOrganisation) }
+    package var overrides: [String] {
+        self[.overrides]?.split(separator: ",").map(String.init) ?? []
+    }
+
+    /// The stored form.
+    package var text: String { text(Self.encoded) }
+    /// For a terminal: values are quoted instead of percent-encoded.
+    package var displayed: String {
+        text { Self.encoded($0) == $0 && !$0.utf8.contains(0x22) ? $0 : $0.debugDescription }
+    }
+
+    private func text(_ word: (String) -> String) -> String {
+        var words: [String] = Field.allCases.compactMap { field in
+            values[field].map { "\(field.rawValue)=\(word($0))" }
+        }
+        if let omission { words.append(Self.omissionLabel + omission) }
+        return words.joined(separator: " ")
+    }
+
+    private func combined(_ verified: Field, _ stated: Field) -> String? {
+        guard let claim = self[stated], claim != self[verified] else { return self[verified] }
+        return (self[verified].map { $0 + ", " } ?? "") + "unverified: " + claim
+    }
+
+    private static func encoded(_ text: String) -> String {
+        var word = Bytes()
+        for byte in text.utf8.prefix(valueBytesMax) {
+            if (0x21...0x7E).contains(byte), byte != UInt8(ascii: "%") {
+                word.append(byte)
+            } else {
+                word += "%\(Hex.encode([byte]))".utf8
+            }
+        }
+        return String(decoding: word, as: UTF8.self)
+    }
+
+    private static func decoded(_ word: ArraySlice<UInt8>) -> String {
+        var (rest, bytes) = (word, Bytes())
+        while let byte = rest.popFirst() {
+            if byte == UInt8(ascii: "%"),
+                let escaped = Hex.decode(String(decoding: rest.prefix(2), as: UTF8.self))
+            {
+                bytes += escaped
+                rest = rest.dropFirst(2)
+            } else {
+                bytes.append(byte)
+            }
+        }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+}

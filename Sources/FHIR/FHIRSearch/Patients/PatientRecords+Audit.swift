@@ -1,0 +1,69 @@
+import FHIRCore
+import FHIRValidation
+import Primitives
+
+/// One person's names in one base, for a search of the audit log.
+package struct AuditedPerson: Sendable {
+    package enum Name: Sendable {
+        case id(String)
+        case number(String)
+    }
+
+    /// Of Patients; empty if the base does not know the id that was asked for.
+    package var ids: Set<String> = []
+    package var numbers: Set<String> = []
+    /// Patients that may be different people have one of the numbers.
+    package var isDisputed = false
+    package var keys: Set<Bytes> = []
+    /// Why the lists may be incomplete.
+    package var failure: String?
+}
+
+extension PatientRecords {
+    /// A larger record is not listed, so that the response fits in a message.
+    private static let auditedKeysMax = 20_000
+
+    /// - Parameter followingMerges: false needs neither the search index nor PDS.
+    package func person(_ name: AuditedPerson.Name, followingMerges: Bool) throws -> AuditedPerson {
+        var person = AuditedPerson()
+        switch name {
+        case .id(let id):
+            if try patient(id) != nil {
+                person.ids = [id]
+                person.isDisputed = try hasDisputedNumber(id)
+            } else if NHSNumber.isValid(id) {
+                return try self.person(.number(id), followingMerges: followingMerges)
+            }
+        case .number(let number): (person.ids, person.numbers) = (try holders(of: number), [number])
+        }
+        if followingMerges { person.ids = try linked(to: person.ids) }
+        person.numbers.formUnion(
+            try person.ids.flatMap(numbers(of:)).filter { NHSNumber.isValid($0) })
+        if case .number(let number) = name {
+            person.isDisputed = try patients(withIdentifier: "\(NHSNumber.system)|\(number)")
+                .contains { !person.ids.contains($0.key.id) }
+        }
+        return person
+    }
+
+    /// The resources that are about the patients, with their attachments.
+    package func auditedKeys(of ids: Set<String>) throws -> Set<Bytes> {
+        var found: Set<Bytes> = []
+        for type in RecordTypes.filed.union(RecordTypes.attachments) {
+            for key in Set(try ids.flatMap { try keys(of: type, for: $0) }) {
+                if RecordTypes.isLinked(type) {
+                    guard let node = try current(key)?.node,
+                        try RecordTypes.attachments.contains(type)
+                            ? contains(node, ids) : isFiled(node, under: ids)
+                    else { continue }
+                }
+                found.insert(key)
+            }
+            guard found.count <= Self.auditedKeysMax else {
+                throw SearchError(
+                    .tooCostly, "The record has more than \(Self.auditedKeysMax) resources")
+            }
+        }
+        return found
+    }
+}
