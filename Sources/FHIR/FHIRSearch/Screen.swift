@@ -21,12 +21,21 @@ package final class Screen {
             .compactMap { Parameter.standard($0, of: type)?.id }
         })
 
+    /// Those of them that a very restricted person keeps too.
+    private static let namingParameters: Set<Bytes> = Set(
+        Filing.personTypes.flatMap { type in
+            ["identifier", "active", "link", "patient"].compactMap {
+                Parameter.standard($0, of: type)?.id
+            }
+        })
+
     /// It may redact people, wherever they are held, and withhold any resource that is labelled `R` or `V`.
     package let redacts: Bool
     /// The prefixes of the keys that it may withhold for other reasons.
     private let guarded: [Bytes]
     private let judge: Judge
     private var last: (stored: Resource, shown: Resource?)?
+    private var hidesNames: Bool?
 
     package init(redacts: Bool, guarded: [Bytes], judge: @escaping Judge) {
         (self.redacts, self.guarded, self.judge) = (redacts, guarded, judge)
@@ -45,7 +54,9 @@ package final class Screen {
     }
 
     /// Whether an index entry that meets the criteria leaves it open that the resource is a match.
-    func mustJudge(_ entry: DerivedEntry, _ criteria: [Criterion], isCounting: Bool) -> Bool {
+    func mustJudge(
+        _ entry: DerivedEntry, _ criteria: [Criterion], isCounting: Bool, in view: SearchView
+    ) throws -> Bool {
         if guarded.contains(where: entry.key.starts(with:)) { return true }
         guard redacts, let type = ResourceKey(entry.key)?.type,
             let security = Parameter.standard("_security", of: type)
@@ -58,7 +69,23 @@ package final class Screen {
         guard Filing.personTypes.contains(type) else {
             return parameters.contains { $0.last == Term.customOrdinal }
         }
-        return !isCounting || !parameters.allSatisfy(Self.openParameters.contains)
+        guard isCounting, parameters.allSatisfy(Self.openParameters.contains) else { return true }
+        return try !parameters.allSatisfy(Self.namingParameters.contains) && mayHideNames(in: view)
+    }
+
+    /// A person without a label is very restricted through a merge, a copy or a relative. Only a base that holds all
+    /// Patients can rule that out.
+    private func mayHideNames(in view: SearchView) throws -> Bool {
+        if let hidesNames { return hidesNames }
+        guard view.registry == nil, view.partitions == nil, view.isCurrent,
+            let security = Parameter.standard("_security", of: "Patient")
+        else { return true }
+        var labelled = try view.reader.terms(
+            in: .prefix(Term.make(security.id, .token, "V".utf8, "")), descending: false)
+        let found =
+            try labelled.next() != nil || !view.unindexed(prefix: Bytes("Patient/".utf8)).isEmpty
+        hidesNames = found
+        return found
     }
 
     fileprivate func apply(to resource: Resource, isLatest: Bool, in view: SearchView) throws

@@ -93,7 +93,13 @@ extension PatientRecords {
     package func restriction(ids: Set<String>, numbers given: Set<String>) throws
         -> Demographics.Confidentiality
     {
-        var people = try ids.union(given.flatMap { try holders(of: $0) }).compactMap(
+        let claimants = try given.flatMap { number -> [String] in
+            let found = try holders(of: number)
+            return try found.isEmpty
+                ? patients(withIdentifier: "\(NHSNumber.system)|\(number)").map(\.key.id)
+                : Array(found)
+        }
+        var people = try ids.union(claimants).compactMap(
             identity(ofPatient:))
         let numbers = try given.union(ids.union(people.flatMap(\.ids)).flatMap(claimedNumbers(of:)))
         people += try numbers.compactMap(identity(ofNumber:))

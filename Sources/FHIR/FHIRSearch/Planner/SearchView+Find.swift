@@ -11,6 +11,8 @@ package struct Hit {
     var loaded: Resource?
     /// `loaded` has passed the view's screen.
     var isScreened = false
+    /// `entry` may have terms of hidden elements.
+    var isRedacted = false
 
     init(_ resource: Resource, in view: SearchView) {
         (position, key, loaded) = (resource.position, resource.record.key, view.retained(resource))
@@ -263,11 +265,13 @@ extension SearchView {
         }
         var hit = Hit(entry, at: position)
         guard
-            !undecided.isEmpty || screen?.mustJudge(entry, criteria, isCounting: isCounting) == true
+            try !undecided.isEmpty
+                || screen?.mustJudge(entry, criteria, isCounting: isCounting, in: self) == true
         else { return hit }
         let stored = try hit.stored(in: self)
         guard let resource = try screened(stored, isLatest: true) else { return nil }
         (hit.loaded, hit.isScreened) = (retained(resource), screen != nil)
+        hit.isRedacted = resource !== stored
         return try matches(resource, resource === stored ? undecided : criteria) ? hit : nil
     }
 

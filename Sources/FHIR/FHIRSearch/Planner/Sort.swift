@@ -50,6 +50,8 @@ final class Ranking {
     private(set) var anchor: Item?
     private var items: [Item] = []
     private var added: Set<VersionPosition> = []
+    /// The added matches whose first sort value is redacted, although the index may have it.
+    private(set) var redacted: Set<VersionPosition> = []
 
     init(
         _ view: SearchView, of criteria: [(type: String, criteria: [Criterion])],
@@ -78,6 +80,7 @@ final class Ranking {
         let item = try item(hit)
         if let anchor, !precedes(anchor, item) { return false }
         added.insert(hit.position)
+        if hit.isRedacted, item.values[0] == nil { redacted.insert(hit.position) }
         items.append(item)
         if items.count > 2 * limit { items = leading }
         return true
@@ -142,7 +145,7 @@ extension SearchView {
             return passing.map { parameter.sortValue(ofTerm: $0, descending: key.descending) }.min(
                 by: key.precedes)
         }
-        if sortsByTerms(parameter), let entry = hit.entry {
+        if sortsByTerms(parameter), !hit.isRedacted, let entry = hit.entry {
             let terms = entry.terms.filter { term in
                 term.starts(with: parameter.id)
                     && tags.contains { $0.tag.rawValue == term[parameter.id.count] }

@@ -97,7 +97,11 @@ private struct SortedWalk {
     mutating func step() throws -> Bool {
         if !isOrdered || passedInTerm < ranking.limit, let position = try postings?.next() {
             try view.charge(steps: 1)
-            if try rank(position), passed.insert(position).inserted { passedInTerm += 1 }
+            if try rank(position), !ranking.redacted.contains(position),
+                passed.insert(position).inserted
+            {
+                passedInTerm += 1
+            }
             return false
         }
         (postings, passedInTerm) = (nil, 0)
