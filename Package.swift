@@ -504,7 +504,7 @@ let package = Package(
                 "NHSAPI", nioCore,
                 nioPosix,
                 log,
-            ], exclude: ["NHS/Rules"], swiftSettings: strict),
+            ], exclude: ["NHS/Rules", "Lives/Script"], swiftSettings: strict),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
         test(
             "RecoveryTests",

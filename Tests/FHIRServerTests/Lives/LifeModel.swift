@@ -1,0 +1,119 @@
+/// The state of some patients, and who may see their data. It shares no code with the record policy.
+struct LifeModel {
+    enum Rule: String {
+        case scope, label, restriction
+        case optOut = "opt-out"
+    }
+
+    /// A word that occurs only in one kind of data of one record.
+    struct Marker: Hashable {
+        enum Kind: String, CaseIterable {
+            case home, given, summary, allergy, labelled, pointer, dosage
+        }
+
+        static let prefix = "zq"
+        let kind: Kind
+        let record: Int
+
+        /// Only letters, because PDS takes no digits in a name.
+        var text: String {
+            let letters = String(1_000 + record).utf8.map { $0 + 49 }
+            return Self.prefix + kind.rawValue + String(decoding: letters, as: UTF8.self)
+        }
+    }
+
+    enum Consent {
+        case given, refused
+        /// Withdrawn under another number of the patient. After an undo, either outcome is allowed.
+        case withdrawn, undecided
+    }
+
+    struct Prescription {
+        let id: String
+        var holder: String?
+        var isClaimed = false
+    }
+
+    /// Everything under one NHS number.
+    struct Record {
+        var number = ""
+        var firstVersion = ""
+        var pointer = ""
+        var mergedInto: Int?
+        /// Empty, `R` or `V`, which is also their order.
+        var label = ""
+        var consent = Consent.given
+        var isDead = false
+        var prescriptions: [Prescription] = []
+    }
+
+    var records: [Record] = []
+    private(set) var markers: [String: Marker] = [:]
+
+    mutating func add() -> Int {
+        for kind in Marker.Kind.allCases {
+            let marker = Marker(kind: kind, record: records.count)
+            markers[marker.text] = marker
+        }
+        records.append(Record())
+        return records.count - 1
+    }
+
+    func survivor(_ record: Int) -> Int { records[record].mergedInto.map(survivor) ?? record }
+    func person(_ record: Int) -> [Int] {
+        records.indices.filter { survivor($0) == survivor(record) }
+    }
+    func label(_ record: Int) -> String { person(record).map { records[$0].label }.max() ?? "" }
+    func isDead(_ record: Int) -> Bool { records[survivor(record)].isDead }
+    func has(_ consent: Consent, _ record: Int) -> Bool {
+        person(record).contains { records[$0].consent == consent }
+    }
+
+    mutating func optOut(_ record: Int) {
+        for each in person(record) { records[each].consent = .refused }
+    }
+
+    mutating func optIn(_ record: Int) {
+        for each in person(record) where records[each].consent != .given {
+            records[each].consent = each == record ? .given : .withdrawn
+        }
+    }
+
+    /// Both people keep the restriction.
+    mutating func unmerge(_ record: Int) {
+        let kept = label(record)
+        for each in [record, survivor(record)] { records[each].label = kept }
+        for each in person(record) where records[each].consent == .withdrawn {
+            records[each].consent = .undecided
+        }
+        records[record].mergedInto = nil
+    }
+
+    /// The rules against showing a marker, whatever rights the caller has.
+    func rules(against marker: Marker, _ caller: LifeCaller, on channel: LifeCaller.Channel)
+        -> [Rule]
+    {
+        let numbers = person(marker.record).map { records[$0].number }
+        if caller.kind == .anonymous || caller.patient.map(numbers.contains) == false {
+            return [.scope]
+        }
+        let label = caller.administers(on: channel) ? "" : label(marker.record)
+        let isRestricted: Bool =
+            switch marker.kind {
+            case .home: label != ""
+            case .given: label == "V"
+            case .summary, .pointer, .dosage: label != "" && channel != .service
+            case .allergy, .labelled: false
+            }
+        var rules: [Rule] = isRestricted ? [.restriction] : []
+        if marker.kind == .labelled, caller.isUser { rules.append(.label) }
+        if marker.kind == .summary, has(.refused, marker.record) { rules.append(.optOut) }
+        return rules
+    }
+
+    func hides(_ marker: Marker, from caller: LifeCaller, on channel: LifeCaller.Channel) -> Bool {
+        rules(against: marker, caller, on: channel).contains {
+            !caller.mayOverride($0, on: channel)
+        }
+    }
+}

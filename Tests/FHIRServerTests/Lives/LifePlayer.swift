@@ -1,0 +1,156 @@
+import FHIRDatabase
+import FHIRServer
+import Foundation
+import HTTPTypes
+import JSON
+import Primitives
+import Testing
+
+/// Plays the script's rows about one record, and applies their checks.
+final class LifePlayer {
+    let script: LifeScript
+    let observer: LifeObserver
+    var random: SeededGenerator
+    var step = 0
+    /// The values that an event or a response has set.
+    var variables: [String: String] = [:]
+    private var exports: [(url: String, caller: LifeCaller, place: String)] = []
+    private var model: LifeModel { observer.model }
+
+    init(_ observer: LifeObserver, seed: UInt64) throws {
+        (script, self.observer, random) = (try LifeScript(), observer, SeededGenerator(seed: seed))
+    }
+
+    func play(_ section: String, about record: Int) async throws {
+        for (rows, caller) in try script.turns(section) {
+            try await play(rows, as: caller, about: record)
+        }
+    }
+
+    func play(_ rows: [LifeScript.Row], as kind: LifeCaller.Kind, about record: Int) async throws {
+        var caller = LifeCaller(kind: kind)
+        let person = model.person(record)
+        let other =
+            model.records.indices.filter { !person.contains($0) }.randomElement(using: &random)
+            ?? record
+        if kind == .patient || kind == .stranger {
+            caller.patient = model.records[model.survivor(kind == .patient ? record : other)].number
+        }
+        for row in rows {
+            observer.place = "step \(step), \(row.place)"
+            let fields = script.expanded(row.text, using: &random).components(separatedBy: " | ")
+            var values = values(of: record, other: other)
+            let request = try RuleRequest(fields, values)
+            let reply = try await observer.send(request, as: caller)
+            variables["etag"] = reply.headers[.eTag] ?? variables["etag"]
+            if reply.status == 201 {
+                let url = reply.headers[.location]?.components(separatedBy: "/_history").first
+                variables["id"] = url?.components(separatedBy: "/").last ?? reply.body["id"]?.string
+            }
+            var fault = try fault(in: reply, to: request, row, caller, record)
+            if row.check == .blind {
+                let marker = try Self.marker(row, record)
+                guard model.hides(marker, from: caller, on: observer.channel(of: request)) else {
+                    return
+                }
+                values["guess"] = marker.text
+                let right = try await observer.send(RuleRequest(fields, values), as: caller)
+                if Self.result(right) != Self.result(reply) {
+                    fault =
+                        "\(Self.result(right)) for a right guess, and \(Self.result(reply)) for a wrong one"
+                }
+            }
+            if let fault {
+                observer.report(
+                    row.check.rawValue,
+                    "\(kind) \(request.method) \(request.path), record \(record): \(fault)")
+            }
+            guard reply.isSuccess else { return }
+            if row.check == .subscribes {
+                observer.subscribe(try #require(variables["id"]), by: request, as: caller)
+            } else if row.check == .exports {
+                exports.append((try #require(reply.headers[.contentLocation]), caller, row.place))
+            }
+        }
+    }
+
+    func downloadExports() async throws {
+        for (url, caller, place) in exchange(&exports, with: []) {
+            observer.place = "step \(step), \(place)"
+            func send(_ method: String, _ url: String) async throws -> LifeObserver.Reply {
+                let line = "\(method) \(url.dropFirst(FHIRClient.origin.count))"
+                return try await observer.send(RuleRequest([line], [:]), as: caller)
+            }
+            for file in try await send("GET", url).body["output"]?.array ?? [] {
+                _ = try await send("GET", file["url"]?.string ?? "")
+            }
+            _ = try await send("DELETE", url)
+        }
+    }
+
+    private func values(of record: Int, other: Int) -> [String: String] {
+        let own = model.records[record]
+        var values: [String: String] = [
+            "records": "/" + observer.bases.name, "number": own.number, "pointerID": own.pointer,
+            "current": model.records[model.survivor(record)].number,
+            "other": model.records[model.survivor(other)].number, "step": "\(step)",
+            "born": RuleRequest.day(-1_000 - 400 * record), "uuid": randomResourceID(),
+            "guess": "nowhere", "version": own.firstVersion,
+            "rx": own.prescriptions.first?.id ?? "",
+        ]
+        for kind in LifeModel.Marker.Kind.allCases {
+            values[kind.rawValue] = LifeModel.Marker(kind: kind, record: record).text
+        }
+        return values.merging(variables) { $1 }
+    }
+
+    private func fault(
+        in reply: LifeObserver.Reply, to request: RuleRequest, _ row: LifeScript.Row,
+        _ caller: LifeCaller, _ record: Int
+    ) throws -> String? {
+        var response: String { "\(reply.status) \(reply.text.prefix(500))" }
+        switch row.check {
+        case .any, .blind, .exports: return nil
+        case .ok, .subscribes: return reply.isSuccess ? nil : response
+        case .refused:
+            // PDS refuses a duplicate with 200.
+            let isRefused =
+                !reply.isSuccess || reply.body["issue"]?.array?.first?["severity"] == "error"
+            return isRefused && (row.argument.isEmpty || response.contains(row.argument))
+                ? nil : response
+        case .overrides:
+            let isAudited = reply.audited.contains { $0.overrides.contains(row.argument) }
+            return reply.isSuccess && isAudited ? nil : "no override in the audit log: \(response)"
+        case .sorted:
+            let shown = (reply.body["entry"]?.array ?? []).map {
+                $0["resource"]?[row.argument] != nil
+            }
+            return shown.drop { $0 }.contains(true) ? "sorted by a hidden \(row.argument)" : nil
+        case .whole where row.argument == "prescriptions":
+            let ids = model.person(record).flatMap { model.records[$0].prescriptions.map(\.id) }
+            return ids.first { strstr(reply.text, $0) == nil }.map { "lacks \($0): \(response)" }
+        case .whole:
+            if row.argument == "summary", model.has(.undecided, record) { return nil }
+            let channel = observer.channel(of: request)
+            return try model.person(record).map { try Self.marker(row, $0) }
+                .first {
+                    !reply.markers.contains($0) && !model.hides($0, from: caller, on: channel)
+                }
+                .map { "lacks the \($0.kind) of record \($0.record): \(response)" }
+        }
+    }
+
+    private static func marker(_ row: LifeScript.Row, _ record: Int) throws -> LifeModel.Marker {
+        .init(
+            kind: try #require(LifeModel.Marker.Kind(rawValue: row.argument), "\(row.place)"),
+            record: record)
+    }
+
+    /// The status, the total, and each entry's mode and score.
+    private static func result(_ reply: LifeObserver.Reply) -> String {
+        let body = reply.body
+        let parts = [body["total"]] + (body["entry"]?.array ?? []).map { $0["search"] }
+        let text = JSONValue.array(parts.map { $0 ?? .null }).serialized()
+        return "\(reply.status) \(String(decoding: text, as: UTF8.self))"
+    }
+}

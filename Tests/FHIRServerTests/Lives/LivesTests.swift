@@ -1,0 +1,87 @@
+import FHIRDatabase
+import FHIRServer
+import Foundation
+import Synchronization
+import Testing
+
+/// Runs patients' lives through every route, with every kind of caller, and checks that:
+///
+/// - one pharmacy dispenses a prescription, and one person gets an NHS number;
+/// - restrictions and opt-outs hold, also through merges, and an override needs its right and is audited;
+/// - a patient's current number finds their whole record.
+///
+/// `SPINE_LIVES=FIRST-LAST:STEPS` chooses the seeds and their length. A new route needs a row in Script/probes.txt.
+@Suite struct LivesTests {
+    private static func plan() throws -> (seeds: ClosedRange<Int>, steps: Int)? {
+        guard let text = ProcessInfo.processInfo.environment["SPINE_LIVES"] else { return nil }
+        let numbers = text.split { "-:".contains($0) }.map { Int($0) ?? -1 }
+        try #require(
+            numbers.count == 3 && numbers.allSatisfy { $0 > 0 } && numbers[0] <= numbers[1],
+            "SPINE_LIVES must be FIRST-LAST:STEPS, such as 1-20:100")
+        return (numbers[0]...numbers[1], numbers[2])
+    }
+
+    private func withPlayer(
+        _ layout: ServiceLayout, _ mode: RecordPolicy.Mode, seed: Int,
+        _ test: @Sendable (LifePlayer) async throws -> Void
+    ) async throws {
+        try await withServices(
+            layout,
+            {
+                $0.smart = SMARTConfiguration()
+                $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
+            }
+        ) { fhir, gatekeeper, bases in
+            gatekeeper.state.withLock { $0.policy = mode }
+            try await test(LifePlayer(LifeObserver(fhir, gatekeeper, bases), seed: UInt64(seed)))
+        }
+    }
+
+    @Test(arguments: zip(ServiceLayout.allCases, 1...ServiceLayout.allCases.count))
+    func thePromisesHoldOnEveryRoute(layout: ServiceLayout, defaultSeed: Int) async throws {
+        let (seeds, steps) = try Self.plan() ?? (defaultSeed...defaultSeed, LifeStory.stepsPerRound)
+        for seed in seeds {
+            try await withPlayer(layout, .enforced, seed: seed) { player in
+                let story = LifeStory(player)
+                defer {
+                    let found =
+                        player.observer.violations.prefix(200).map { "\($0.kind): \($0.detail)" }
+                        + player.observer.coverage.gaps
+                    let events = story.history.enumerated().map {
+                        "\($0 + 1) \($1.event)(\($1.record))"
+                    }
+                    let head =
+                        "SPINE_LIVES=\(seed)-\(seed):\(steps), \(layout): \(events.joined(separator: ", "))"
+                    if !found.isEmpty { Issue.record("\(head)\n\(found.joined(separator: "\n"))") }
+                }
+                try await story.begin()
+                for _ in stride(from: 0, to: steps, by: LifeStory.stepsPerRound) {
+                    try await story.playRound()
+                }
+            }
+        }
+    }
+
+    @Test func itFindsViolationsWhenThePolicyOnlyCounts() async throws {
+        try await withPlayer(.shared, .counting, seed: 1) { player in
+            try await LifeStory(player).begin()
+            var blind: [String] = []
+            for (rows, caller) in try player.script.turns("probes") where caller == .user {
+                let before = player.observer.violations.count
+                try await player.play(rows, as: caller, about: 0)
+                if rows[0].check == .blind, rows[0].argument == "home",
+                    !player.observer.violations[before...].contains(where: { $0.kind == "blind" })
+                {
+                    blind.append(rows[0].place)
+                }
+            }
+            #expect(blind == [], "these rows cannot tell a right guess from a wrong one")
+            var expected: Set = ["refused", "restriction in service"]
+            for rule in ["restriction", "label", "opt-out"] {
+                expected.formUnion(["fhir", "console", "notification"].map { "\(rule) in \($0)" })
+            }
+            #expect(expected.subtracting(player.observer.violations.map(\.kind)) == [])
+            #expect(!player.observer.coverage.gaps.isEmpty)
+        }
+    }
+}
