@@ -21,8 +21,10 @@ from .timing import ELECTION_MILLISECONDS, HEARTBEAT_MILLISECONDS, REQUEST_SECON
 from .waiting import Failure, eventually
 
 VOTERS = 3
-# It is outside the model of reads and writes; pds_events.py, prescriptions.py and summary_records.py check it.
-PDS_BASE = "fhir-pds"
+# These are outside the model of reads and writes; the clients of the NHS's services check them. EPS shares PDS's base, and
+# the SCR has the other.
+NHS_BASES = PDS_BASE, CARE_BASE = "fhir-pds", "fhir-care"
+SUBSCRIPTIONS_PER_CALLER = 2
 # A short log makes members that were away fetch snapshots. The clients log in only once.
 FLAGS = ["--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20), "--auth-token-ttl", "43200",
          "--heartbeat-interval", str(HEARTBEAT_MILLISECONDS), "--election-timeout", str(ELECTION_MILLISECONDS)]
@@ -40,8 +42,9 @@ class Deployment(SecuredCluster):
         tracing = ["--otlp-endpoint", self.receiver.url, "--trace-sample-ratio", "0.1"]
         super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE, *tracing])
         self.webhook = Receiver()
-        self.flags += ["--pds-base", PDS_BASE, "--scr-base", PDS_BASE, "--eps-base", PDS_BASE,
-                       "--fhir-subscription-hosts", self.webhook.address]
+        self.flags += ["--pds-base", PDS_BASE, "--scr-base", CARE_BASE, "--eps-base", PDS_BASE,
+                       "--fhir-subscription-hosts", self.webhook.address,
+                       "--fhir-subscriptions-per-caller", str(SUBSCRIPTIONS_PER_CALLER)]
         self.chance = chance
         self.voters: list[Node] = list(self.nodes)
         port += 10 * VOTERS

@@ -1,7 +1,6 @@
 """A subscriber to PDS change events, in a base of its own. Its events must match the patients' histories."""
 
 import itertools
-import json
 import threading
 from collections.abc import Iterator
 from functools import partial
@@ -9,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from NHS import events, people
 
-from .connections import Unavailable, Unexpected
 from .deployment import PDS_BASE
-from .timing import POLL_SECONDS, REQUEST_SECONDS
+from .rest import REST
+from .timing import POLL_SECONDS
 from .waiting import eventually, in_background, require
 
 if TYPE_CHECKING:
@@ -25,12 +24,11 @@ class PDSEvents:
         """Subscribes as the user and starts to write."""
         self.deployment, self.stops = world.deployment, threading.Event()
         self.patients = [people.patient(), people.patient()]
-        self.turns = itertools.count()
         world.insist("role", "add", events.SUBSCRIBER)
         world.insist("user", "grant-role", user, events.SUBSCRIBER)
-        self.connections = world.connections
+        self.rest = REST(world.deployment, world.connections)
         # 409 follows an attempt whose outcome was unknown.
-        self._request(events.MOUNT[1:], "POST", "subscriptions", (201, 409), events.subscription(self.deployment.webhook.url))
+        self.rest.request("POST", f"{events.MOUNT}/subscriptions", (201, 409), events.subscription(self.deployment.webhook.url))
         self.writer = in_background(self._write)
 
     def _write(self) -> None:
@@ -38,7 +36,7 @@ class PDSEvents:
             patient = self.patients[turn % 2] | {"generalPractitioner": [people.practice(f"Y{10000 + turn // 6}")]}
             if turn % 5 == 2:
                 patient["deceasedDateTime"] = "2024-05-31T23:30:00+00:00"
-            self._request(PDS_BASE, "PUT", f"Patient/{patient['id']}", (200, 201), patient)
+            self.rest.request("PUT", f"/{PDS_BASE}/Patient/{patient['id']}", (200, 201), patient)
             if turn and self.stops.wait(PAUSE_SECONDS):
                 return
 
@@ -47,7 +45,7 @@ class PDSEvents:
         def delivered(number: str) -> tuple[list[Any], list[Any]]:
             page, entries = f"Patient/{number}/_history?_count=1000", []
             while page:
-                history = self._request(PDS_BASE, "GET", page, (200,))
+                history = self.rest.request("GET", f"/{PDS_BASE}/{page}")
                 entries += history["entry"]
                 page = next((link["url"].partition(f"/{PDS_BASE}/")[2] for link in history["link"] if link["relation"] == "next"), "")
             wanted, found = events.expected(entries), events.of_patient(events.received(self.deployment.webhook), number)
@@ -60,21 +58,3 @@ class PDSEvents:
             wanted, found = eventually(f"the events of patient {number}", partial(delivered, number), pause=POLL_SECONDS)
             if found != wanted:
                 yield f"the events of patient {number} are {found}, and should be {wanted}"
-
-    def _request(self, mount: str, method: str, path: str, statuses: tuple[int, ...], body: object = None) -> Any:
-        """Tries the members in turn."""
-        def attempt() -> Any:
-            nodes = self.deployment.healthy
-            server = self.connections.base(nodes[next(self.turns) % len(nodes)], mount, REQUEST_SECONDS)
-            try:
-                answer = server.request(method, path, body)
-            except OSError as error:
-                raise Unavailable(str(error)) from None
-            finally:
-                server.close()
-            if answer.status not in statuses:
-                kind = Unavailable if answer.status in (503, 504) else Unexpected
-                raise kind(f"{method} {path}: {answer.status} {answer.body[:400]!r}")
-            return json.loads(answer.body)
-
-        return eventually(f"{method} {path}", attempt, pause=POLL_SECONDS)

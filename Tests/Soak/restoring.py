@@ -13,7 +13,7 @@ from .apis import FHIR, TIME_ZONE, KeyValues, is_fhir, is_partitioned
 from .check_restore import Contents, Manifest, Restore, check_restore
 from .client import MARKER, NAMES, PARTITIONS
 from .connections import Connections
-from .deployment import PDS_BASE
+from .deployment import NHS_BASES
 from .model import format_time, parse_time
 from .waiting import Failure, eventually
 from .world import World
@@ -66,7 +66,7 @@ def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
         cluster.wait_serving()
         connections = Connections(cluster, "root")
         names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection)
-                 if row["name"] not in ("system", PDS_BASE) and not row["name"].startswith("audit_")]
+                 if row["name"] not in ("system", *NHS_BASES) and not row["name"].startswith("audit_")]
         return Restore(moment, {name: contents(cluster, connections, name) for name in names}, result.stderr)
     finally:
         cluster.kill()

@@ -10,7 +10,7 @@ from .administration import ADMINISTRATION
 from .check_history import check_histories
 from .check_telemetry import check_telemetry
 from .death import lose_member
-from .deployment import PDS_BASE
+from .deployment import NHS_BASES
 from .faults import FAULTS
 from .model import NEVER, Outcome, now
 from .restoring import check_restores
@@ -94,12 +94,12 @@ class Scenario:
         """Stops the load, and waits until the cluster is healthy. Returns a time after the last write."""
         def is_placed() -> None:
             statuses = {name: row["status"] for name, row in world.keyspaces().items()}
-            require(statuses == dict.fromkeys(["system", PDS_BASE, *groups, *world.workloads, *world.copies], "ready"), statuses)
+            require(statuses == dict.fromkeys(["system", *NHS_BASES, *groups, *world.workloads, *world.copies], "ready"), statuses)
 
         world = self.world
         groups = [f"audit_{number + 1}" for number in range(world.audit_groups)]
         workloads = list(world.workloads.values())
-        concurrently(*(workload.stop_clients for workload in workloads))
+        concurrently(world.lives.finish, world.quota.finish, *(workload.stop_clients for workload in workloads))
         world.problems += world.pds_events.finish()
         world.problems += world.summary_records.finish()
         world.problems += world.prescriptions.finish() if world.prescriptions else []

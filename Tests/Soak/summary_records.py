@@ -10,7 +10,7 @@ from NHS import people, scr_model
 from NHS.scr_client import SCR, Response
 
 from .connections import Unavailable
-from .deployment import PDS_BASE
+from .deployment import CARE_BASE
 from .timing import POLL_SECONDS, REQUEST_SECONDS
 from .waiting import eventually, in_background, require
 
@@ -56,7 +56,7 @@ class SummaryRecords:
         return eventually("a request to the Summary Care Record", attempt, pause=POLL_SECONDS)
 
     def _history(self, path: str) -> list[Any]:
-        server = self.world.connections.base(self.chance.choice(self.world.deployment.healthy), PDS_BASE, REQUEST_SECONDS)
+        server = self.world.reviewer_connections.base(self.chance.choice(self.world.deployment.healthy), CARE_BASE, REQUEST_SECONDS)
         try:
             return scr_model.versions(server, path)
         except OSError as error:

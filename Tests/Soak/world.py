@@ -15,10 +15,13 @@ from lib.backups import make_identity
 from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
 from .client import PARTITIONS
 from .connections import Connections, Unavailable
-from .deployment import PDS_BASE, Deployment
+from .deployment import NHS_BASES, Deployment
+from .lives import Lives
 from .model import History, format_time, now, parse_time
 from .pds_events import PDSEvents
 from .prescriptions import Prescriptions
+from .rest import REST
+from .subscription_quota import SubscriptionQuota
 from .summary_records import SummaryRecords
 from .timing import ARCHIVE_SECONDS, COMMAND_SECONDS, POLL_SECONDS
 from .waiting import Failure, concurrently, eventually, in_background, require
@@ -27,6 +30,8 @@ from .workload import Workload
 SHARDED, PLAIN, BASE = "people", "scripts", "fhir-eps"
 CREATED = (SHARDED, PLAIN, BASE, PARTITIONED)
 USER, ROLE = "service", "records"
+# It may only read the NHS's bases, and may override an opt-out but not a restriction.
+REVIEWER, OVERRIDE = "reviewer", "spine/override"
 BUCKET = "backups"
 
 
@@ -88,16 +93,19 @@ class World:
         deployment.boot(deployment.voters)
         deployment.await_serving(deployment.nodes)
         deployment.add_storage_member()
-        deployment.enable_access_control({USER: [ROLE]}, self.auditing, two_person=False)
+        deployment.enable_access_control({USER: [ROLE], REVIEWER: []}, self.auditing, two_person=False)
         deployment.await_serving(deployment.nodes)
         self.insist("audit", "set", "--groups", self.audit_groups, "--durable" if self.is_audit_durable else "--no-durable")
         self.connections = Connections(deployment, USER)
         self.root_connections = Connections(deployment, "root")
         created = [in_background(partial(self._create, name, name in (SHARDED, PARTITIONED))) for name in CREATED]
-        self._create(PDS_BASE, is_sharded=False)
+        concurrently(*(partial(self._create, name, False) for name in NHS_BASES))
+        self._add_reviewer()
         self.pds_events = PDSEvents(self, USER)
         self.summary_records = SummaryRecords(self, USER)
         self.prescriptions = Prescriptions(self, USER, self.seed)
+        self.lives = Lives(self, USER)
+        self.quota = SubscriptionQuota(REST(deployment, self.connections), REST(deployment, self.root_connections))
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
                              "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS}s")
@@ -107,6 +115,13 @@ class World:
         self.heal()
         self.log(f"serving, with {deployment.storage.name} in {deployment.storage.zone} and auditing of {self.auditing} "
                  f"in {self.audit_groups} groups{', durably' if self.is_audit_durable else ''}")
+
+    def _add_reviewer(self) -> None:
+        self.insist("role", "add", OVERRIDE)
+        for name in NHS_BASES:
+            self.insist("role", "grant-permission", OVERRIDE, "read", "", "--prefix", "--keyspace", name)
+        self.insist("user", "grant-role", REVIEWER, OVERRIDE)
+        self.reviewer_connections = Connections(self.deployment, REVIEWER)
 
     def keyspaces(self) -> dict[str, Any]:
         return {row["name"]: row for row in self.ctl("keyspace", "list")}

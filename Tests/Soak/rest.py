@@ -1,0 +1,40 @@
+"""Requests to the FHIR port that are repeated until their outcome is known."""
+
+import itertools
+import json
+import uuid
+from typing import Any
+
+from .connections import Connections, Unavailable, Unexpected
+from .deployment import Deployment
+from .timing import POLL_SECONDS, REQUEST_SECONDS
+from .waiting import eventually
+
+
+class REST:
+    """Threads may share it."""
+
+    def __init__(self, deployment: Deployment, connections: Connections) -> None:
+        self.deployment, self.connections, self.turns = deployment, connections, itertools.count()
+
+    def request(self, method: str, url: str, statuses: tuple[int, ...] = (200,), body: object = None,
+                headers: dict[str, str] | None = None) -> Any:
+        """Tries the members in turn, with one X-Request-ID. Returns the parsed body."""
+        def attempt() -> Any:
+            nodes = self.deployment.healthy
+            server = self.connections.base(nodes[next(self.turns) % len(nodes)], mount, REQUEST_SECONDS)
+            try:
+                answer = server.request(method, path, body, sent)
+            except OSError as error:
+                raise Unavailable(str(error)) from None
+            finally:
+                server.close()
+            if answer.status not in statuses:
+                # PDS and the tracker have 408 for 503.
+                kind = Unavailable if answer.status in (408, 503, 504) else Unexpected
+                raise kind(f"{method} {url}: {answer.status} {answer.body[:400]!r}")
+            return json.loads(answer.body or "null")
+
+        mount, _, path = url.removeprefix("/").partition("/")
+        sent = {"X-Request-ID": str(uuid.uuid4())} | (headers or {})
+        return eventually(f"{method} {url}", attempt, pause=POLL_SECONDS)
