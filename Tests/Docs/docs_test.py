@@ -72,6 +72,26 @@ def test_named_files_exist(pages):
     assert not missing, "\n".join(missing)
 
 
+def is_a_test(name):
+    """Whether `Folder/file.py::function` or `SwiftSuite/function` exists."""
+    if "::" in name:
+        file, function = name.split("::")
+        paths, pattern = (ROOT / "Tests").glob(file), rf"(?m)^def (?=test_){re.escape(function)}\("
+    else:
+        suite, _, function = name.partition("/")
+        paths, pattern = (ROOT / "Tests").rglob(f"{suite}.swift"), rf"(?s)@Test\b(?:(?!\bfunc ).)*func {re.escape(function)}\("
+    return any(re.search(pattern, path.read_text()) for path in paths)
+
+
+def test_the_hazard_log_names_existing_tests():
+    """Each hazard with a control names tests that exist."""
+    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in (ROOT / "docs/safety.md").read_text().splitlines()
+            if line.startswith("| ") and not line.startswith("| Hazard |")]
+    missing = [f"{hazard}: {name or 'no test'}" for hazard, control, tests, _ in rows if tests or control != "None"
+               for name in tests.split(", ") if not is_a_test(name.strip("`"))]
+    assert rows and not missing, "\n".join(missing)
+
+
 def test_references_are_up_to_date(binaries):
     """The CLI and gRPC references are up to date."""
     changes = [line for page, text in reference.pages(binaries).items()
