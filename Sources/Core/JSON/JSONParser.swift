@@ -35,6 +35,9 @@ package struct JSONParser {
         let value = try parseValue(depth: 0)
         skipWhitespace()
         if position < bytes.count { throw failure(.trailingBytes) }
+        #if DEBUG
+            ParseObserver.current?(value)
+        #endif
         return value
     }
 

@@ -72,10 +72,13 @@ package struct Database: Sendable {
     /// - Parameter permissions: the view shows only the resources on which the caller has these.
     package func withView<Value: Sendable>(
         base: String = "", linearizable: Bool = true, for permissions: SMARTPermissions = .search,
+        hints: ReadHints = ReadHints(),
         _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Value {
         try await ViewRunner(self).run(
-            ViewOptions(base: base, isLinearizable: linearizable, permissions: permissions), body
+            ViewOptions(
+                base: base, isLinearizable: linearizable, permissions: permissions, hints: hints),
+            body
         ).value
     }
 

@@ -30,10 +30,15 @@ package final class Resource: Sendable {
     }
 
     /// The same, as views outside its partition see it.
-    package init(_ other: Resource, from partition: Int) {
+    package convenience init(_ other: Resource, from partition: Int) {
+        self.init(
+            other,
+            at: other.position.isForeign ? other.position : other.version.position(from: partition))
+    }
+
+    init(_ other: Resource, at position: VersionPosition) {
         (record, key, tree, node) = (other.record, other.key, other.tree, other.node)
-        position =
-            other.position.isForeign ? other.position : other.version.position(from: partition)
+        self.position = position
     }
 
     /// - Throws: if a resource's record fails its checksum.

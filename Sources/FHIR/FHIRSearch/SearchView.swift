@@ -51,6 +51,7 @@ package final class SearchView {
     package var screen: Screen?
     /// nil if the base's own Patients stand for PDS.
     package var registry: RegistryReads?
+    package var parsed: ParsedResources?
     /// Set for the criteria of a conditional interaction, in which one word of a name must not
     /// select a person.
     package var matchesWholeNames = false
@@ -199,7 +200,7 @@ package final class SearchView {
         plan.resources += 1
         guard let found = try positionedRecord(key, at: past) else { return nil }
         try charge(found.record.value.count / 256)
-        return try Resource(checking: found.record, position: found.position)
+        return try parse(found.record, at: found.position)
     }
 
     /// Disregards the confinement.

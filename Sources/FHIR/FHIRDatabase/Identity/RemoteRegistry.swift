@@ -19,14 +19,18 @@ struct RemoteRegistry: Sendable {
     ///
     /// - Throws: 503 if PDS's base does not respond.
     func identities(of numbers: Set<String>) async throws(FHIRFailure) -> RegistryReads.Known {
-        let call = IdentityCall(numbers: Array(numbers))
+        try await send(IdentityCall(numbers: Array(numbers)))
+    }
+
+    func send<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
         var cause = "no member serves it"
         for confirming in [false, true] {
             do throws(FHIRFailure) {
                 switch await db.settings.bases?.locate(name, confirming: confirming) ?? .unknown {
                 case .here(let base):
-                    return try await call.run(
-                        in: Database(records: base.directRecords, settings: db.settings.of(base)))
+                    return try await Database(
+                        records: base.directRecords, settings: db.settings.of(base)
+                    ).replica.run(call)
                 case .elsewhere(let members):
                     let remote = RemotePartition(
                         base: name, incarnation: 0, number: PartitionLayout.first,

@@ -11,6 +11,19 @@ struct ViewOptions: Sendable {
     var revision: Revision?
     var isLinearizable = true
     var permissions: SMARTPermissions = .search
+    var hints = ReadHints()
+}
+
+/// Reads that a view is known to need, so that they take no round of their own. They do not change its result.
+package struct ReadHints: Sendable {
+    /// An NHS number whose identity it resolves.
+    var patient: String?
+    /// The key of a resource that it reads together with the first Bundle that this refers to.
+    var withBundle: Bytes?
+
+    package init(patient: String? = nil, withBundle: Bytes? = nil) {
+        (self.patient, self.withBundle) = (patient, withBundle)
+    }
 }
 
 /// A view's result that counts towards the memory budget until its task takes it.
@@ -53,9 +66,19 @@ struct ViewRunner: Sendable {
         var memory: MemoryReservation?
         defer { memory?.forceResize(to: 0) }
         var (work, bytes) = (0, 0)
+        let parsed =
+            ParsedResources.current ?? (base == nil && registry == nil ? nil : ParsedResources())
         for _ in 0..<db.limits.lookupRoundsMax {
-            let run = try await runOnce(options, known, identities, body)
-            options.isLinearizable = false
+            let run: Run<Value>
+            // Without a partition of its own, the first run reads nothing.
+            if let registry, own != nil, let number = options.hints.patient {
+                async let found = registry.identities(of: [number])
+                run = try await runOnce(options, known, identities, parsed, body)
+                do { identities = try await found } catch { throw FHIRFailure(wrapping: error) }
+            } else {
+                run = try await runOnce(options, known, identities, parsed, body)
+            }
+            (options.isLinearizable, options.hints.patient) = (false, nil)
             if let own, base != nil {
                 (snapshot.revisions[own.number], options.revision) = (run.revision, run.revision)
             }
@@ -67,14 +90,15 @@ struct ViewRunner: Sendable {
                 !Task.isCancelled
             else { break }
             if run.lacksDefinitions { known.definitions = try await base?.definitions.current(db) }
-            if let registry, !run.missingNumbers.isEmpty {
-                async let found = registry.identities(of: run.missingNumbers)
-                bytes += try await fetch(run.missing, into: &known, &snapshot)
+            let numbers = run.missingNumbers.filter { identities?.index(forKey: $0) == nil }
+            if let registry, !numbers.isEmpty {
+                async let found = registry.identities(of: numbers)
+                bytes += try await fetch(run.missing, options.hints, into: &known, &snapshot)
                 do { identities?.merge(try await found) { $1 } } catch {
                     throw FHIRFailure(wrapping: error)
                 }
             } else {
-                bytes += try await fetch(run.missing, into: &known, &snapshot)
+                bytes += try await fetch(run.missing, options.hints, into: &known, &snapshot)
             }
             memory = memory ?? MemoryReservation(.processing, in: db.settings.memory)
             guard memory?.resize(to: bytes) == true else {
@@ -86,10 +110,11 @@ struct ViewRunner: Sendable {
 
     private func runOnce<Value: Sendable>(
         _ options: ViewOptions, _ known: PartitionReads.Known, _ identities: RegistryReads.Known?,
-        _ body: @escaping @Sendable (SearchView) throws -> Value
+        _ parsed: ParsedResources?, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Run<Value> {
         @Sendable func run(_ view: SearchView, now: UInt64) throws -> Run<Value> {
             configure(view, options, now: now)
+            view.parsed = parsed
             view.registry = identities.map(RegistryReads.init)
             let result: Result<Value, FHIRFailure>
             do { result = .success(try body(view)) } catch  where !(error is RecordReadFailure) {
@@ -130,21 +155,27 @@ struct ViewRunner: Sendable {
 
     /// - Returns: the bytes that the replies take.
     private func fetch(
-        _ missing: Set<PartitionReads.Request>, into known: inout PartitionReads.Known,
+        _ missing: Set<PartitionReads.Request>, _ hints: ReadHints,
+        into known: inout PartitionReads.Known,
         _ snapshot: inout PartitionSnapshot
     ) async throws(FHIRFailure) -> Int {
+        func widened(_ lookup: Lookup) -> Lookup {
+            guard let key = hints.withBundle, lookup == .record(key), db.clusterLevel >= .four
+            else { return lookup }
+            return .recordAndBundle(key)
+        }
         var bytes = 0
         for (isNewest, some) in Dictionary(grouping: missing, by: \.isNewest) {
             let requests = Dictionary(grouping: some, by: \.partition)
             let calls: [Int: LookupCall] = requests.mapValues {
                 LookupCall(
-                    lookups: $0.map(\.lookup),
+                    lookups: $0.map { widened($0.lookup) },
                     revision: isNewest ? nil : snapshot.revisions[$0[0].partition])
             }
             for (partition, result) in try await db.call(calls) {
                 if !isNewest { snapshot.revisions[partition] = result.revision }
                 for (request, reply) in zip(requests[partition] ?? [], result.replies) {
-                    known.replies[request] = reply
+                    known.add(reply, to: request)
                     bytes += reply.bytes
                 }
             }

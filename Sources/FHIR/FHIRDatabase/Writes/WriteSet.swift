@@ -12,6 +12,8 @@ package struct WriteSet: Sendable {
     /// Their results come first.
     package var deletions: [Bytes] = []
     package var resources: [KeptResource] = []
+    /// Stored versions that the writer has read, and that `compares` pin. They are not looked up or parsed again.
+    package var replaced: [Bytes: Resource] = [:]
     /// Puts of records that are not resources.
     package var records: [PutRequest] = []
     package var guards: [WriteGuard] = []

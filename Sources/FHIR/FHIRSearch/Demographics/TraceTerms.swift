@@ -10,7 +10,7 @@ import RecordModel
 enum TraceTerms {
     private enum Kind: UInt8 {
         case family = 1
-        case initials, sound, postcode, contact, practice
+        case initials, sound, postcode, contact, practice, pharmacy
     }
 
     /// Texts are cut here, which keeps a term within `Term.bytesMax`.
@@ -20,8 +20,9 @@ enum TraceTerms {
     static func terms(of patient: JSONObject) -> [Bytes] {
         guard patient["id"]?.string.map(NHSNumber.isValid) == true else { return [] }
         let details = Demographics(patient)
-        guard let born = details.birth.map(bytes) else { return [] }
-        var terms: [Bytes] = []
+        var terms: [Bytes] =
+            PatientIdentity.nominatedPharmacy(of: patient).map { [term(nominating: $0)] } ?? []
+        guard let born = details.birth.map(bytes) else { return terms }
         for name in details.names {
             let rest = born + ended(name.family) + ended(name.given.first ?? [])
             terms.append(start(.family, name.family) + rest)
@@ -31,6 +32,11 @@ enum TraceTerms {
         terms += details.postcodes.map { start(.postcode, $0.value) + born }
         terms += (details.phones + details.emails).map { start(.contact, $0.value) + born }
         return terms + details.practices.map { start(.practice, $0) + born }
+    }
+
+    /// Entries of release 0.3.0 lack it. It only serves to find changes since cluster level 4, so it needs no reindex.
+    static func term(nominating pharmacy: String) -> Bytes {
+        start(.pharmacy, Bytes(pharmacy.utf8))
     }
 
     /// A match has a term in one filter of each list.

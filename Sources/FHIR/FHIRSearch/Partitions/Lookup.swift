@@ -9,6 +9,8 @@ import RecordStore
 package enum Lookup: Hashable, Sendable {
     /// The live version.
     case record(Bytes)
+    /// The same, followed by the first Bundle that it refers to if the partition has that. Needs cluster level 4.
+    case recordAndBundle(Bytes)
     /// The last version, which may be a deletion.
     case version(Bytes, before: Revision?)
     case markers(name: String)
@@ -51,6 +53,13 @@ package enum Lookup: Hashable, Sendable {
             reply.versions =
                 found.map { [RecordVersion($0.record, subRevision: $0.position.subRevision)] } ?? []
             if found == nil { reply.elsewhere[""] = try Self.holders(of: key, reader, layout) }
+        case .recordAndBundle(let key):
+            reply = try Lookup.record(key).reply(from: reader, at: revision, layout, view: view)
+            if let bundle = reply.versions.first?.content.flatMap(Self.firstBundle) {
+                reply.versions += try Lookup.record(bundle).reply(
+                    from: reader, at: revision, layout, view: view
+                ).versions
+            }
         case .version(let key, let before):
             reply.versions = try reader.history(of: key, limit: 1, before: before)
             if reply.versions.isEmpty {
@@ -88,6 +97,16 @@ package enum Lookup: Hashable, Sendable {
             try view().forEachLabelled(code, of: type) { reply.versions.append($0.version) }
         }
         return reply
+    }
+
+    /// Searches the text without parsing it. A wrong guess only costs the caller another lookup.
+    private static func firstBundle(in record: Record) -> Bytes? {
+        record.value.firstRange(of: Bytes(#""reference":"Bundle/"#.utf8)).map { found in
+            Bytes("Bundle/".utf8)
+                + record.value[found.upperBound...].prefix(ResourceID.charactersMax).prefix {
+                    $0 != UInt8(ascii: "\"")
+                }
+        }
     }
 
     /// For a key that was not found: the other partitions that may have it.

@@ -112,6 +112,9 @@ extension VersionPosition {
     /// Whether it stands for a version in another partition.
     var isForeign: Bool { revision < .none }
 
+    /// That partition; nil for a real position.
+    package var partition: Int? { isForeign ? Int((subRevision >> 15) & 0xFF) + 1 : nil }
+
     /// Byte order is the order of positions, or its reverse.
     package func bytes(descending: Bool) -> Bytes {
         let bytes: Bytes = Term.bytes(revision.rawValue) + Term.bytes(UInt64(subRevision))

@@ -20,6 +20,16 @@ package final class PartitionReads {
         package var isPast = false
 
         package init() {}
+
+        /// A reply to `record` may bring a second record, which then needs no lookup of its own.
+        package mutating func add(_ reply: Lookup.Reply, to request: Request) {
+            replies[request] = reply
+            guard case .record = request.lookup, reply.versions.count == 2 else { return }
+            var (other, rest) = (request, reply)
+            replies[request]?.versions = [rest.versions.removeFirst()]
+            other.lookup = .record(rest.versions[0].key)
+            replies[other] = rest
+        }
     }
 
     /// Ends a run early.

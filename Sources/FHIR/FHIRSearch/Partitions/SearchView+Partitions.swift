@@ -185,7 +185,7 @@ extension SearchView {
         guard let record = version.content else { return nil }
         try charge(SearchLimits.resourceWork + record.value.count / 256)
         plan.resources += 1
-        return try Resource(checking: record, position: version.position(from: partition))
+        return try parse(record, at: version.position(from: partition))
     }
 
     /// nil until the reply has been fetched.

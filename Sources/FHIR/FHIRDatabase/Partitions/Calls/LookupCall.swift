@@ -18,6 +18,7 @@ struct LookupCall: PartitionCall {
 
     func run(on partition: Partition) async throws -> Reply {
         let layout = try partition.db.partitioned.layout
+        let parsed = ParsedResources.current
         var result: Reply = try await partition.withReader { reader in
             var (result, bytes) = (Reply(revision: revision ?? reader.revision), 0)
             var view: SearchView?
@@ -28,6 +29,7 @@ struct LookupCall: PartitionCall {
                         ?? partition.caches.makeView(
                             reader, at: revision, limits: partition.db.limits.search,
                             zone: partition.db.settings.zone)
+                    made.parsed = parsed
                     view = made
                     return made
                 }
@@ -100,6 +102,7 @@ extension Lookup: WireValue {
         case .patients(let identifier): wire.put(7, identifier)
         case .labelled(let type, let code): wire.put(8, type, code)
         case .walk(let patient, let type, let base): wire.put(9, patient, type, base)
+        case .recordAndBundle(let key): wire.put(10, key)
         }
     }
 
@@ -114,6 +117,7 @@ extension Lookup: WireValue {
         case 7: self = try .patients(identifier: wire.take())
         case 8: self = try .labelled(type: wire.take(), code: wire.take())
         case 9: self = try .walk(patient: wire.take(), type: wire.takeOptional(), base: wire.take())
+        case 10: self = try .recordAndBundle(wire.take())
         default: throw wire.invalid
         }
     }

@@ -16,6 +16,8 @@ enum PartitionCallKind: Int {
     case startExport, exportJob, exportChunk, cancelExport
     /// Needs cluster level 4.
     case identities
+    /// Needs cluster level 4.
+    case nominations
 
     var type: any PartitionCall.Type {
         switch self {
@@ -33,6 +35,7 @@ enum PartitionCallKind: Int {
         case .exportChunk: ExportChunkCall.self
         case .cancelExport: CancelExportCall.self
         case .identities: IdentityCall.self
+        case .nominations: NominationsCall.self
         }
     }
 

@@ -16,9 +16,9 @@ struct PartitionedWrite: Sendable {
         let exclusions = writes.guards.compactMap(\.exclusion) + writes.exclusions
         return try await db.transact(retries: db.limits.rereadsMax) { () -> AppliedTxn? in
             let placement = try await db.withView {
-                try WritePlacement(writes, layout, in: $0)
+                try WritePlacement.of(writes, layout, in: $0)
             }
-            guard !placement.isOutdated else { return .unsent }
+            guard let placement else { return .unsent }
             let partition = placement.partition
             if placement.hasStrayIDs, writes.mayRenew {
                 var failure = FHIRFailure.contended(attempts: 1)

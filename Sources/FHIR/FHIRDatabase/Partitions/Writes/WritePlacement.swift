@@ -15,12 +15,32 @@ struct WritePlacement: Sendable {
     /// The observations that the partition can hold until the write.
     private(set) var observed: [Compare] = []
     /// One of the others is no longer true.
-    private(set) var isOutdated = false
+    private var isOutdated = false
     /// Some of the server's new ids belong to another partition.
     private(set) var hasStrayIDs = false
 
+    /// nil if a condition is seen to have failed. That takes precedence over a rejection, because the writer may
+    /// decide on other writes once it has read again.
+    static func of(_ writes: WriteSet, _ layout: PartitionLayout, in view: SearchView) throws
+        -> WritePlacement?
+    {
+        do {
+            let placement = try WritePlacement(writes, layout, in: view)
+            return placement.isOutdated ? nil : placement
+        } catch let rejection as FHIRFailure {
+            let failed = try writes.allCompares.filter { compare in
+                guard compare.range.end == .single, let condition = Precondition(compare) else {
+                    return false
+                }
+                return try !condition.isMet(by: view.lastVersion(of: compare.range.lower)?.content)
+            }
+            if failed.isEmpty { throw rejection }
+            return nil
+        }
+    }
+
     /// - Throws: 422 if the writes and their conditions need two partitions, or change a resource's patient.
-    init(_ writes: WriteSet, _ layout: PartitionLayout, in view: SearchView)
+    private init(_ writes: WriteSet, _ layout: PartitionLayout, in view: SearchView)
         throws
     {
         let names = writes.resources.map(\.filing.routing)
@@ -33,10 +53,17 @@ struct WritePlacement: Sendable {
             if resource.type == "Patient", resource.hasNewID, writes.mayRenew { continue }
             if directory.isFixed {
                 demands[directory.partition, default: []].append(resource.label)
+            } else if let old = writes.replaced[resource.key],
+                let partition = old.position.partition
+            {
+                try Self.checkPatient(of: resource, names, replacing: old.tree)
+                demands[partition, default: []].append(resource.label)
             } else if !resource.hasNewID,
                 let (partition, stored) = try view.location(of: resource.key)
             {
-                try Self.checkPatient(of: resource, names, replacing: stored?.content)
+                try Self.checkPatient(
+                    of: resource, names,
+                    replacing: stored?.content.flatMap { try? JSONParser.parse($0.value) }?.object)
                 demands[partition, default: []].append(
                     resource.label
                         + (stored?.content == nil ? ", whose id an earlier request has bound," : "")
@@ -110,11 +137,10 @@ struct WritePlacement: Sendable {
 
     /// It applies even if both patients share a partition, so that it does not depend on their hashes.
     private static func checkPatient(
-        of resource: KeptResource, _ names: RoutingNames, replacing stored: Record?
+        of resource: KeptResource, _ names: RoutingNames,
+        replacing stored: @autoclosure () -> JSONObject?
     ) throws {
-        guard !names.patients.isEmpty,
-            let tree = stored.flatMap({ try? JSONParser.parse($0.value) })?.object
-        else { return }
+        guard !names.patients.isEmpty, let tree = stored() else { return }
         let old = Filing(tree).subjects
         guard !old.isEmpty, old.isDisjoint(with: names.patients) else { return }
         throw resource.located(

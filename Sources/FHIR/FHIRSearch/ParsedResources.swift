@@ -1,0 +1,37 @@
+import Primitives
+import RecordModel
+import Synchronization
+
+/// The resources that one request has parsed, so that its later views and runs need not parse them again.
+package final class ParsedResources: Sendable {
+    /// Of stored JSON. Further resources are parsed each time.
+    private static let bytesMax = 512 << 10
+
+    /// nil unless the request shares one among all its views.
+    @TaskLocal package static var current: ParsedResources?
+
+    private let state = Mutex((resources: [Bytes: Resource](), bytes: 0))
+
+    package init() {}
+
+    fileprivate func resource(_ record: Record, at position: VersionPosition) throws -> Resource? {
+        // The key may have another version, or be in another base.
+        if let known = state.withLock({ $0.resources[record.key] }), known.record == record {
+            return known.position == position ? known : Resource(known, at: position)
+        }
+        let resource = try Resource(checking: record, position: position)
+        state.withLock { state in
+            guard state.bytes + record.value.count <= Self.bytesMax else { return }
+            state.bytes += record.value.count
+            state.resources[record.key] = resource
+        }
+        return resource
+    }
+}
+
+extension SearchView {
+    func parse(_ record: Record, at position: VersionPosition) throws -> Resource? {
+        guard let parsed else { return try Resource(checking: record, position: position) }
+        return try parsed.resource(record, at: position)
+    }
+}

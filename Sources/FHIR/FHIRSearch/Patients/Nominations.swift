@@ -1,0 +1,47 @@
+import FHIRCore
+import FHIRPath
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+
+/// One page of the patients who nominate a pharmacy in PDS, in the order in which their records were last written.
+package struct Nominations: Sendable {
+    private static let pageCount = 50
+
+    package var numbers: [String]
+    /// Continues after this page, at any later time. nil if there was nothing new.
+    package var cursor: String?
+    package var hasMore: Bool
+
+    package init(numbers: [String] = [], cursor: String? = nil, hasMore: Bool = false) {
+        (self.numbers, self.cursor, self.hasMore) = (numbers, cursor, hasMore)
+    }
+
+    /// - Parameter cursor: one from another base, or from before a restore or move, starts at the beginning.
+    package init(of pharmacy: String, after cursor: String?, base: String, in view: SearchView)
+        throws
+    {
+        let epoch: Bytes = try PartitionLayout.epoch(of: view.reader) ?? []
+        let history = String(fingerprint(Bytes("\(base) ".utf8) + epoch), radix: 16)
+        var start: VersionPosition?
+        if let fields = cursor?.split(separator: " "), fields.count == 3, fields[0] == history,
+            let revision = Int64(fields[1]), (0...view.revision.rawValue).contains(revision),
+            let subRevision = UInt32(fields[2]), subRevision < .max
+        {
+            start = VersionPosition(revision: Revision(revision), subRevision: subRevision)
+        }
+        let nominates = Criterion(
+            matches: { $0.node.json.object.flatMap(PatientIdentity.nominatedPharmacy) == pharmacy },
+            filters: [.exact(TraceTerms.term(nominating: pharmacy), isExact: true)])
+        let found = try view.find("Patient", [nominates], after: start, limit: Self.pageCount)
+        self.init(
+            numbers: found.hits.compactMap { ResourceKey($0.key)?.id }.filter {
+                NHSNumber.isValid($0)
+            },
+            cursor: (found.stoppedAt ?? found.hits.last?.position).map {
+                "\(history) \($0.revision.rawValue) \($0.subRevision)"
+            },
+            hasMore: found.hits.count == Self.pageCount || found.stoppedAt != nil)
+    }
+}

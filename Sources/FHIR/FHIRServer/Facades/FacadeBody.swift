@@ -1,0 +1,20 @@
+import JSON
+import Synchronization
+
+/// The body of a request to a facade. The handler and the audit log share one parse of it.
+package final class FacadeBody: Sendable {
+    package let bytes: [UInt8]
+    private let parsed = Mutex<Result<JSONValue, JSONParseError>?>(nil)
+
+    init(_ bytes: [UInt8]) { self.bytes = bytes }
+
+    /// RFC 8259 §8.1 lets a parser skip a byte order mark.
+    package func json() throws(JSONParseError) -> JSONValue {
+        if let known = parsed.withLock({ $0 }) { return try known.get() }
+        let result = Result { () throws(JSONParseError) in
+            try JSONParser.parse(bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0))
+        }
+        parsed.withLock { $0 = result }
+        return try result.get()
+    }
+}
