@@ -18,6 +18,7 @@ final class TestRecordService: RecordService {
         var index = LogIndex.zero
         var executed = 0
         var keysRead = 0
+        var readRounds = 0
         var failures: [RecordServiceError] = []
         var interference: [@Sendable (TestRecordService) -> Void] = []
         var lastTxn: TxnRequest?
@@ -72,6 +73,8 @@ final class TestRecordService: RecordService {
         return count
     }
 
+    /// Reads that would have needed a round to the leader.
+    var readRounds: Int { state.withLock { $0.readRounds } }
     /// Commands applied.
     var executed: Int { state.withLock { $0.executed } }
     /// Index and record keys that queries looked at since the last call.
@@ -142,7 +145,7 @@ final class TestRecordService: RecordService {
         linearizable: Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
-        try read(body).0
+        try read(isRound: linearizable, body).0
     }
 
     @discardableResult
@@ -179,8 +182,9 @@ final class TestRecordService: RecordService {
     }
 
     private func read<Value>(
-        _ body: (RecordReader) throws(RecordReadFailure) -> Value
+        isRound: Bool = true, _ body: (RecordReader) throws(RecordReadFailure) -> Value
     ) throws(RecordServiceError) -> Value {
+        if isRound { state.withLock { $0.readRounds += 1 } }
         try checkFailure()
         guard let reader = try? store.makeReader() else {
             throw .unavailable(reason: "the store failed")

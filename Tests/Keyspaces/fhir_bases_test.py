@@ -17,6 +17,7 @@ from lib import backups, fhir
 from lib.backups import wait_archived
 from lib.cluster import HOST
 from lib.secured import write_secret
+from NHS import eps_client, people
 
 EPS, ERS = "fhir-eps", "fhir-ers"
 NAMES = [f"p{number:02}" for number in range(25)]
@@ -106,7 +107,7 @@ def set_up(sites, spinectl, folder, flags=()):
 @pytest.fixture(scope="module")
 def shared(module_sites, spinectl, module_folder):
     """The cluster and its storage member. Tests leave its patients as they are."""
-    return set_up(module_sites, spinectl, module_folder)
+    return set_up(module_sites, spinectl, module_folder, ["--eps-base", EPS, "--pds-base", ERS])
 
 
 @pytest.fixture
@@ -271,9 +272,29 @@ def test_a_storage_member_forwards_pds(shared):
     """a storage member forwards PDS, and its index gauge raises no alert"""
     site, storage = shared
     pds = "personal-demographics/FHIR/R4"
-    direct, forwarded = (at(node, pds).get("Patient/9990000018") for node in (site.founders[0], storage))
+    direct, forwarded = (at(node, pds).get("Patient/9990000018") for node in (holder(site, ERS), storage))
     assert (direct.status, direct.body) == (forwarded.status, forwarded.body) and b"Spine-ErrorOrWarningCode" in direct.body, forwarded
     eventually("the gauge", lambda: b"\nspine_fhir_index_ready 1\n" in site.get(f"{storage.client}/metrics", 10))
+
+
+def test_prescriptions_follow_pds_on_another_member(shared):
+    site, storage = shared
+    assert holder(site, EPS) is not holder(site, ERS)
+    eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
+    eps, pds, number = eps_client.EPS(storage), at(storage, ERS), people.number()
+    moved, waiting = (eps_client.new(patient=number, nominated=code) for code in ("FA001", "FA002"))
+    write(pds, number, "Idris", extension=[people.pharmacy("FA001")])
+    eps.ok(moved.order())
+    write(pds, number, "Idris", extension=[people.pharmacy("FA002")])
+    assert eps.download("FA002") == [(moved.id, 1)]
+    eps.ok(waiting.order())
+    write(pds, number, "Idris", deceasedBoolean=True, meta={"security": [{"code": "R"}]})
+    for message in (waiting.release("FA002"), eps_client.new(patient=number).order()):
+        eps.send(message).error(400, "PATIENT_DECEASED")
+    assert eps.download("FA002") == []
+    assert "Supply nothing more" in eps.send(moved.dispense("FA002")).text
+    eps.ok(moved.claim("FA002"))
+    assert "on-hold" in eps.view(waiting.id).ok().text and "FA002" not in eps.view(moved.id).ok().text
 
 
 def test_the_forwarding_service_is_not_on_the_client_port(shared):

@@ -11,8 +11,9 @@ from Harness.cluster import LONG_BASES, PARTITIONED
 from lib import prescriptions as rx
 from lib import processes
 from lib.backups import endpoints
+from lib.fhir import Server
 from NHS import eps_client as e
-from NHS import eps_history, harness
+from NHS import eps_history, harness, people
 from NHS.eps_client import EPS
 from NHS.harness import together
 
@@ -107,6 +108,19 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
         # Each partition has a leader of its own.
         return cluster.nodes[turn] if cluster.nodes[0].base == PARTITIONED else cluster.leader("fhir")
 
+    def nominate(code):
+        pds = Server(EPS(cluster.nodes[0]).root + "/fhir")
+        assert pds.put(f"Patient/{moved.patient}", people.patient(id=moved.patient, extension=[people.pharmacy(code)])).status in (200, 201)
+        pds.close()
+
+    old, new = e.pharmacy(), e.pharmacy()
+    moved = e.new(nominated=old, repeats=1)
+    processes.wait_until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, 60)
+    nominate(old)
+    EPS(cluster.nodes[0]).ok(moved.order(), moved.release(old))
+    nominate(new)
+    EPS(cluster.nodes[0]).ok(moved.dispense(old))
+
     zone = None
     traffic = eps_history.Traffic(connect, [e.pharmacy() for _ in range(16)],
                                   [f"Y{number:05}" for number in range(16)], seed, pause=2.5)
@@ -128,6 +142,11 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
         traffic.stop()
     traffic.check()
     assert traffic.counts["retry"] and traffic.nominated, traffic.counts
+
+    with check("the next issue goes to the pharmacy that was nominated before the failovers"):
+        eps, download, request_id = EPS(cluster.nodes[2]), rx.nominated_release(new), rx.new_id()
+        processes.wait_until("the download", lambda: eps.send(download, request_id).status != 503, 60)
+        assert rx.released(eps.send(download, request_id).ok().json) == [(moved.id, 2)]
 
     with check("the check notices a lost step, an untold step and a second winner"):
         prescription = next(each for each in traffic.ordered if not each.repeats and traffic.told[each.id][-1].kind == "claim")

@@ -50,6 +50,7 @@ package struct ServiceError: Error, Equatable, Sendable {
         case itemNotFound = "ITEM_NOT_FOUND"
         case maxRepeatMismatch = "MAX_REPEAT_MISMATCH"
         case missingSignature = "MISSING_DIGITAL_SIGNATURE"
+        case patientDeceased = "PATIENT_DECEASED"
         case prescriptionNotFound = "PRESCRIPTION_NOT_FOUND"
         case repeatCountMismatch = "MISMATCH_AUTHORISED_REPEAT_COUNTS"
         case withAnotherDispenser = "PRESCRIPTION_WITH_ANOTHER_DISPENSER"
@@ -133,6 +134,7 @@ extension ServiceError.Code {
         case .itemNotFound: (400, "not-found", "Item not found")
         case .maxRepeatMismatch: (400, "business-rule", "Mismatch in repeat counts")
         case .missingSignature: (400, "invalid", "Digital signature not found")
+        case .patientDeceased: (400, "business-rule", "Patient is recorded as dead")
         case .prescriptionNotFound: (400, "not-found", "Prescription not found")
         case .repeatCountMismatch: (400, "business-rule", "Mismatch in repeat counts")
         case .withAnotherDispenser: (400, "business-rule", "Prescription is with another dispenser")

@@ -59,7 +59,7 @@ struct NominatedDownload {
 
     /// The plan that an attempt has stored, or else a new one. An empty plan is stored too.
     private func plan(_ receipt: Receipt, count: Int) async throws -> Plan {
-        for _ in 0..<ServiceError.attemptsMax {
+        try await store.transact { () -> Plan? in
             if let stored = try await store.read({ try receipt.content(in: $0) })?.members {
                 guard let time = stored["time"]?.string.flatMap({ Int64($0) }),
                     let tasks = stored["tasks"]?.array
@@ -79,19 +79,20 @@ struct NominatedDownload {
             }
             var changes = ResourceStore.Changes()
             receipt.add(to: &changes, ["time": .string("\(plan.time)"), "tasks": .array(tasks)])
-            if try await store.commit(changes) != nil { return plan }
+            return try await store.commit(changes) == nil ? nil : plan
         }
-        throw ServiceError.contended
     }
 
     private func newPlan(count: Int) async throws -> Plan {
+        try await NominationFollower(store: store).collect(for: call.message.organisation)
         var plan = Plan(time: store.milliseconds)
         let search = Prescription.search(awaitedBy: call.message.organisation, at: plan.time)
         var page: String?
         repeat {
             let found = try await store.search(
-                "Task", search + [("_count", "\(count)")], page: page)
-            for task in found.resources.map(\.rendered) where plan.candidates.count < count {
+                "Task", search + [("_count", "\(Self.prescriptionsMax)")], page: page)
+            for task in try await unsuspended(found.resources).map(\.rendered)
+            where plan.candidates.count < count {
                 // Anyone with SMART scopes can put the queue's identifier on a Task of their own.
                 guard
                     let id = task["groupIdentifier"]?["value"]?.string.flatMap(PrescriptionID.init),
@@ -105,41 +106,67 @@ struct NominatedDownload {
         return plan
     }
 
+    /// A suspended prescription stays in the queue, so that it is downloaded once PDS is corrected.
+    private func unsuspended(_ tasks: [Resource]) async throws -> [Resource] {
+        guard !tasks.isEmpty else { return [] }
+        return try await store.read { view in
+            try tasks.filter { task in
+                let number = task.tree["for"]?["identifier"]?["value"]?.string
+                return try Prescription.Suspension(
+                    number.flatMap(view.patientRecords.identity(ofNumber:))) == nil
+            }
+        }
+    }
+
     private func release(_ id: PrescriptionID, at version: String, _ receipt: Receipt, time: Int64)
         async throws -> Outcome
     {
         do {
-            for _ in 0..<ServiceError.attemptsMax {
-                let found = try await store.read { view -> (StoredPrescription, Resource?)? in
-                    try StoredPrescription(id, in: view).map {
-                        ($0, try StoredPrescription.message(of: $0.prescription.steps[0], in: view))
-                    }
-                }
-                guard let (stored, order) = found else { return .changed }
-                var done = try stored.prescription.after(
+            return try await store.transact { () -> Outcome? in
+                let read = try await PrescriptionRead(id, store)
+                guard let stored = read.stored else { return .changed }
+                let done = try stored.prescription.after(
                     request: receipt.name, digest: receipt.digest)
                 guard done != nil || "\(stored.version)" == version else { return .changed }
-                store.noteRead(stored.resource)
-                guard let order else { throw StoredPrescription.orderMissing(id) }
-                if done == nil {
-                    var next = stored.prescription
-                    let received = call.received(receipt, at: time, for: next.patient, store)
-                    try next.apply(received)
-                    guard
-                        try await StoredPrescription.commit(
-                            next, after: received, replacing: stored, to: store)
-                    else { continue }
-                    done = next
+                if done == nil, read.order != nil,
+                    try await passOver(stored, read.identity, at: time)
+                {
+                    return nil
                 }
-                guard let done else { continue }
-                store.noteRead(order)
-                return .released(PrescriptionResponses.released(.object(order.tree), of: done))
+                store.noteRead(stored.resource)
+                guard let order = read.order else { throw StoredPrescription.orderMissing(id) }
+                if let done { return .released(store.disclose(order, of: done, read.identity)) }
+                var next = stored.prescription
+                let received = call.received(
+                    receipt, at: time, for: next.patient, read.identity, store)
+                try next.apply(received)
+                guard
+                    try await StoredPrescription.commit(
+                        next, after: received, replacing: stored, to: store)
+                else { return nil }
+                return .released(store.disclose(order, of: next, read.identity))
             }
         } catch var error as ServiceError {
             // One bad prescription must not hold up the pharmacy's others.
             error.diagnostics = "\(id.text): \(error.diagnostics)"
             return .failed(PrescriptionsAPI.response(for: error).body)
         }
-        throw ServiceError.contended
+    }
+
+    /// Gives a planned Task a new version if PDS forbids its release, so that an attempt which has read PDS at another
+    /// time cannot release it either.
+    ///
+    /// - Returns: false if it can be released.
+    private func passOver(
+        _ stored: StoredPrescription, _ identity: PatientIdentity?, at time: Int64
+    ) async throws -> Bool {
+        let moved = stored.prescription.renominated(for: identity, at: time)
+        guard moved != nil || Prescription.Suspension(identity) != nil else { return false }
+        _ = try await StoredPrescription.commit(
+            moved ?? stored.prescription, after: nil, replacing: stored, to: store)
+        if moved != nil {
+            try await NominationFollower(store: store).follow(stored.prescription.id)
+        }
+        return true
     }
 }

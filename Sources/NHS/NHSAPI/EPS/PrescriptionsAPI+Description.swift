@@ -15,7 +15,7 @@ extension PrescriptionsAPI {
         let cancellation = PrescriptionSchemas.cancellation
         let codes: [ServiceError.Code] = [
             .duplicatePrescriptionID, .missingSignature, .tooFewValues, .tooManyValues,
-            .cancellationNotFound, .cancellationInvalid,
+            .cancellationNotFound, .cancellationInvalid, .patientDeceased, .invalidated,
         ]
         return .init(
             id: "prescribe", route: "POST /$process-message",
@@ -41,8 +41,16 @@ extension PrescriptionsAPI {
                 summary:
                     "Download a prescription by ID, or up to \(NominatedDownload.prescriptionsMax) nominated ones",
                 scopes: scopes, body: PrescriptionSchemas.release,
-                responses: [.init(200, "The prescriptions", PrescriptionSchemas.released)],
-                errors: [400: state + [.notFound], 409: [.versionMismatch]]),
+                responses: [
+                    .init(
+                        200,
+                        "The prescriptions. A restricted patient's are redacted without spine/restricted",
+                        PrescriptionSchemas.released)
+                ],
+                errors: [
+                    400: state + [.notFound, .patientDeceased, .invalidated],
+                    409: [.versionMismatch],
+                ]),
             .init(
                 id: "dispense", route: "POST /$process-message",
                 summary: "Report what was dispensed, or amend the latest report", scopes: scopes,

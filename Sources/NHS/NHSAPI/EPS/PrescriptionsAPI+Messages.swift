@@ -9,35 +9,24 @@ extension PrescriptionsAPI {
         -> FacadeResponse
     {
         let (message, receipt) = (call.message, try call.receipt())
-        let needsOrder: Bool =
-            switch message.content {
-            case .release, .dispense: true
-            default: false
-            }
-        // An order's ID is nearly always new, so it needs no read.
-        if let created = try await create(call, id, receipt, store) { return created }
-        for _ in 0..<ServiceError.attemptsMax {
-            let (stored, order) = try await store.read { view -> (StoredPrescription?, Resource?) in
-                let stored = try StoredPrescription(id, in: view)
-                guard needsOrder, let first = stored?.prescription.steps.first else {
-                    return (stored, nil)
-                }
-                return (stored, try StoredPrescription.message(of: first, in: view))
-            }
-            guard let stored else {
-                guard case .order = message.content else { throw Self.notFound(id, message) }
-                if let created = try await create(call, id, receipt, store) { return created }
-                continue
+        return try await store.transact { () -> FacadeResponse? in
+            let read = try await PrescriptionRead(id, for: message, store)
+            guard let stored = read.stored else {
+                return try await create(call, id, receipt, read, store)
             }
             var prescription = stored.prescription
             // Every response says something about the prescription, and only some messages name its patient.
             if message.patient != prescription.patient { store.noteRead(stored.resource) }
-            if needsOrder, order == nil { throw StoredPrescription.orderMissing(id) }
+            if message.needsOrder, read.order == nil { throw StoredPrescription.orderMissing(id) }
             if let earlier = try prescription.after(request: receipt.name, digest: receipt.digest) {
-                return response(to: call, earlier, order: order, store)
+                // The first attempt may have ended just after its commit.
+                if case .order = message.content {
+                    try await confirmNomination(of: prescription, read, store)
+                }
+                return response(to: call, earlier, read, store)
             }
             let received = call.received(
-                receipt, at: store.milliseconds, for: prescription.patient, store)
+                receipt, at: store.milliseconds, for: prescription.patient, read.identity, store)
             do throws(ServiceError) {
                 if let outcome = try prescription.apply(received),
                     prescription == stored.prescription
@@ -48,47 +37,70 @@ extension PrescriptionsAPI {
                 guard error.code == .withAnotherDispenser else { throw error }
                 return try await refusal(error, received, prescription, store)
             }
-            if try await StoredPrescription.commit(
-                prescription, after: received, replacing: stored, to: store),
+            guard
+                try await StoredPrescription.commit(
+                    prescription, after: received, replacing: stored, to: store),
                 let done = try prescription.after(request: receipt.name, digest: receipt.digest)
-            {
-                return response(to: call, done, order: order, store)
-            }
+            else { return nil }
+            return response(to: call, done, read, store)
         }
-        throw ServiceError.contended
     }
 
-    /// nil if the message is no order, or its ID is in use.
+    /// nil if the ID has been taken, or the patient has changed, since the read.
     private func create(
-        _ call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ store: ResourceStore
-    )
-        async throws -> FacadeResponse?
-    {
+        _ call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ read: PrescriptionRead,
+        _ store: ResourceStore
+    ) async throws -> FacadeResponse? {
         guard case .order(let order) = call.message.content, let patient = call.message.patient
-        else { return nil }
-        let received = call.received(receipt, at: store.milliseconds, for: patient, store)
-        let new = Prescription(order, id: id, received)
+        else { throw Self.notFound(id, call.message) }
+        if let suspension = Prescription.Suspension(read.identity) { throw suspension.error }
+        let received = call.received(
+            receipt, at: store.milliseconds, for: patient, read.identity, store)
+        var new = Prescription(order, id: id, received)
+        new.followsNomination =
+            NominationFollower(store: store).isEnabled && new.nominated != nil
+            && new.nominated == read.identity?.nominatedPharmacy
         guard try await StoredPrescription.commit(new, after: received, replacing: nil, to: store)
         else { return nil }
-        return response(to: call, new, order: nil, store)
+        try await confirmNomination(of: new, read, store)
+        return response(to: call, new, read, store)
+    }
+
+    /// An order's commit cannot compare a Patient in another base, whose nomination may have changed meanwhile.
+    private func confirmNomination(
+        of ordered: Prescription, _ read: PrescriptionRead, _ store: ResourceStore
+    ) async throws {
+        guard ordered.followsNomination, read.identity?.versions.isEmpty == true else { return }
+        do {
+            guard
+                try await store.identity(of: ordered.patient)?.nominatedPharmacy
+                    != ordered.nominated
+            else { return }
+            try await NominationFollower(store: store).follow(ordered.id)
+        } catch {
+            throw ServiceError(
+                .serviceUnavailable,
+                "The order is stored, but its nomination is not confirmed (\(ServiceError(error, invalid: .invalidMessage).diagnostics))"
+            )
+        }
     }
 
     /// - Parameter prescription: its last step is the call's.
     private func response(
-        to call: Call, _ prescription: Prescription, order: Resource?, _ store: ResourceStore
+        to call: Call, _ prescription: Prescription, _ read: PrescriptionRead,
+        _ store: ResourceStore
     ) -> FacadeResponse {
         let step = prescription.steps[prescription.steps.count - 1]
         if let outcome = step.outcome {
             return Self.response(to: call, outcome, prescription, at: step.time)
         }
-        guard case .release = call.message.content, let order else {
+        guard case .release = call.message.content, let order = read.order else {
             return FacadeResponse(200, PrescriptionResponses.accepted(call.message, prescription))
         }
-        store.noteRead(order)
         return FacadeResponse(
             200,
             PrescriptionResponses.release(
-                passed: [PrescriptionResponses.released(.object(order.tree), of: prescription)],
+                passed: [store.disclose(order, of: prescription, read.identity)],
                 failed: [], at: step.time, requestID: call.requestID))
     }
 
@@ -107,6 +119,16 @@ extension PrescriptionsAPI {
         _ error: ServiceError, _ received: Prescription.Received, _ prescription: Prescription,
         _ store: ResourceStore
     ) async throws -> FacadeResponse {
+        var identity = received.identity
+        if !received.message.needsOrder {
+            identity = try await store.identity(of: prescription.patient)
+        }
+        guard !store.hidesLocation(of: identity) else {
+            throw ServiceError(
+                error.code,
+                "Another pharmacy has the prescription. It is not named, because the patient's record is restricted"
+            )
+        }
         var response = Self.response(for: error)
         guard case .release = received.message.content,
             let holder = prescription.holder(

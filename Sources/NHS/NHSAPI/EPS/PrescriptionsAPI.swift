@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import JSON
 import NHSRecords
@@ -31,14 +32,15 @@ struct PrescriptionsAPI: FHIRFacade {
         }
 
         func received(
-            _ receipt: Receipt, at time: Int64, for patient: String, _ store: ResourceStore
+            _ receipt: Receipt, at time: Int64, for patient: String, _ identity: PatientIdentity?,
+            _ store: ResourceStore
         )
             -> Prescription.Received
         {
             let request = Prescription.Request(
                 key: receipt.name, digest: receipt.digest,
                 bundle: store.newID(prefix: "", for: patient))
-            return Prescription.Received(message, request: request, time: time)
+            return Prescription.Received(message, request: request, time: time, identity: identity)
         }
     }
 
@@ -111,7 +113,7 @@ struct PrescriptionsAPI: FHIRFacade {
             case .duplicatePrescriptionID, .failureToProcess, .missingSignature,
                 .withAnotherDispenser, .prescriptionNotFound, .invalidStateTransition,
                 .invalidLineTransition, .itemNotFound, .maxRepeatMismatch, .repeatCountMismatch,
-                .amendMismatch, .invalidMessage:
+                .amendMismatch, .invalidMessage, .patientDeceased:
                 "EPS-IssueCode"
             default: "Spine-ErrorOrWarningCode"
             }

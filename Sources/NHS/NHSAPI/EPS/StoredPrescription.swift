@@ -47,33 +47,45 @@ struct StoredPrescription: Sendable {
 
     /// Stores a prescription and the message that has changed it, in one log entry.
     ///
-    /// - Parameter old: nil for a new prescription.
-    /// - Returns: false if the prescription has changed since.
+    /// - Parameters:
+    ///   - received: nil if no message has.
+    ///   - old: nil for a new prescription.
+    /// - Returns: false if the prescription or its patient has changed since.
     static func commit(
-        _ prescription: Prescription, after received: Prescription.Received,
+        _ prescription: Prescription, after received: Prescription.Received?,
         replacing old: StoredPrescription?, to store: ResourceStore
     ) async throws -> Bool {
         var changes = ResourceStore.Changes()
-        let bundle = received.request.bundle
-        try changes.create(
-            received.message.bundle(id: bundle, patient: prescription.patient), type: "Bundle",
-            id: bundle)
-        changes.require(key(prescription.id), at: old?.version)
-        // With a version in `meta`, the FHIR layer takes the labels from here, and does not read the Task again.
-        let meta = (old?.resource.tree["meta"] ?? [:]).with("versionId", "0")
-        try changes.put(
-            prescription.task.with("meta", meta), type: "Task", id: prescription.id.taskID,
-            method: "PUT")
-        do { return try await store.commit(changes) != nil } catch {
-            // A partitioned base reports another patient's order with this ID as a change of patient.
-            let task = key(prescription.id)
-            let mayBeTaken = error.status == 422 && old == nil
-            if mayBeTaken, try await store.read({ try $0.record(task) != nil }) { return false }
-            throw error
+        if let received {
+            let bundle = received.request.bundle
+            try changes.create(
+                received.message.bundle(id: bundle, patient: prescription.patient), type: "Bundle",
+                id: bundle)
+            changes.require(received.identity)
         }
+        if let old {
+            try changes.replace(old.resource, with: prescription.task)
+        } else {
+            changes.require(key(prescription.id), at: nil)
+            // With a version in `meta`, the FHIR layer does not look for stored labels.
+            try changes.put(
+                prescription.task.with("meta", ["versionId": "0"]), type: "Task",
+                id: prescription.id.taskID, method: "PUT")
+        }
+        return try await store.commit(changes) != nil
     }
 }
 
 extension ResourceStore {
     var milliseconds: Int64 { Int64(now / 1_000) }
+
+    /// The order as the calling pharmacy gets it.
+    func disclose(_ order: Resource, of prescription: Prescription, _ identity: PatientIdentity?)
+        -> JSONValue
+    {
+        noteRead(order)
+        let whole = PrescriptionResponses.released(.object(order.tree), of: prescription)
+        guard hidesLocation(of: identity) else { return whole }
+        return PrescriptionResponses.withoutNomination(shown(whole, of: identity))
+    }
 }

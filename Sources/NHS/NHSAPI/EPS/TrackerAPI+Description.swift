@@ -9,7 +9,9 @@ extension TrackerAPI {
             summary: "List the issues of a patient's prescriptions, or of one prescription",
             scopes: scopes,
             parameters: [
-                .query("nhsNumber", "Give this or prescriptionId", .nhsNumber),
+                .query(
+                    "nhsNumber", "A current or former number. Give this or prescriptionId",
+                    .nhsNumber),
                 .query("prescriptionId", "Give this or nhsNumber", PrescriptionSchemas.id),
                 .query("page", "From the next link of a search by nhsNumber"),
             ], responses: [.init(200, "The most recently changed come first", found)])
@@ -20,7 +22,13 @@ extension TrackerAPI {
             parameters: [
                 .path("prescriptionId", "The short-form ID", PrescriptionSchemas.id),
                 .query("issueNumber", "From 1. The default is the current issue", .integer),
-            ], responses: [.init(200, "The issue", found)], errors: [404: [.notFound]])
+            ],
+            responses: [
+                .init(
+                    200,
+                    "The issue. A restricted patient's has no address and no organisations without spine/restricted",
+                    found)
+            ], errors: [404: [.notFound]])
         return APIDescription(
             title: "Clinical prescription tracker", manual: "docs/reference/eps.md",
             errors: [400: [.missingValue]], invalid: .invalidValue, operations: [search, read]

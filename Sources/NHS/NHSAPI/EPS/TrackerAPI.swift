@@ -87,7 +87,9 @@ struct TrackerAPI: FHIRFacade {
             throw ServiceError(.invalidValue, "issueNumber must be a whole number, from 1")
         }
         let now = store.milliseconds
-        let found = try await store.read { view -> (StoredPrescription, Int, [Resource])? in
+        let hints = ReadHints(withBundle: StoredPrescription.key(id))
+        let found = try await store.read(hints: hints) {
+            view -> (StoredPrescription, Int, [Resource], PatientIdentity?)? in
             guard let stored = try StoredPrescription(id, in: view) else { return nil }
             let prescription = stored.prescription
             let number = issue.map { Int($0) ?? 0 } ?? prescription.currentIssue(at: now).number
@@ -95,11 +97,14 @@ struct TrackerAPI: FHIRFacade {
                 [prescription.steps[0]] + (isSearch ? [] : prescription.notifications(of: number))
             return (
                 stored, number,
-                try steps.compactMap { try StoredPrescription.message(of: $0, in: view) }
+                try steps.compactMap { try StoredPrescription.message(of: $0, in: view) },
+                try view.patientRecords.identity(ofNumber: prescription.patient)
             )
         }
-        var view = TrackerView(now: now, newID: randomResourceID)
-        guard let (stored, number, messages) = found else {
+        var view = TrackerView(
+            now: now, identity: found?.3, hidesOrganisations: store.hidesLocation(of: found?.3),
+            newID: randomResourceID)
+        guard let (stored, number, messages, identity) = found else {
             guard isSearch else {
                 throw ServiceError(.notFound, "There is no prescription \(id.text)")
             }
@@ -109,14 +114,20 @@ struct TrackerAPI: FHIRFacade {
         let prescription = stored.prescription
         if isSearch {
             let order = messages.first.map { JSONValue.object($0.tree) }
-            return FacadeResponse(200, view.summaries(of: [prescription], order: order, next: nil))
+            return FacadeResponse(
+                200,
+                store.shown(
+                    view.summaries(of: [prescription], order: order, next: nil), of: identity))
         }
         guard (1...prescription.issueCount).contains(number) else {
             throw ServiceError(
                 .notFound, "The prescription has issues 1 to \(prescription.issueCount)")
         }
         let byID = Dictionary(messages.map { ($0.key.id, JSONValue.object($0.tree)) }) { $1 }
-        return FacadeResponse(200, view.details(of: prescription, issue: number, messages: byID))
+        return FacadeResponse(
+            200,
+            store.shown(view.details(of: prescription, issue: number, messages: byID), of: identity)
+        )
     }
 
     /// The patient's prescriptions, the most recently changed first.
@@ -125,17 +136,25 @@ struct TrackerAPI: FHIRFacade {
     {
         try store.requireLevelThree()
         let order = [("_sort", "-_lastUpdated"), ("_count", "\(Self.pageCount)")]
+        async let resolved = store.identity(of: patient)
         let found = try await store.search(
-            "Task", Prescription.search(patient: patient) + order, page: page)
-        var view = TrackerView(now: store.milliseconds, newID: randomResourceID)
+            "Task", Prescription.search(patients: [patient]) + order, page: page)
+        let identity = try await resolved
+        var view = TrackerView(now: store.milliseconds, identity: identity, newID: randomResourceID)
         var prescriptions: [Prescription] = []
         for resource in found.resources {
             store.noteRead(resource)
             let task = JSONValue.object(resource.tree)
-            if let prescription = Prescription(task: task), prescription.patient == patient {
+            guard let prescription = Prescription(task: task) else {
+                view.warn(StoredPrescription.damaged(task["id"]?.string ?? "").diagnostics)
+                continue
+            }
+            if (identity?.ids ?? [patient]).contains(prescription.patient) {
                 prescriptions.append(prescription)
             } else {
-                view.warn(StoredPrescription.damaged(task["id"]?.string ?? "").diagnostics)
+                view.warn(
+                    "A prescription is left out, because its NHS number is linked to this one but not merged with it in PDS"
+                )
             }
         }
         var newest: Resource?
@@ -146,6 +165,9 @@ struct TrackerAPI: FHIRFacade {
         let next = found.next.map { "\(url)/RequestGroup?nhsNumber=\(patient)&page=\($0)" }
         return FacadeResponse(
             200,
-            view.summaries(of: prescriptions, order: newest.map { .object($0.tree) }, next: next))
+            store.shown(
+                view.summaries(
+                    of: prescriptions, order: newest.map { .object($0.tree) }, next: next),
+                of: identity))
     }
 }

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 
 /// Applies messages. A message that throws leaves the prescription as it was.
 extension Prescription {
@@ -7,8 +8,14 @@ extension Prescription {
         package var message: PrescriptionMessage
         package var request: Request
         package var time: Int64
+        /// Of the prescription's patient.
+        package var identity: PatientIdentity?
 
-        package init(_ message: PrescriptionMessage, request: Request, time: Int64) {
+        package init(
+            _ message: PrescriptionMessage, request: Request, time: Int64,
+            identity: PatientIdentity? = nil
+        ) {
+            self.identity = identity
             (self.message, self.request, self.time) = (message, request, time)
         }
 
@@ -80,6 +87,7 @@ extension Prescription {
             }
             steps.append(
                 received.step(replaced == nil ? .dispense : .amend, next, subject: message.id))
+            steps[steps.count - 1].reason = Suspension(received.identity)?.rawValue
             if !next.status.isHeld { openIssue(after: issue.number, received) }
         case .claim(let claim):
             steps.append(received.step(.claim, try claimed(claim, issue), subject: message.id))
@@ -108,6 +116,7 @@ extension Prescription {
     }
 
     private func release(_ received: Received) throws(ServiceError) -> Step {
+        if let suspension = Suspension(received.identity) { throw suspension.error }
         // After a withdrawal, two issues can be unfinished.
         let own = (1...issueCount).lazy.map { self.issue($0, at: received.time) }.first {
             $0.status.isHeld && holder(of: $0.number)?.organisation == received.message.organisation
@@ -126,7 +135,7 @@ extension Prescription {
     private func issueNamed(by received: Received) throws(ServiceError) -> Issue {
         let message = received.message
         // The published repeat dispensing journey claims under another patient's number.
-        guard message.patient == patient || message.isClaim else {
+        guard isOfPatient(received) || message.isClaim else {
             throw ServiceError(
                 .failureToProcess, "The message's NHS number is not that of the prescription")
         }
@@ -253,7 +262,7 @@ extension Prescription {
     private mutating func cancel(_ item: String, reason: String, _ received: Received)
         throws(ServiceError) -> LifeCycle.Cancellation
     {
-        guard received.message.patient == patient else {
+        guard isOfPatient(received) else {
             throw ServiceError(
                 .cancellationInvalid, "The message's NHS number is not that of the prescription")
         }

@@ -19,11 +19,20 @@ extension Prescription {
         ]
     }
 
-    package static func search(patient: String) -> [(String, String)] {
+    /// It also finds the prescriptions under the numbers that are merged with these.
+    package static func search(patients: [String]) -> [(String, String)] {
         [
-            ("subject:identifier", "\(NHSNumber.system)|\(patient)"),
+            (
+                "subject:identifier",
+                patients.map { "\(NHSNumber.system)|\($0)" }.joined(separator: ",")
+            ),
             ("code", "\(system)|prescription"),
         ]
+    }
+
+    /// The same without those that have expired.
+    package static func search(patients: [String], validAt now: Int64) -> [(String, String)] {
+        search(patients: patients) + [("period", "gt\(EPSTerms.instant(now - 1).string ?? "")")]
     }
 
     package var task: JSONValue {
@@ -39,7 +48,10 @@ extension Prescription {
             case .dispensed, .claimed: "completed"
             }
         let facts: [JSONValue] =
-            [Self.part("course", course), nominated.map { Self.part("nominated", $0) }]
+            [
+                Self.part("course", course), nominated.map { Self.part("nominated", $0) },
+                followsNomination ? Self.part("follows", "pds") : nil,
+            ]
             .compactMap(\.self) + items.map { Self.part("item", "\($0.issues) \($0.id)") }
         let task: JSONValue = [
             "resourceType": "Task", "extension": .array(facts),
@@ -82,7 +94,8 @@ extension Prescription {
         self.init(
             id: id, patient: patient, nominated: Self.parts("nominated", of: task).first,
             course: course, validity: start..<end + 1, items: items.compactMap(\.self),
-            steps: steps.compactMap(\.self))
+            steps: steps.compactMap(\.self),
+            followsNomination: Self.parts("follows", of: task) == ["pds"])
         let issues = 1...issueCount
         guard self.steps.allSatisfy({ $0.items.count == items.count && issues.contains($0.issue) })
         else { return nil }

@@ -51,7 +51,7 @@ package struct Prescription: Equatable, Sendable {
         package var request: Request?
         /// In lower case: the item that it cancels, or the identifier of a dispense notification or claim.
         package var subject: String?
-        /// The code of a cancellation's reason.
+        /// The code of a cancellation's reason, or of the `Suspension` during which a notification arrived.
         package var reason: String?
         package var outcome: LifeCycle.Cancellation?
     }
@@ -73,6 +73,8 @@ package struct Prescription: Equatable, Sendable {
     package var items: [Item]
     /// The first is the order.
     package var steps: [Step]
+    /// It was ordered to the patient's nominated pharmacy in PDS, so `nominated` changes with that.
+    package var followsNomination = false
 
     package var issueCount: Int { items.map(\.issues).max() ?? 1 }
 

@@ -9,7 +9,7 @@ package enum PrescriptionResponses {
         let step = prescription.steps[prescription.steps.count - 1]
         let time = step.time
         var warnings: [String] = []
-        if message.patient != prescription.patient {
+        if message.isClaim, message.patient != prescription.patient {
             warnings.append(
                 "The claim's NHS number is not that of the prescription. It has been stored with the prescription's"
             )
@@ -18,6 +18,10 @@ package enum PrescriptionResponses {
             warnings.append("The prescription's validityPeriod has ended, so it cannot be released")
         }
         if case .dispense = message.content {
+            if let suspension = step.reason.flatMap(Prescription.Suspension.init(rawValue:)) {
+                warnings.append(
+                    "\(suspension.cause). The notification is recorded. Supply nothing more")
+            }
             for (index, status) in step.items.enumerated()
             where (status.isOpen || status == .dispensed)
                 && prescription.cancellation(of: index) != nil
@@ -107,6 +111,19 @@ package enum PrescriptionResponses {
                     EPSTerms.itemNumber, prescription.items[index].id),
             ]
             return adding([issued], to: item).with("basedOn", [basis])
+        }
+    }
+
+    /// A restricted patient's order without the nominated pharmacy, and with a label that says that it is redacted.
+    package static func withoutNomination(_ order: JSONValue) -> JSONValue {
+        let label: JSONValue = [
+            "system": "http://terminology.hl7.org/CodeSystem/v3-ObservationValue",
+            "code": "REDACTED",
+        ]
+        return mapResources(of: order.with("meta", ["security": [label]])) {
+            $0["resourceType"] == "MessageHeader"
+                ? $0.with("destination", nil)
+                : $0.with("dispenseRequest", $0["dispenseRequest"]?.with("performer", nil))
         }
     }
 

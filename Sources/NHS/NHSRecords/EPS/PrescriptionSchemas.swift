@@ -122,6 +122,9 @@ package enum PrescriptionSchemas {
             "RequestGroup",
             [
                 "identifier": .list(group, 1...1), "subject": reference("The Bundle's Patient"),
+                "status": Schema.code(["active", "on-hold"]).described(
+                    "An unfinished issue is on hold while PDS has the patient as dead or invalidated"
+                ),
                 "intent": .code(["order", "instance-order", "reflex-order"]), "authoredOn": .string,
                 "extension": extensions(
                     "EPS-PrescriptionStatusHistory has the status: "

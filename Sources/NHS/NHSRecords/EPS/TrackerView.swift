@@ -1,3 +1,4 @@
+import FHIRSearch
 import FHIRValidation
 import JSON
 
@@ -6,10 +7,19 @@ package struct TrackerView {
     private let now: Int64
     /// Makes a UUID.
     private let newID: () -> String
+    private let identity: PatientIdentity?
+    private let hidesOrganisations: Bool
     private var entries: [JSONValue] = []
 
-    package init(now: Int64, newID: @escaping () -> String) {
+    /// - Parameters:
+    ///   - identity: nil if PDS does not hold the patient.
+    ///   - hidesOrganisations: as PDS hides a restricted patient's practice and pharmacy.
+    package init(
+        now: Int64, identity: PatientIdentity? = nil, hidesOrganisations: Bool = false,
+        newID: @escaping () -> String
+    ) {
         (self.now, self.newID) = (now, newID)
+        (self.identity, self.hidesOrganisations) = (identity, hidesOrganisations)
     }
 
     /// One RequestGroup for each issue of each prescription.
@@ -28,6 +38,7 @@ package struct TrackerView {
                     add(group(prescription, issue, patient: patient), mode: "match")
                 }
             }
+            warnOfSuspension()
         }
         return bundle.with("link", next.map { [["relation": "next", "url": .string($0)]] })
     }
@@ -84,15 +95,44 @@ package struct TrackerView {
             .with("author", EPSTerms.organisation(prescription.steps[0].organisation))
             .with("action", actions)
         add(PrescriptionResponses.adding(type.map { [$0] } ?? [], to: group), mode: "match")
+        warnOfSuspension()
+        if hidesOrganisations {
+            warn(
+                "The patient's record is restricted, so addresses and organisations are left out",
+                code: "suppressed")
+        }
         return bundle
     }
 
-    /// Says that the response is incomplete.
-    package mutating func warn(_ text: String) {
+    /// By default, says that the response is incomplete.
+    package mutating func warn(_ text: String, code: JSONValue = "incomplete") {
         let issue: JSONValue = [
-            "severity": "warning", "code": "incomplete", "diagnostics": .string(text),
+            "severity": "warning", "code": code, "diagnostics": .string(text),
         ]
         add(["resourceType": "OperationOutcome", "issue": [issue]], mode: "outcome")
+    }
+
+    private mutating func warnOfSuspension() {
+        guard let suspension = Prescription.Suspension(identity) else { return }
+        warn("\(suspension.cause), so no prescription can be released", code: "business-rule")
+    }
+
+    private static func withoutOrganisations(_ json: JSONValue) -> JSONValue {
+        guard let object = json.object else { return json }
+        let hidden = [
+            "author", "authorReference", "authorString", "assigner", "organization", "participant",
+            "performer",
+        ]
+        return object.members.reduce(json) { result, member in
+            if hidden.contains(member.name) { return result.with(member.name, nil) }
+            guard let items = member.value.array else {
+                return result.with(member.name, withoutOrganisations(member.value))
+            }
+            // An extension may refer to the responsible practitioner.
+            return result.with(
+                member.name,
+                items: items.filter { $0["valueReference"] == nil }.map(withoutOrganisations))
+        }
     }
 
     private static let itemFields: [String] = [
@@ -118,6 +158,7 @@ package struct TrackerView {
     /// - Returns: a Reference to it.
     @discardableResult
     private mutating func add(_ resource: JSONValue, mode: JSONValue = "include") -> JSONValue {
+        let resource = hidesOrganisations ? Self.withoutOrganisations(resource) : resource
         let id = newID()
         let url = JSONValue.string("urn:uuid:\(id)")
         entries.append(["fullUrl": url, "search": ["mode": mode], "resource": resource.withID(id)])
@@ -140,8 +181,11 @@ package struct TrackerView {
         let sent = order.flatMap { MessageReader(body: $0).resources("Patient").first }
         let known: JSONValue = [
             "resourceType": "Patient",
-            "identifier": [EPSTerms.identifier(NHSNumber.system, number)],
+            "identifier": [
+                EPSTerms.identifier(NHSNumber.system, identity?.numbers.first ?? number)
+            ],
         ]
+        guard identity?.isInvalidated != true else { return known }
         return fields.reduce(known) { $0.with($1, sent?[$1]) }
     }
 
@@ -198,10 +242,14 @@ package struct TrackerView {
             extensions.append(
                 EPSTerms.repeats(allowed: prescription.issueCount, issued: issue.number))
         }
+        let isSuspended =
+            Prescription.Suspension(identity) != nil
+            && (issue.status.isWaiting || issue.status.isHeld)
         return [
             "resourceType": "RequestGroup", "extension": .array(extensions),
             "identifier": [EPSTerms.identifier(EPSTerms.orderNumber, prescription.id.text)],
-            "status": "active", "intent": intent(prescription), "subject": patient,
+            "status": isSuspended ? "on-hold" : "active", "intent": intent(prescription),
+            "subject": patient,
             "authoredOn": EPSTerms.instant(prescription.steps[0].time),
         ]
     }

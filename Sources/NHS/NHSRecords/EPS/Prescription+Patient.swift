@@ -1,0 +1,49 @@
+import FHIRSearch
+
+/// How the patient's record in PDS affects a prescription. An identity is nil if PDS does not hold the number.
+extension Prescription {
+    /// Why nothing can be ordered or released. It is not stored as a status, so a correction in PDS ends it.
+    package enum Suspension: String, Sendable {
+        case deceased, invalidated
+
+        package init?(_ patient: PatientIdentity?) {
+            guard let patient, patient.isInvalidated || patient.isDead else { return nil }
+            self = patient.isInvalidated ? .invalidated : .deceased
+        }
+
+        var cause: String {
+            self == .deceased
+                ? "PDS records the patient as dead" : "PDS has invalidated the patient's NHS number"
+        }
+
+        package var error: ServiceError {
+            ServiceError(
+                self == .deceased ? .patientDeceased : .invalidated,
+                "\(cause), so nothing can be ordered or released. Check the patient in PDS",
+                status: 400)
+        }
+    }
+
+    /// The prescription with the patient's present nomination; nil if it needs no change.
+    package func renominated(for identity: PatientIdentity?, at now: Int64) -> Prescription? {
+        guard followsNomination, let identity, !identity.isInvalidated,
+            identity.nominatedPharmacy != nominated, now < validity.upperBound,
+            // A merge into a record without a nomination does not show that the patient has left the pharmacy.
+            identity.nominatedPharmacy != nil || identity.current == patient,
+            // Until its claim, a withdrawal and a return can put an issue back in the queue.
+            (1...issueCount).contains(where: {
+                ![.claimed, .noClaim, .cancelled].contains(issue($0, at: now).status)
+            })
+        else { return nil }
+        var next = self
+        next.nominated = identity.nominatedPharmacy
+        return next
+    }
+
+    /// Whether the message has the prescription's NHS number, or one that is merged with it.
+    func isOfPatient(_ received: Received) -> Bool {
+        received.message.patient.map {
+            $0 == patient || received.identity?.ids.contains($0) == true
+        } ?? false
+    }
+}

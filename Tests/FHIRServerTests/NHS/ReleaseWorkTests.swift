@@ -1,0 +1,59 @@
+import FHIRSearch
+import FHIRValidation
+import JSON
+import NHSRecords
+import Synchronization
+import Testing
+
+#if DEBUG
+    /// Counts the parses, linearizable reads and commits of a release by ID.
+    @Suite struct ReleaseWorkTests {
+        private final class Parsed: Sendable {
+            let documents = Mutex<[JSONValue]>([])
+        }
+
+        @Test(arguments: ServiceLayout.allCases, [false, true])
+        func aReleaseParsesEachDocumentOnce(layout: ServiceLayout, isAudited: Bool) async throws {
+            try await withServices(layout) { admin, gatekeeper, bases in
+                // The worst case: the Task's claim is in another partition. The first, which also serves the lease on
+                // the definitions, has neither.
+                let (eps, parts) = (PrescriptionClient(admin: admin), PartitionLayout(count: 4))
+                let number = (9_992_000_000...).lazy.map { "\($0)" }.first {
+                    NHSNumber.isValid($0) && parts.home(of: $0) == 3
+                }!
+                let serial = (1...).first { parts.home(of: PrescriptionClient.id($0).taskID) == 2 }!
+                try await eps.register(number)
+                try await eps.order(serial, for: number)
+                gatekeeper.state.withLock { $0.audits = isAudited }
+                func counts() -> [Int] {
+                    [
+                        bases.stores.suffix(3).map(\.readRounds).reduce(0, +),
+                        layout == .shared ? 0 : admin.service.readRounds,
+                        bases.stores.map(\.executed).reduce(0, +),
+                    ]
+                }
+                let (before, parsed) = (counts(), Parsed())
+                let reply = try await ParseObserver.$current.withValue({ json in
+                    parsed.documents.withLock { $0.append(json) }
+                }) {
+                    try await eps.send("release", serial)
+                }
+                #expect(reply.status == 200)
+                let work = zip(counts(), before).map { $0 - $1 }
+                // After the commit, each of the two audit entries looks up the Patients and the Bundle's referrers.
+                let reads = layout != .partitioned ? 1 : isAudited ? 4 : 2
+                #expect(work == [reads, layout == .shared ? 0 : 1, 1])
+
+                let documents = parsed.documents.withLock { $0 }.filter {
+                    $0 != reply.body && $0["resourceType"] != nil
+                }
+                let types = documents.compactMap { $0["resourceType"]?.string }.sorted()
+                // That referrer is the Task's new version.
+                #expect(
+                    types == ["Bundle", "Parameters", "Patient", "Task"]
+                        + (isAudited ? ["Task"] : []))
+                #expect(Set(documents.map { $0.serialized() }).count == documents.count)
+            }
+        }
+    }
+#endif
