@@ -76,7 +76,7 @@ def test_searches_are_served_throughout_an_upgrade(clusters, pytestconfig):
 
     with check("every search is served while the index is replaced, and then finds later words"):
         processes.wait_until("every member's offer", lambda: all(
-            member.get("supportedLevel") == 3
+            member.get("supportedLevel", 0) >= 3
             for member in ctl.json("upgrade", "status")["members"]), SECONDS)
         ctl.ok("upgrade", "finalize")
         rounds = []

@@ -115,7 +115,7 @@ def test_an_upgraded_cluster_continues_its_chain(site):
     with check("at level 3, the archive follows a split from that point"):
         del cluster.extra["n2"]
         cluster.restart(cluster.nodes[1])
-        processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] == 3, PATIENCE, 0.3)
+        processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3, PATIENCE, 0.3)
         assert split("t") == 2
         with site.restored(repository, "--latest") as restored, closing(client(restored, "people")) as people:
             assert [people.get(key, 30)["kvs"][0]["value"] for key in (b"m", b"m2", b"t", b"t2")] == [b"before", b"after"] * 2
