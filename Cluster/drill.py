@@ -116,6 +116,18 @@ def attack_records(cluster: SecuredCluster, token: str, victims: list[str]) -> l
     return writes
 
 
+def delete_observations(cluster: SecuredCluster, user: str) -> int:
+    """A second attack. The record policy refuses a key-value deletion, so it uses large transactions."""
+    cluster.ctl(user).fails("del", "Observation/", "--prefix", "--keyspace", "fhir", *endpoints(cluster), saying="spine/override")
+    server, deleted = fhir.Server(cluster.nodes[1].fhir, token=cluster.login(user)), 0
+    while found := json.loads(expect(server.get("Observation?_elements=id&_count=500"), 200).body).get("entry"):
+        entries = [{"request": {"method": "DELETE", "url": f"Observation/{each['resource']['id']}"}} for each in found]
+        expect(server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries}), 200)
+        deleted += len(entries)
+    server.close()
+    return deleted
+
+
 def attack_repository(server: s3.Server, credentials: dict[str, str]) -> str:
     """Tries to delete, unlock and overwrite every object with the cluster's own credentials."""
     from botocore.exceptions import ClientError
@@ -215,12 +227,9 @@ class Story:
         random.Random(1).shuffle(victims)
         token = cluster.login(self.stolen)
         damage = attack_records(cluster, token, victims)
-        # A second attack, all at once, as `etcdctl del --prefix` does it.
-        client = auth.connect(cluster.nodes[1].endpoint, token, "fhir")
         clinic.closing.set()
         clinic.join()
-        deleted = client.delete(b"Observation/", range_end=b"Observation0", timeout=120)["deleted"]
-        client.close()
+        deleted = delete_observations(cluster, self.stolen)
         if clinic.failure:
             raise ClusterError(f"the clinic's load failed: {clinic.failure}")
         say(f"4. With a stolen password, an attacker encrypts {len(damage) // 2} resources and deletes {len(damage) - len(damage) // 2 + deleted}.")

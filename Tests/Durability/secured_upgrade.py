@@ -34,9 +34,9 @@ class UpgradedCluster(SecuredCluster):
         ctl.options = lambda: ["--cacert", self.certificates / "ca.pem"]
         return backups.wait_archived(ctl, self)
 
-    def client(self):
+    def client(self, scopes=SCOPES):
         tls = ssl.create_default_context(cafile=self.certificates / "ca.pem")
-        token = self.ctl("root").ok("fhir", "token", "--signing-key", self.fhir_key, "--scope", SCOPES, "--base", BASE,
+        token = self.ctl("root").ok("fhir", "token", "--signing-key", self.fhir_key, "--scope", scopes, "--base", BASE,
                                     "--lifetime", 7200).stdout.strip()
         return services.Client(self.nodes, token, tls)
 

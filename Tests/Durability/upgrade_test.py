@@ -19,7 +19,8 @@ from lib import backups, etcd, processes
 from lib.failover import KeyWriter, PatientWriter
 
 RELEASE = RELEASES[os.environ.get("SPINE_RELEASE", "0.1.0")]
-OLD, NEW = RELEASE.level, 3
+OLD, NEW = RELEASE.level, 4
+RESTRICTED = f"/{BASE}/Patient/r"
 needs_lower_level = pytest.mark.skipif(OLD == NEW, reason=f"release {RELEASE.version} has this build's cluster level")
 
 
@@ -64,6 +65,10 @@ def wait_status(cluster, level, held, supported):
         processes.wait_until("the status", matches, 60, pause=0.2)
     except TimeoutError:
         raise AssertionError(f"wanted {level, held, supported}, found {seen[-1]}") from None
+
+
+def read_restricted(cluster):
+    return cluster.client("user/*.rs").send("GET", RESTRICTED).status
 
 
 def directory_versions(cluster):
@@ -153,7 +158,7 @@ def check_rolling_upgrade(cluster, released):
 
 def check_old_release_is_refused(cluster, released):
     node = cluster.nodes[0]
-    with check("the old release refuses a data directory at level 3, and leaves it intact"):
+    with check("the old release refuses a data directory at the new level, and leaves it intact"):
         cluster.stop([node])
         make_old(cluster, node, released)
         cluster.start([node])
@@ -161,7 +166,7 @@ def check_old_release_is_refused(cluster, released):
         assert f"has format version {NEW}" in node.log_tail(), node.log_tail()
         restart_new(cluster, node)
 
-    with check("the old release cannot join a cluster at level 3; the new one then can"):
+    with check("the old release cannot join a cluster at the new level; the new one then can"):
         new = cluster.new_node(zone="z1")
         cluster.ok("member", "add", new.name, "--peer-urls", new.peer, at=node)
         cluster.nodes.append(new)
@@ -170,7 +175,7 @@ def check_old_release_is_refused(cluster, released):
         make_old(cluster, new, released)
         cluster.start([new])
         processes.wait_until(
-            "the refusal", lambda: "version 12 of the peer protocol" in new.log_tail(1000)
+            "the refusal", lambda: f"version {9 + NEW} of the peer protocol" in new.log_tail(1000)
             and "upgrade that member" in node.log_tail(1000), 60)
         cluster.kill([new])
         del cluster.programs[new.name]
@@ -207,7 +212,7 @@ def test_a_loaded_cluster_is_upgraded_and_rolled_back(clusters, released, reques
     if released:
         check_old_release_is_refused(cluster, released)
     else:
-        skip_check("the old release is refused at level 3", "needs its programs: run `Cluster/run upgrade-test`")
+        skip_check("the old release is refused at the new level", "needs its programs: run `Cluster/run upgrade-test`")
 
 
 @needs_lower_level
@@ -265,13 +270,34 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
             cluster.ctl("root").ok("snapshot", "verify", repository, *trust)
             assert cluster.admin("audit", "verify", "--signer", audit["signer"], "--checkpoint", audit["checkpoint"])["ok"]
 
-    with check("after finalize, every member has every patient and prescription, and no alarm"):
+    with check("after finalize, every member has every patient and prescription"):
         cluster.use(binaries)
+        if release.level < 4:
+            cluster.ctl("root").fails("auth", "record-policy", "on", *cluster.connection, saying="needs cluster level 4")
         cluster.admin("upgrade", "finalize")
         cluster.wait_level(NEW)
         clinic.wait_for_every_member()
         clinic.finish()
         clinic.check(cluster)
+
+    with check("the record policy counts until it is turned on"):
+        cluster.client().ok("PUT", RESTRICTED, {"resourceType": "Patient", "id": "r", "meta": {"security": [
+            {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}]}})
+        if release.level < 4:
+            assert cluster.admin("auth", "record-policy") == {"enabled": False}
+            assert read_restricted(cluster) == 200
+            assert "label 1" in cluster.ctl("root").run("doctor", *cluster.connection).stdout
+            cluster.admin("auth", "record-policy", "on")
+        assert read_restricted(cluster) == 403
+
+    with check("the old spinectl still lists roles and takes a recovery point"):
+        roles = cluster.admin("role", "list")
+        cluster.use(*old)
+        assert cluster.admin("role", "list") == roles
+        cluster.admin("snapshot", "create", clusters.folder / "point")
+        cluster.use(binaries)
+
+    with check("no member has an alarm"):
         cluster.wait_archived()
         assert not cluster.admin("alarm", "list")
         assert not [node.name for node in cluster.nodes if "CORRUPT" in log(node)]
@@ -287,3 +313,4 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         restored.start()
         restored.wait_serving()
         clinic.check(restored)
+        assert read_restricted(restored) == 403

@@ -209,6 +209,7 @@ def test_destructive_actions_need_a_second_person(site):
                       ["audit", "set", "reads"], ["auth", "disable"], ["member", "add", "n4", "--peer-urls", "http://127.0.0.1:1", "--learner"],
                       ["member", "add", "s", "--peer-urls", "http://127.0.0.1:1", "--standby"], ["member", "replace", "n1"],
                       ["del", "", "--prefix"], ["snapshot", "create", site.folder / "point"], ["approval", "disable"],
+                      ["auth", "record-policy", "off"],
                       ["approval", "enrol", "third", site.folder / "stranger.pub"], ["hold", "release", "spine/backup-archive"]):
             request(*words, *site.at)
         request(*site.enable_backups)

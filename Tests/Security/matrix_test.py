@@ -42,6 +42,7 @@ GROUPS = [
     (set(), ("KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
             "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
             "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
+            "Access/SetRecordPolicy "
             "Access/SetTwoPersonRule Access/SetApprover Access/RotateSigners Transfer/Copy Transfer/Fence Transfer/Control Keyspaces/Delete")),
 ]
 ALLOWED = {method: callers | {"root"} for callers, methods in GROUPS for method in methods.split()}

@@ -18,6 +18,8 @@ from lib.spinectl import Spinectl
 USERS = {"service": ["records"], "thief": ["records"], "team": ["recovery"], "reverter": ["recovery", "records"],
          "viewer": ["recovery"]}
 MISFILED = "misfiled-diagnosis"
+# The record policy withholds it even from root, and a drill must still count it.
+WITHHELD = "DocumentReference/scr-9990000018"
 etcd.MESSAGES["ReinstateRequest"] = {1: ("row", "bytes"), 2: ("expected", "int")}
 
 
@@ -67,6 +69,7 @@ class Site:
             assert failure(auth.connect(node.endpoint, None).get, b"a/0")[1] == "etcdserver: user name is empty"
             assert http("GET", f"{node.fhir}/Patient")[0] == 401
         assert users(cluster) == {"root": "password"} | dict.fromkeys(names, "locked"), users(cluster)
+        assert cluster.ctl("root").json("auth", "record-policy", *endpoints(cluster))["enabled"]
         for name in ("root", "service"):
             assert "authentication failed" in self.source.ctl(name).fails("auth", "token", *endpoints(cluster))
         assert client(cluster, "root").get(b"a/0")["kvs"][0]["value"] == b"good"
@@ -102,6 +105,15 @@ def archive(clusters):
     for name in ("misfiled", "kept"):
         resource = {"resourceType": "Observation", "id": name, "status": "final", "code": {"text": f"{name}-diagnosis"}}
         assert fhir(source, "PUT", f"Observation/{name}", resource)[0] == 201
+    repairer = source.fhir_token("system/*.cruds spine/override")
+    for name, members in ((WITHHELD, {"status": "current", "content": [{"attachment": {"title": "Summary"}}]}),
+                          ("Consent/scr-9990000018", {"status": "active", "scope": {"text": "Privacy"}, "category": [{"text": "SCR"}],
+                                                      "policyRule": {"text": "Opt-out"}, "provision": {"type": "deny"}})):
+        kind, resource_id = name.split("/")
+        resource = {"resourceType": kind, "id": resource_id, **members}
+        response = http("PUT", f"{source.nodes[0].fhir}/{name}", resource, repairer, "application/fhir+json")
+        assert response[0] == 201, response
+    assert fhir(source, "GET", WITHHELD)[0] == 403
     with check("the role recovery enables backups and takes a point"):
         site.team.ok("backup", "enable", *site.at, "--repository", site.repository, *site.recipient, "--archive-interval", "1s")
         wait_archived(site.team, source)
@@ -399,7 +411,13 @@ def test_the_restore_of_a_point_is_secured_and_locks_the_users(clusters):
     client(site.source, "service").put(b"a/0", b"good")
     point = site.path("point")
     site.team.ok("snapshot", "create", point, *site.at, *site.recipient)
-    site.assert_secured(site.offline(point, *site.identity))
+    restored = site.offline(point, *site.identity)
+    site.assert_secured(restored)
+    assert (restored.nodes[0].data / "restored").read_text().startswith("version 2\n")
+    with check("a cluster that cannot enforce the backup's record policy refuses it"):
+        older = clusters.serving(nodes=1, flags=["--max-cluster-level", "3"])
+        older.refuses("snapshot", "restore", point, *site.identity, *new_root(restored), saying="needs cluster level 4")
+        assert "good" not in older.ok("get", "a/0")
 
 
 @pytest.mark.full

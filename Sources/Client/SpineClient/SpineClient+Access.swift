@@ -24,6 +24,12 @@ extension SpineClient {
         ).map { [UInt8]($0.policy) }
     }
 
+    package func enforcesRecordPolicy() async throws(SpineError) -> Bool {
+        try await callWhereImplemented(
+            MethodPath.Access.getOwnPolicy, Spine_V1_AccessRequest(), Spine_V1_AccessPolicy.self
+        )?.recordPolicy == true
+    }
+
     /// Logs in with the client's credentials.
     package func token() async throws(SpineError) -> String {
         guard let credentials else {

@@ -8,6 +8,8 @@ package enum MissingRight: Hashable, Sendable, CustomStringConvertible {
     case anyPermission(KeyspaceID)
     /// To write every key that is attached to a lease.
     case leaseKeys(KeyspaceID)
+    /// To go round the record policy with the key-value API.
+    case record(ServiceGrant.RecordRight)
     /// A user with the common name of the client certificate.
     case certificateUser
     case approvalOfDeletion
@@ -31,6 +33,9 @@ package enum MissingRight: Hashable, Sendable, CustomStringConvertible {
         case .leaseKeys(let keyspace):
             return
                 "the user needs write permission on all keys of the lease in keyspace \(keyspace)"
+        case .record(let right):
+            return
+                "the record policy covers these keys; use the FHIR API, or a user with the role \(right.rawValue)"
         case .certificateUser:
             return "the client certificate's common name must be the name of an unlocked user"
         case .approvalOfDeletion:

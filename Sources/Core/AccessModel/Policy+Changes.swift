@@ -23,6 +23,10 @@ package enum PolicyChange: Hashable, Sendable {
     case setAuditGroups(UInt32)
     case setAuditDurable(Bool)
     case setTwoPersonRule(isEnabled: Bool)
+    case setRecordPolicy(isEnforced: Bool)
+    /// Precedes `enable` and `disable` at cluster level 4. Unless the record policy has been set, a cluster that is being
+    /// secured enforces it, and one that was secured at a lower level keeps counting.
+    case settleRecordPolicy
     /// A nil key removes the approver.
     case setApprover(String, key: String?)
     /// Takes users and roles from a backup, and enables authentication.
@@ -66,7 +70,7 @@ extension Policy {
     /// As in etcd, whose clients see the revision in AuthStatus.
     private func raisesRevision(_ change: PolicyChange) -> Bool {
         switch change {
-        case .enable: false
+        case .enable, .settleRecordPolicy: false
         case .disable: isEnabled
         case .grantRole(let user, let role): users[user]?.roles.contains(role) != true
         default: true
@@ -155,6 +159,12 @@ extension Policy {
             }
             twoPerson.isEnabled = isOn
             try twoPerson.check()
+        case .setRecordPolicy(let isOn):
+            guard isEnabled else {
+                throw .invalid("the record policy needs authentication: enable that first")
+            }
+            recordPolicy = isOn
+        case .settleRecordPolicy: recordPolicy = recordPolicy ?? !isEnabled
         case .setApprover(let name, let key):
             try Self.check(name: name)
             try twoPerson.setApprover(name, key: key)
@@ -191,7 +201,7 @@ extension Policy {
         roles[role] = granted
     }
 
-    /// What this cluster already has takes precedence, and auditing is never reduced.
+    /// What this cluster already has takes precedence, and neither auditing nor the record policy is reduced.
     private mutating func restore(_ backup: Policy, rootPasswordHash: Bytes?) throws(PolicyRefusal)
     {
         guard isEnabled == (rootPasswordHash == nil) else {
@@ -218,6 +228,7 @@ extension Policy {
         auditedWrites.formUnion(backup.auditedWrites)
         auditGroups = max(auditGroups, backup.auditGroups)
         isAuditDurable = isAuditDurable || backup.isAuditDurable
+        if backup.recordPolicy == true { recordPolicy = true }
         auditBytesKept = max(
             auditBytesKept, min(backup.auditBytesKept, Self.auditBytesKeptRange.upperBound))
         guard let rootPasswordHash else { return }

@@ -6,6 +6,12 @@ extension Policy {
     private static let version: UInt8 = 1
     private static let versionWithAuditGroups: UInt8 = 2
 
+    /// The record policy is stored as a role with an invalid name. Older releases therefore keep it in the backups that
+    /// they write, and refuse to restore a cluster that would not enforce it.
+    private static func role(forRecordPolicy isOn: Bool) -> String {
+        "jwt:record-policy=\(isOn ? "on" : "off")"
+    }
+
     package var encoded: Bytes {
         var writer = ByteWriter()
         let isExtended: Bool = auditGroups > 0 || isAuditDurable
@@ -20,6 +26,8 @@ extension Policy {
             writer.writeVarint(user.generation)
             writer.writeList(user.roles.sorted()) { $0.writeString($1) }
         }
+        var roles = roles
+        if let recordPolicy { roles[Self.role(forRecordPolicy: recordPolicy)] = [] }
         writer.writeNamed(roles) { writer, permissions in
             writer.writeList(permissions) { writer, permission in
                 writer.write(permission.keyspace.rawValue)
@@ -81,6 +89,10 @@ extension Policy {
                 permissions.append(try Self.readPermission(&reader))
             }
             roles[name] = permissions
+        }
+        for isOn in [false, true]
+        where roles.removeValue(forKey: Self.role(forRecordPolicy: isOn)) != nil {
+            recordPolicy = isOn
         }
         for _ in 0..<(try reader.readCount("limits")) {
             let actor = try reader.readString("actor")

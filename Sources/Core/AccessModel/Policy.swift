@@ -80,10 +80,15 @@ package struct Policy: Hashable, Sendable {
     /// An audited read or write responds only once its entry is durable.
     package var isAuditDurable = false
     package var twoPerson = TwoPersonRule()
+    /// Whether the record policy is enforced (docs/reference/record-policy.md). It needs cluster level 4. nil acts as
+    /// false, until `PolicyChange.settleRecordPolicy` chooses a value.
+    package var recordPolicy: Bool?
 
     package init() {}
 
     package func limits(of actor: String) -> TenantLimits { limits[actor] ?? limits[""] ?? .none }
+
+    package var enforcesRecordPolicy: Bool { isEnabled && recordPolicy == true }
 
     /// Whether the keyspace's reads or writes are audited.
     package func audits(_ keyspace: KeyspaceID) -> Bool {
@@ -93,7 +98,7 @@ package struct Policy: Hashable, Sendable {
     /// Only the names and permissions of one user's roles, which that user may read.
     package func restricted(to name: String?) -> Policy {
         var policy = Policy()
-        policy.isEnabled = isEnabled
+        (policy.isEnabled, policy.recordPolicy) = (isEnabled, recordPolicy)
         guard let name, let granted = users[name]?.roles else { return policy }
         policy.users[name, default: User()].roles = granted
         policy.roles = roles.filter { granted.contains($0.key) }
@@ -103,7 +108,7 @@ package struct Policy: Hashable, Sendable {
     /// For administrators and auditors. A password hash becomes one zero byte.
     package var withoutSecrets: Policy {
         var policy = withoutLevelThree
-        policy.tokenKey = []
+        (policy.tokenKey, policy.recordPolicy) = ([], nil)
         for (name, user) in users where !user.passwordHash.isEmpty {
             policy.users[name]?.passwordHash = [0]
         }
@@ -121,6 +126,8 @@ package struct Policy: Hashable, Sendable {
     package var withoutCredentials: Policy {
         var policy = self
         (policy.tokenKey, policy.twoPerson) = ([], TwoPersonRule())
+        // Older releases can then restore it.
+        if recordPolicy == false { policy.recordPolicy = nil }
         for name in users.keys {
             policy.users[name]?.passwordHash = []
             policy.users[name]?.isLocked = true

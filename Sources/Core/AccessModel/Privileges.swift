@@ -8,6 +8,7 @@ package struct Privileges: Sendable {
 
     package private(set) var duties: Set<Duty> = []
     package private(set) var services = ServiceGrant()
+    package private(set) var isUnderRecordPolicy = false
     private var isRoot = false
     private var readable: [KeyspaceID: KeySet] = [:]
     private var writable: [KeyspaceID: KeySet] = [:]
@@ -19,6 +20,7 @@ package struct Privileges: Sendable {
         duties = Set(builtIn.flatMap(\.duties))
         isRoot = builtIn.contains(.root)
         services = ServiceGrant(names: roles)
+        isUnderRecordPolicy = policy.enforcesRecordPolicy
         let permissions = roles.flatMap { policy.roles[$0] ?? [] }
         for (keyspace, granted) in Dictionary(grouping: permissions, by: \.keyspace) {
             readable[keyspace] = KeySet(granted.filter { $0.kind != .write }.map(\.range))
@@ -44,7 +46,7 @@ package struct Privileges: Sendable {
         }
         let isSecret =
             keyspace == .system && ranges.contains(where: Self.secretSystemKeys.intersects)
-        return isSecret ? .secretKeys : nil
+        return isSecret ? .secretKeys : denial(needing: recordRight(reading: ranges, in: keyspace))
     }
 
     package func denial(of access: KeyAccess, in keyspace: KeyspaceID) -> AccessDenial? {

@@ -68,6 +68,7 @@ package enum MethodPath {
         package static let rotateSigners = "/spine.v1.Access/RotateSigners"
         package static let setAuditing = "/spine.v1.Access/SetAuditing"
         package static let setTwoPersonRule = "/spine.v1.Access/SetTwoPersonRule"
+        package static let setRecordPolicy = "/spine.v1.Access/SetRecordPolicy"
         package static let setApprover = "/spine.v1.Access/SetApprover"
         package static let submitApproval = "/spine.v1.Access/SubmitApproval"
         package static let restorePolicy = "/spine.v1.Access/RestorePolicy"

@@ -58,6 +58,6 @@ extension AccessController {
                 "spine_audit_diverted_blocks_total",
                 "Blocks that went to keyspace system, because no audit group took them.",
                 audit.divertedBlocks.load(ordering: .relaxed)),
-        ])
+        ]) + MetricLine.text(recordPolicyMetrics)
     }
 }

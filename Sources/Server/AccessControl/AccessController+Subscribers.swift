@@ -6,6 +6,8 @@ extension AccessController {
     package struct Standing: Sendable {
         fileprivate let snapshot: PolicySnapshot
 
+        package var enforcesRecordPolicy: Bool { snapshot.policy.enforcesRecordPolicy }
+
         /// nil if there is no such user, or the user is locked.
         package func privileges(of user: String) -> Privileges? {
             snapshot.principal(named: user)?.privileges

@@ -20,13 +20,13 @@ package struct AccessService: PolicyService {
     package var methods: [String: RPCMethod] {
         [
             MethodPath.Access.getPolicy: method(Spine_V1_AccessRequest.self) { _, context in
-                let policy = try await policy(for: context).withoutSecrets
-                return Spine_V1_AccessPolicy.with { $0.policy = Data(policy.encoded) }
+                let policy = try await policy(for: context)
+                return Self.response(policy.withoutSecrets, of: policy)
             },
             MethodPath.Access.getOwnPolicy: method(Spine_V1_AccessRequest.self) { _, context in
                 let caller = (context.ticket as? Admission)?.principal?.name
                 let policy = try await policy(for: context).restricted(to: caller)
-                return Spine_V1_AccessPolicy.with { $0.policy = Data(policy.encoded) }
+                return Self.response(policy, of: policy)
             },
             MethodPath.Access.unlockUser: change(Spine_V1_UnlockUserRequest.self) { request in
                 guard controller.policy.users[request.name]?.usesCertificateOnly != false else {
@@ -47,6 +47,13 @@ package struct AccessService: PolicyService {
             },
             MethodPath.Access.setTwoPersonRule: change(Spine_V1_SetTwoPersonRuleRequest.self) {
                 [.setTwoPersonRule(isEnabled: $0.enabled)]
+            },
+            MethodPath.Access.setRecordPolicy: method(Spine_V1_SetRecordPolicyRequest.self) {
+                request, context in
+                try await controller.requireLevelFour(for: "the record policy", context)
+                try await controller.apply(
+                    [.setRecordPolicy(isEnforced: request.enabled)], named: "", context)
+                return Spine_V1_AccessResponse()
             },
             MethodPath.Access.setApprover: change(Spine_V1_SetApproverRequest.self) { request in
                 let key = Signer(parsing: request.publicKey)
@@ -78,6 +85,10 @@ package struct AccessService: PolicyService {
                 return try await controller.auditReplicas.findPatients(request)
             },
         ]
+    }
+
+    private static func response(_ shown: Policy, of policy: Policy) -> Spine_V1_AccessPolicy {
+        .with { ($0.policy, $0.recordPolicy) = (Data(shown.encoded), policy.enforcesRecordPolicy) }
     }
 
     private func change<Request: Message>(
@@ -136,11 +147,17 @@ package struct AccessService: PolicyService {
             throw EtcdError.precondition(
                 "the backup's audit settings need cluster level 3 (spinectl upgrade status)")
         }
+        if backup.recordPolicy == true {
+            try await controller.requireLevelFour(for: "the backup's record policy", context)
+        }
+        let first = backup.isEnabled ? [] : await controller.settlingRecordPolicy(context)
         let hash =
             request.rootPassword.isEmpty
             ? nil : try await controller.passwords.hash(request.rootPassword)
         try await controller.apply(
-            [.restore(backup, rootPasswordHash: hash, tokenKey: try Crypto.randomBytes(32))],
+            first + [
+                .restore(backup, rootPasswordHash: hash, tokenKey: try Crypto.randomBytes(32))
+            ],
             named: "Access/RestorePolicy", context)
         return Spine_V1_AccessResponse()
     }

@@ -128,7 +128,12 @@ package struct AuthService: PolicyService {
         async throws
         -> Etcdserverpb_AuthEnableResponse
     {
-        try await controller.apply([change], named: operation, context)
+        let first: [PolicyChange] =
+            switch change {
+            case .enable, .disable: await controller.settlingRecordPolicy(context)
+            default: []
+            }
+        try await controller.apply(first + [change], named: operation, context)
         return .with { $0.header = header }
     }
 

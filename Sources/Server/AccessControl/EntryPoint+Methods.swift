@@ -348,6 +348,16 @@ extension EntryPoint {
                 }
         ),
         (
+            MethodPath.Access.setRecordPolicy,
+            EntryPoint(administer, Spine_V1_SetRecordPolicyRequest.self, approved: true)
+                .described(Spine_V1_SetRecordPolicyRequest.self) {
+                    "turn the record policy \($0.enabled ? "on" : "off")"
+                }
+                .refined(Spine_V1_SetRecordPolicyRequest.self) { entry, request, _ in
+                    entry.needsApproval = !request.enabled
+                }
+        ),
+        (
             MethodPath.Access.setApprover,
             EntryPoint(administer, Spine_V1_SetApproverRequest.self, approved: true)
                 .described(Spine_V1_SetApproverRequest.self) { request in

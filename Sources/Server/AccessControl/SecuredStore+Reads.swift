@@ -65,11 +65,13 @@ extension SecuredStore {
             }
             if let denial = privileges.denial(reading: ranges, in: keyspace) { throw denial }
             let watch = isWatch ? try controller.tenants.watch(by: principal) : nil
-            if snapshot.policy.auditedReads.contains(keyspace) {
+            let override = controller.countBypass(
+                needing: privileges.recordRight(reading: ranges, in: keyspace), by: principal)
+            if snapshot.policy.auditedReads.contains(keyspace) || override != nil {
                 guard !controller.audit.isFull else { throw .auditUnavailable }
                 var entry = AuditEntry(
                     .read, actor: principal.name, operation: admission.entry.name, context)
-                entry.keys = ranges
+                (entry.keys, entry.detail) = (ranges, override ?? "")
                 controller.audit.append(entry)
             }
             return watch
@@ -80,20 +82,23 @@ extension SecuredStore {
     }
 
     package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {
-        guard case .keys(let principal, let admission, _)? = try? authority(context),
-            admission.auditsReads(of: context.keyspace)
-        else { return }
+        guard case .keys(let principal, let admission, _)? = try? authority(context) else { return }
+        let right = principal.privileges.recordRight(reading: [.everything], in: context.keyspace)
+        let override = controller.countBypass(needing: right, by: principal)
+        guard admission.auditsReads(of: context.keyspace) || override != nil else { return }
         var entry = AuditEntry(
             .read, actor: principal.name, operation: admission.entry.name, context)
-        entry.keys = keys().map(KeyRange.key)
+        (entry.keys, entry.detail) = (keys().map(KeyRange.key), override ?? "")
         controller.audit.append(entry)
         admission.auditsScans.store(true, ordering: .releasing)
     }
 
-    /// In durable mode, a read of an audited keyspace waits for the entries so far, which include its own.
+    /// In durable mode, a read that may be audited waits for the entries so far, which include its own.
     func waitsForAudit(reading keyspace: KeyspaceID) -> Bool {
         let policy = controller.cache.snapshot.policy
-        return policy.isAuditDurable && policy.auditedReads.contains(keyspace)
+        return policy.isAuditDurable
+            && (policy.auditedReads.contains(keyspace)
+                || keyspace.isFHIR && policy.enforcesRecordPolicy)
     }
 
     func whenAudited(_ completion: @escaping @Sendable (NodeError?) -> Void) {
@@ -121,7 +126,13 @@ extension SecuredStore {
                     {
                         throw denial
                     }
-                    if admission.auditsReads(of: context.keyspace), controller.audit.isFull {
+                    let overrides: Bool =
+                        admission.enforcesRecordPolicy
+                        && principal.privileges.recordRight(
+                            reading: [.everything], in: context.keyspace) != nil
+                    if admission.auditsReads(of: context.keyspace) || overrides,
+                        controller.audit.isFull
+                    {
                         throw .auditUnavailable
                     }
                 }

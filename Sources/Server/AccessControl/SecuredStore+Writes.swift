@@ -92,22 +92,30 @@ extension SecuredStore {
                 admission.isStream
                 ? try controller.tenants.request(by: principal, bytes: body.valueBytes) : nil
             if let denial = principal.privileges.denial(of: access, in: keyspace) { throw denial }
+            let right = principal.privileges.recordRight(writing: access.writes, in: keyspace)
+            if let denial = principal.privileges.denial(needing: right) { throw denial }
             if access.deletesEverything, snapshot.policy.twoPerson.isEnabled, !admission.isApproved
             {
                 throw .permissionDenied(.approvalOfDeletion)
             }
-            let isAudited =
-                snapshot.policy.auditedWrites.contains(keyspace)
-                && !(access.writes.isEmpty && access.leases.isEmpty)
+            let override = controller.countBypass(needing: right, by: principal)
+            let readOverride = controller.countBypass(
+                needing: principal.privileges.recordRight(reading: access.reads, in: keyspace),
+                by: principal)
+            let isAudited: Bool =
+                override != nil
+                || snapshot.policy.auditedWrites.contains(keyspace)
+                    && !(access.writes.isEmpty && access.leases.isEmpty)
             // A write can return or compare values.
-            let auditsReads =
-                snapshot.policy.auditedReads.contains(keyspace) && !access.reads.isEmpty
-                && !access.writes.isEmpty
+            let auditsReads: Bool =
+                readOverride != nil
+                || snapshot.policy.auditedReads.contains(keyspace) && !access.reads.isEmpty
+                    && !access.writes.isEmpty
             if isAudited || auditsReads, controller.audit.isFull { throw .auditUnavailable }
             if auditsReads {
                 var read = AuditEntry(
                     .read, actor: principal.name, operation: admission.entry.name, context)
-                read.keys = access.reads
+                (read.keys, read.detail) = (access.reads, readOverride ?? "")
                 controller.audit.append(read)
             }
             let mustCheck =
@@ -116,11 +124,12 @@ extension SecuredStore {
                 completion: completion, uncheckedLeases: mustCheck ? access.leases : [])
             let waits: Bool = snapshot.policy.isAuditDurable && (isAudited || auditsReads)
             guard isAudited || waits || reservation != nil else { return permitted }
-            let entry =
+            var entry =
                 isAudited
                 ? AuditEntry(
                     .write, actor: principal.name, operation: admission.entry.name, context) : nil
-            permitted.completion = { [controller] result in
+            entry?.detail = override ?? ""
+            permitted.completion = { [controller, entry] result in
                 reservation?.release()
                 if let entry { controller.audit.append(entry.completed(access, result)) }
                 guard waits else { return completion(result) }
@@ -195,7 +204,8 @@ extension AuditEntry {
         var entry = self
         entry.keys = access.writes
         if !access.leases.isEmpty {
-            entry.detail = access.leases.map { "lease \($0)" }.joined(separator: " ")
+            let leases: [String] = access.leases.map { "lease \($0)" }
+            entry.detail = (detail.isEmpty ? leases : [detail] + leases).joined(separator: " ")
         }
         switch result {
         case .success(let outcome):

@@ -25,6 +25,12 @@ struct RevertPermissions {
             lacking = "write permission on \(key) in keyspace \(keyspace)"
         } else if step.isOfResource, !privileges.duties.contains(.recover) {
             lacking = "the role recovery to revert FHIR resources"
+        } else if !step.isOfResource,
+            let right = privileges.recordRight(writing: [.key(step.key)], in: keyspace),
+            privileges.denial(needing: right) != nil
+        {
+            lacking =
+                "the role \(right.rawValue) to revert other keys that the record policy covers"
         } else {
             return
         }

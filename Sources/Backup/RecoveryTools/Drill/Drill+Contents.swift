@@ -141,10 +141,12 @@ extension Drill {
             dangling == 0
                 ? "All \(total) local references resolve."
                 : "\(dangling) of \(total) local references do not resolve.")
-        let (requests, failures) = try await fhir.search(
-            at: "\(node.fhirOrigin)/\(base.name)",
-            token: try await using(node, .default) { try await $0.token() },
-            deadline: .now + .seconds(max(settings.rtoSeconds, 600)))
+        let (requests, failures) = try await withoutRecordPolicy(at: node) {
+            try await fhir.search(
+                at: "\(node.fhirOrigin)/\(base.name)",
+                token: try await using(node, .default) { try await $0.token() },
+                deadline: .now + .seconds(max(settings.rtoSeconds, 600)))
+        }
         record(
             "FHIR searches" + suffix, failures.isEmpty && requests > 0 ? .pass : .fail,
             principle: 3,

@@ -1,5 +1,6 @@
 import AccessModel
 import Primitives
+import RecordModel
 import SpineClient
 import SwiftProtobuf
 import WireProtocol
@@ -22,6 +23,7 @@ extension Drill {
         report.roles = served.roles.keys.sorted()
         let isRestored =
             served.isEnabled && served.roles == backup.roles
+            && response.recordPolicy == backup.enforcesRecordPolicy
             && old.mapValues(\.roles)
                 == backup.users.filter { $0.key != Policy.rootUser }.mapValues(\.roles)
             && old.values.allSatisfy { $0.isLocked && $0.passwordHash.isEmpty }
@@ -29,7 +31,22 @@ extension Drill {
             "Users", isRestored ? .pass : .fail, principle: 4,
             isRestored
                 ? "The node has the backup's \(old.count.counting("user")) and \(served.roles.count.counting("role")). The users are locked, and root has a new password."
-                : "The node's users and roles are not those of the backup, or a user is not locked."
+                : "The node's users, roles or record policy are not those of the backup, or a user is not locked."
         )
+    }
+
+    /// The record policy withholds some resources even from root, and a drill counts them all.
+    func withoutRecordPolicy<Value>(at node: DisposableNode, _ body: () async throws -> Value)
+        async throws -> Value
+    {
+        try await using(node, .default) { client in
+            guard try await client.enforcesRecordPolicy() else { return try await body() }
+            let path = MethodPath.Access.setRecordPolicy
+            try await client.changeAccess(path, Spine_V1_SetRecordPolicyRequest())
+            let value = try await body()
+            try await client.changeAccess(
+                path, Spine_V1_SetRecordPolicyRequest.with { $0.enabled = true })
+            return value
+        }
     }
 }

@@ -28,7 +28,10 @@ package struct Administrator {
             backup ?? Policy(), rootPasswordHash: try PasswordHash.make(password),
             tokenKey: try Crypto.randomBytes(32))
         var policy = Policy()
-        do throws(PolicyRefusal) { try policy.apply(change) } catch {
+        do throws(PolicyRefusal) {
+            if backup == nil { try policy.apply(.settleRecordPolicy) }
+            try policy.apply(change)
+        } catch {
             let reason = if case .invalid(let text) = error { text } else { "\(error)" }
             throw BackupProblem(.malformed, "the backup's users and roles are invalid: \(reason)")
         }

@@ -35,7 +35,8 @@ package struct OfflineRestore {
 
     package func run(into paths: [String], encryption: EncryptionSettings? = nil) async throws {
         guard administrator != nil || source.policy == nil else { throw Administrator.missing }
-        let policy = try administrator?.policy(restoring: source.policy).encoded
+        let restored = try administrator?.policy(restoring: source.policy)
+        let policy = restored?.encoded
         var created: [KeyspaceID: Int] = [:]
         for keyspace in source.keyspaces { created[keyspace.id] = keyspace.replicas }
         let maps = try source.shardMaps()
@@ -45,7 +46,9 @@ package struct OfflineRestore {
         // RocksDB creates its files with 0644.
         umask(0o077)
         let directories = try paths.map {
-            try RestoredDirectory(path: $0, restoreID: id, encryption: encryption)
+            try RestoredDirectory(
+                path: $0, restoreID: id, needsLevelFour: restored?.enforcesRecordPolicy == true,
+                encryption: encryption)
         }
         guard let first = directories.first else { return }
         // A repeated run may have another password, which then replaces the earlier one everywhere.

@@ -60,6 +60,11 @@ package final class OnlineRestore {
         let isSecured = try await checkAuthentication()
         shardMaps = try source.shardMaps()
         if let renamed {
+            if renamed.wasUnderRecordPolicy, try await !client.enforcesRecordPolicy() {
+                workspace.warn(
+                    "the backup's cluster enforced the record policy, and this one does not (spinectl auth record-policy on)"
+                )
+            }
             try await prepare(for: renamed.target, within: timeout)
         } else {
             try await refuseSource()

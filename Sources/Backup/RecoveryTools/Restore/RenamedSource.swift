@@ -13,6 +13,7 @@ package final class RenamedSource: RestoreSource {
     package let keyspaces: [RestoredKeyspace]
     package var cluster: ClusterID? { nil }
     package var policy: Policy? { nil }
+    var wasUnderRecordPolicy: Bool { target.isFHIR && source.policy?.enforcesRecordPolicy == true }
 
     package static func target(named name: String, for original: KeyspaceID) throws(BackupProblem)
         -> KeyspaceID

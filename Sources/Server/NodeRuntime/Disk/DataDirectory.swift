@@ -187,7 +187,8 @@ final class DataDirectory: Sendable {
                 }
                 identity = Identity(
                     cluster: cluster, node: node, directory: .random(in: 1 ... .max),
-                    incarnation: 1, isInitialized: false, level: isRestored ? .two : .one)
+                    incarnation: 1, isInitialized: false,
+                    level: isRestored ? try RestoredDirectory.level(in: path) : .one)
             }
             // Before the first write: a wrong key changes nothing.
             let keys = try DataKeys.prepare(

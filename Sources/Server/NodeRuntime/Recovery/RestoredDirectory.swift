@@ -12,15 +12,20 @@ package final class RestoredDirectory {
     /// The file `restored`.
     private struct Record {
         var restoreID: String
+        var needsLevelFour: Bool
         var isComplete = false
 
-        var body: String { "version 1\nrestore \(restoreID)\ncomplete \(isComplete ? 1 : 0)\n" }
+        var body: String {
+            "version \(needsLevelFour ? 2 : 1)\nrestore \(restoreID)\ncomplete \(isComplete ? 1 : 0)\n"
+        }
 
         static func read(in path: String) throws(ConfigurationError) -> Record? {
             guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else { return nil }
             let words = text.split(whereSeparator: \.isWhitespace)
             if words.count > 5 {
-                let record = Record(restoreID: String(words[3]), isComplete: words[5] == "1")
+                let record = Record(
+                    restoreID: String(words[3]), needsLevelFour: words[1] == "2",
+                    isComplete: words[5] == "1")
                 if DataDirectory.sealed(record.body) == text { return record }
             }
             throw ConfigurationError(
@@ -35,7 +40,12 @@ package final class RestoredDirectory {
     private var keys: DataKeys?
 
     /// Creates the directory, or takes one that is empty or holds an earlier attempt at the same restore.
-    package init(path: String, restoreID: String, encryption: EncryptionSettings? = nil)
+    ///
+    /// - Parameter needsLevelFour: the restored cluster enforces the record policy, so no older release may start here.
+    package init(
+        path: String, restoreID: String, needsLevelFour: Bool = false,
+        encryption: EncryptionSettings? = nil
+    )
         throws(ConfigurationError)
     {
         try DataDirectory.makeDirectory(path)
@@ -54,7 +64,9 @@ package final class RestoredDirectory {
             )
         }
         self.path = path
-        record = found ?? Record(restoreID: restoreID)
+        record = Record(
+            restoreID: restoreID, needsLevelFour: needsLevelFour,
+            isComplete: found?.isComplete ?? false)
         let lock = try DataDirectory.takeLock(path)
         do throws(ConfigurationError) {
             guard found == nil || encryption == nil || Keyring.exists(in: path) else {
@@ -68,7 +80,9 @@ package final class RestoredDirectory {
             throw error
         }
         self.lock = lock
-        if found == nil { try DataDirectory.replace(Self.fileName, in: path, with: record.body) }
+        if found?.body != record.body {
+            try DataDirectory.replace(Self.fileName, in: path, with: record.body)
+        }
     }
 
     deinit { close(lock) }
@@ -130,6 +144,11 @@ package final class RestoredDirectory {
         for keyspace in KeyspaceID.all + created.keys {
             try checkpointFile(of: keyspace).write(nil)
         }
+    }
+
+    /// The cluster level at which a restored directory starts.
+    static func level(in path: String) throws(ConfigurationError) -> ClusterLevel {
+        try Record.read(in: path)?.needsLevelFour == true ? .four : .two
     }
 
     /// The restore that filled the directory; nil if none did.

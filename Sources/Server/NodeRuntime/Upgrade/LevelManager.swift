@@ -83,7 +83,7 @@ struct LevelManager: NodeComponent {
             return true
         }
         adopt(state.record.level)
-        // The directories of an offline restore start at level 2, ahead of group 0.
+        // The directories of an offline restore start at level 2 or 4, ahead of group 0.
         let attainable = max(state.attainable, levels.durable)
         guard board.status(of: .system)?.role == .leader, !state.record.isHeld,
             attainable > state.record.level

@@ -9,7 +9,10 @@ struct AuthCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "auth", abstract: "Manage authentication and per-user limits.",
         examples: ["spinectl auth status"],
-        subcommands: [Enable.self, Disable.self, Status.self, Token.self, Limit.self])
+        subcommands: [
+            Enable.self, Disable.self, Status.self, Token.self, Limit.self,
+            RecordPolicyCommand.self,
+        ])
 
     struct Enable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(

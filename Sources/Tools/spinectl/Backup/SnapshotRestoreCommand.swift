@@ -191,6 +191,11 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             source.policy.map {
                 "the backup has \($0.users.count.counting("user")) and \($0.roles.count.counting("role")); a restored user is locked until `spinectl user passwd`, or `user unlock` for one with only a certificate"
             },
+            source.policy.map {
+                $0.enforcesRecordPolicy
+                    ? "the record policy is on, as in the backup"
+                    : "the record policy was off in the backup; see `spinectl auth record-policy`"
+            },
             administrator.map { _ in
                 "authentication is on; log in as root with the new password"
             },
