@@ -329,6 +329,34 @@ groups:
           summary: "{{ $labels.cluster }}: the audit log is not being copied to the backup repository"
           runbook_url: docs/operations/alerts.md#spineauditcopyfailing
 
+      # increase() misses a use before a process's first scrape, so any count of a new process fires too.
+      - alert: SpineEmergencyAccess
+        expr: |
+          max by (cluster) (
+            increase(spine_fhir_emergency_access_total{job="spined"}[15m]) > 0
+            or spine_fhir_emergency_access_total{job="spined"} > 0 unless on (cluster, instance)
+              process_start_time_seconds{job="spined"} == process_start_time_seconds{job="spined"} offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: a caller has claimed emergency access to restricted records"
+          runbook_url: docs/operations/alerts.md#spineemergencyaccess
+
+      - alert: SpineRecordPolicyOverridden
+        expr: |
+          max by (cluster, rule) (
+            increase(spine_fhir_policy_overrides_total{job="spined"}[15m]) > 0
+            or spine_fhir_policy_overrides_total{job="spined"} > 0 unless on (cluster, instance)
+              process_start_time_seconds{job="spined"} == process_start_time_seconds{job="spined"} offset 15m)
+          or label_replace(max by (cluster) (
+            increase(spine_auth_record_policy_overrides_total{job="spined"}[15m]) > 0
+            or spine_auth_record_policy_overrides_total{job="spined"} > 0 unless on (cluster, instance)
+              process_start_time_seconds{job="spined"} == process_start_time_seconds{job="spined"} offset 15m),
+            "rule", "key-value", "", "")
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: a caller has overridden the record policy ({{ $labels.rule }})"
+          runbook_url: docs/operations/alerts.md#spinerecordpolicyoverridden
+
   - name: spine-fhir
     rules:
       - alert: SpineFHIRErrors

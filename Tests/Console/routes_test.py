@@ -7,9 +7,11 @@ import subprocess
 import pytest
 from Console.harness import patient, request, write
 from Harness import ROOT
+from Harness.calls import eventually
 from Harness.checks import check
 from lib import auth, processes
 from lib.backups import endpoints
+from Security.access_test import Watch
 
 API = "/console/api/"
 # From the client port.
@@ -287,3 +289,58 @@ def test_flags_that_restrict_the_console(clusters):
         for path in ("/console", "/console/", API + "cluster", API + "fhir/Patient/p"):
             response = request(node.client_port, path, token)
             assert response.status == 404 and b"--disable-console" in response.body, response
+
+
+def test_the_record_policy(users, port, tokens):
+    cluster, root = users.cluster, users.ctl("root")
+    node, at = cluster.nodes[0], endpoints(cluster)
+    label = {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}
+    write(node, "Patient/r", patient("r", "Hidden", meta={"security": [label]}, address=[{"city": "Leeds"}]), tokens["root"])
+    users.add("medic", "fhir-reader")
+    medic, token, key = users.ctl("medic"), users.token("medic"), ["Patient/r", "--keyspace", "fhir", *at]
+
+    def shows_address(token):
+        response = request(port, API + "fhir/Patient/r", token)
+        assert response.status == 200, response
+        return "address" in response.json
+
+    def grant(user, role):
+        root.ok("role", "add", role, *at)
+        root.ok("user", "grant-role", user, role, *at)
+
+    def metrics():
+        return request(port, "/metrics").body.decode().splitlines()
+
+    with check("a new cluster enforces it, in the console and for key-value requests"):
+        assert medic.json("auth", "record-policy", *at) == {"enabled": True}
+        assert not shows_address(token) and not shows_address(tokens["root"])
+        assert not request(port, API + "fhir/Patient?address-city=leeds", token).json.get("entry")
+        for words in (["get", *key], ["history", *key], ["query", "Patient.family=hidden", *key[1:]]):
+            medic.fails(*words, saying="spine/restricted")
+        root.fails("del", *key, saying="spine/override")
+        root.fails("put", "$request/forged", "{}", *key[1:], saying="spine/override")
+    with check("while it is off, doctor shows the counts; turning it on ends a watch"):
+        root.ok("auth", "record-policy", "off", *at)
+        assert shows_address(token)
+        watch = Watch(users.client("medic", keyspace="fhir"))
+        watch.create(b"Patient/r")
+        assert "key-value 1, restriction 1" in root.run("doctor", *at).stdout
+        root.ok("auth", "record-policy", "on", *at)
+        assert next(watch.call)["canceled"]
+        watch.call.cancel()
+    with check("emergency access is counted from zero"):
+        grant("medic", "spine/emergency")
+        assert "spine_fhir_emergency_access_total 0" in metrics() and not shows_address(token)
+        assert "address" in request(node.fhir_port, "/fhir/Patient/r", token, headers={"X-Emergency-Reason": "unconscious"}).json
+        assert "spine_fhir_emergency_access_total 1" in metrics()
+    with check("roles override it, and are audited even if the base is not"):
+        root.ok("audit", "set", "off", *key[1:])
+        grant("medic", "spine/restricted")
+        grant("root", "spine/override")
+        assert shows_address(token) and "Leeds" in medic.ok("get", *key).stdout
+        root.ok("del", *key)
+        root.ok("audit", "set", "all", *key[1:])
+        assert "spine_auth_record_policy_overrides_total 2" in metrics()
+        eventually("the entries", lambda: [(entry["actor"], entry["kind"]) for entry in root.json("audit", "search", "--overrides", *at)
+                                           if entry["overrides"] == ["key-value"]] == [("medic", "read"), ("root", "write")])
+        assert "turn the record policy off" in root.ok("audit", "search", "--kind", "request", "-o", "json", *at).stdout

@@ -28,6 +28,11 @@ def flag(name, bad, good, minutes=30):
     return [f"{name} {bad}x{minutes}"], [f"{name} {good}x{minutes}"]
 
 
+def first_use(name, values="0x19 1x10", starts="7x30"):
+    """One use at minute 20, against uses long ago."""
+    return [f"{name} {values}", f"process_start_time_seconds {starts}"], [f"{name} 3x30", "process_start_time_seconds 7x30"]
+
+
 def voters(instance, *reachable):
     return [f'spine_member_reachable{{instance="{instance}",role="voter",server_id="{number}"}} {value}x30'
             for number, value in enumerate(reachable)]
@@ -128,6 +133,12 @@ CASES = [
     critical("SpineAuditLogBlocked", 1, 3, *ratio("spine_audit_queued_bytes", "spine_audit_queue_limit_bytes", 100, 51, 49), ONE),
     critical("SpineAuditLogBlocked", 1, 4, *flag("spine_audit_write_failures_total", "0+5", "0 5"), ONE),
     Case("SpineAuditCopyFailing", 14, 16, *flag("spine_audit_copy_failing", 1, 0)),
+    Case("SpineEmergencyAccess", 19, 20, *first_use("spine_fhir_emergency_access_total")),
+    # Before the first scrape of a new member, and of a restarted one.
+    Case("SpineEmergencyAccess", 19, 20, *first_use("spine_fhir_emergency_access_total", "_x20 1x10", "_x20 7x10")),
+    Case("SpineEmergencyAccess", 19, 20, *first_use("spine_fhir_emergency_access_total", "1x30", "7x19 1190x10")),
+    Case("SpineRecordPolicyOverridden", 19, 20, *first_use('spine_fhir_policy_overrides_total{rule="opt-out"}'), {"rule": "opt-out"}),
+    Case("SpineRecordPolicyOverridden", 19, 20, *first_use("spine_auth_record_policy_overrides_total"), {"rule": "key-value"}),
 
     critical("SpineFHIRErrors", 4, 7, [ANSWERED, 'spine_fhir_requests_total{code="503"} 0+6x30'],
              [ANSWERED, 'spine_fhir_requests_total{code="503"} 0+4x30', 'spine_fhir_requests_total{code="404"} 0+20x30']),

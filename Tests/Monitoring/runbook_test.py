@@ -32,7 +32,7 @@ SCENARIOS = {
     service_faults.backups_and_security: [
         "SpineAuthenticationOff", "SpineBackupsNotEnabled", "SpineLoginFailures", "SpineBackupOld",
         "SpineTokenIssuerUnavailable", "SpineFHIRSubscriptionFailing", "SpineBackupFailing", "SpineAuditCopyFailing",
-        "SpineArchiveLagging", "SpineTokenKeysExpiring"],
+        "SpineArchiveLagging", "SpineTokenKeysExpiring", "SpineEmergencyAccess", "SpineRecordPolicyOverridden"],
     service_faults.certificates: ["SpineCertificateExpiring"],
     service_faults.quota_and_upgrade: [
         "SpineQuotaFilling", "SpineUpgradeUnfinished", "SpineFHIRIndexNotReady", "SpineNoSpace"],

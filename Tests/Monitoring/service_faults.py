@@ -69,6 +69,7 @@ def backups_and_security(on_call):
             on_call.follow("SpineLoginFailures", "login-failed", user="auditor",
                            meanwhile=lambda: guesser.run("status", *endpoints(cluster)))
             tokens_and_subscriptions(on_call, cluster, issuer, hook)
+            overrides(on_call, cluster)
 
             def mount():
                 repository.unlink()
@@ -100,6 +101,16 @@ def tokens_and_subscriptions(on_call, cluster, issuer, hook):
     on_call.prometheus.wait_cleared("SpineFHIRSubscriptionFailing")
     assert sample(cluster, node, 'spine_fhir_notifications_total{result="failed"}') >= 5
     assert sample(cluster, node, 'spine_fhir_notifications_total{result="delivered"}') == 1
+
+
+def overrides(on_call, cluster):
+    url = cluster.nodes[0].fhir
+    label = {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}
+    fhir.Server(url, token=cluster.fhir_token()).put("Patient/r", {"resourceType": "Patient", "id": "r", "meta": {"security": [label]}})
+    paramedic = fhir.Server(url, token=cluster.fhir_token("user/*.rs spine/emergency", "paramedic"))
+    assert paramedic.request("GET", "Patient/r", None, {"X-Emergency-Reason": "unconscious"}).status == 200
+    on_call.follow("SpineEmergencyAccess", "unconscious", user="auditor")
+    on_call.follow("SpineRecordPolicyOverridden", "paramedic", user="auditor")
 
 
 def certificates(on_call):
@@ -134,7 +145,7 @@ def quota_and_upgrade(on_call):
 
         on_call.follow("SpineQuotaFilling", "(?s)BYTES.*KEEPS", meanwhile=fill)
         processes.wait_until("NOSPACE", lambda: fill() or on_call.prometheus.alerts("SpineNoSpace"), PATIENCE, pause=0.3)
-        on_call.follow("SpineUpgradeUnfinished", "cluster level 3", repair=lambda: restart(quota))
+        on_call.follow("SpineUpgradeUnfinished", "cluster level 4", repair=lambda: restart(quota))
         # The alarm keeps the new index from being written.
         on_call.follow("SpineFHIRIndexNotReady", r'"searchable",\s*"valueBoolean":\s*false')
         on_call.follow("SpineNoSpace", "NOSPACE", repair=lambda: restart([]))

@@ -80,6 +80,12 @@ import Testing
                 #"spine_audit_fhir_bases{audited="false"}"#: 1,
             ], "warning authentication - audit"
         ),
+        (["spine_auth_record_policy_enforced": 1], nil),
+        (["spine_auth_record_policy_enforced": 0], "warning authentication - upgrades"),
+        (
+            ["spine_auth_record_policy_enforced": 0, "spine_auth_enabled": 0],
+            "critical authentication - install"
+        ),
         (["spine_audit_repaired_records_total": 1], "warning authentication n2 audit"),
         (["spine_audit_copy_failing": 1], "warning authentication n2 audit"),
         (["spine_member_drained": 1], "warning members n2 membership"),

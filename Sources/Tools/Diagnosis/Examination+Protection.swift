@@ -85,6 +85,7 @@ extension Examination {
         checkAuditedBases()
         checkAuditLog()
         checkIssuers()
+        checkRecordPolicy()
         if facts.scrapes.contains(where: { $0.value("spine_auth_exposed_signing_keys") ?? 0 > 0 }) {
             report(
                 .warning, nil,
@@ -96,6 +97,33 @@ extension Examination {
         report(
             .critical, nil, "authentication is off, so any client may read and change every record",
             action: "Add the user root, then run `spinectl auth enable`.", .install)
+    }
+
+    /// Releases without the policy do not export its metric.
+    private mutating func checkRecordPolicy() {
+        let isCounting = facts.scrapes.contains {
+            $0.value("spine_auth_enabled") == 1
+                && $0.value("spine_auth_record_policy_enforced") == 0
+        }
+        guard isCounting else { return }
+        var counts: [String: Double] = [:]
+        for metrics in facts.scrapes {
+            for sample in metrics["spine_fhir_policy_unenforced_total"]
+                + metrics["spine_auth_record_policy_unenforced_total"] where sample.value > 0
+            {
+                counts[sample.labels["rule"] ?? "key-value", default: 0] += sample.value
+            }
+        }
+        let byRule: [String] = counts.sorted { $0.key < $1.key }.map {
+            "\($0.key) \(Words.whole($0.value))"
+        }
+        report(
+            .warning, nil,
+            "the record policy is off; requests that it would have refused or redacted since the members started: "
+                + (byRule.isEmpty ? "none" : byRule.joined(separator: ", ")),
+            action:
+                "Give callers the rights that they need, then run `spinectl auth record-policy on`.",
+            .upgrades)
     }
 
     private mutating func checkIssuers() {
