@@ -79,8 +79,13 @@ import Testing
     @Test(arguments: [nil, 4]) func nobodyWritesWhatIsHiddenFromThem(partitions: Int?) async throws
     {
         try await withPeople(partitions) { admin, _ in
+            try await admin.store(
+                "Bundle/letter 'entry':[{'resource':{'resourceType':'Condition',\(Self.restricted)}}]"
+            )
+            #expect(try await admin.with("user/*.rs").ids("Bundle") == "")
             try await admin.with("user/*.cruds").expect(
                 """
+                403 GET Bundle/letter
                 403 GET Observation/labelled
                 403 PUT Observation/labelled \(observationText("labelled", of: "u"))
                 403 DELETE Patient/r

@@ -31,6 +31,7 @@ struct PolicyCheck: Sendable {
     private var guarded: [String] {
         redacts
             ? services.subtracting([.pds]).flatMap(\.prefixes)
+                + (caller.kind == .user ? ["Bundle/"] : [])
             : hidesSummaries ? [NHSService.summaryPrefix] : []
     }
 
@@ -100,6 +101,15 @@ struct PolicyCheck: Sendable {
     {
         var facts = RecordPolicy.Facts(
             label: max(filing.label, latest.map { Filing($0.tree).label } ?? .unrestricted))
+        // A document cannot be shown without one of its entries. People are redacted instead.
+        var entries = filing.type == "Bundle" ? filing.tree["entry"]?.array ?? [] : []
+        while let entry = entries.popLast() {
+            guard let inner = entry["resource"]?.object.map(Filing.init),
+                !Filing.personTypes.contains(inner.type)
+            else { continue }
+            facts.label = max(facts.label, inner.label)
+            entries += inner.tree["entry"]?.array ?? []
+        }
         let name = "\(filing.type)/\(filing.id)"
         if services.contains(.scr), name.hasPrefix(NHSService.summaryPrefix) {
             facts.isOptedOut = try isOptedOut(
