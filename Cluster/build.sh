@@ -4,7 +4,7 @@
 # shellcheck source=Cluster/progress.sh
 . "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 
-# The first release build of the two programs takes 20 to 37 minutes on two cores.
+# The first release build of the two programs takes 20 to 39 minutes on two cores.
 PRODUCT_BUILD_SECONDS=4500
 # Symbols remain, for backtraces and profiles. Every release build in .build needs the same options, or each
 # recompiles the other's work.

@@ -1,3 +1,4 @@
+import HTTPTypes
 import JSON
 import Primitives
 import Testing
@@ -49,6 +50,37 @@ import Testing
             let old = Base64.url.encode(bytes + checksum.bytes)
             let page = try await admin.ada.get("\(query)&_page=\(old)")
             #expect(page.body["total"] == 2)
+        }
+    }
+
+    @Test func aLinkNamesNoPatientWhileTheIndexIsBuilt() async throws {
+        try await withFHIR { fhir in
+            try await fhir.store(
+                "Patient/first 'name':[{'family':'Ashby'}]\nPatient/second 'name':[{'family':'Ashton'}]"
+            )
+            let link = try #require(try await fhir.get("Patient?_count=1").link("next"))
+            let token = try #require(Base64.url.decode(link.split(separator: "=").last!.utf8))
+            #expect(!String(decoding: token, as: UTF8.self).contains("first"))
+            #expect(try await fhir.ids(link) == "second")
+        }
+    }
+
+    @Test func aLinkThatIsTooLongSaysHowToContinue() async throws {
+        try await withIndexedFHIR { fhir in
+            try await fhir.store("Patient/a\nPatient/b")
+            let ids = (0..<990).map { String(repeating: "x", count: 60) + "\($0)" }.joined(
+                separator: ",")
+            func post(_ form: Substring) async throws -> FHIRReply {
+                try await fhir.send(
+                    .post, "Patient/_search", ["Content-Type": "application/x-www-form-urlencoded"],
+                    bytes: Array(form.utf8))
+            }
+            let first = try await post("_count=1&_id=a,b,\(ids)")
+            #expect(first.found == ["Patient/a", "OperationOutcome/?"])
+            #expect(
+                try await post(#require(first.link("next")).split(separator: "?")[1]).found == [
+                    "Patient/b"
+                ])
         }
     }
 }

@@ -52,7 +52,8 @@ struct FHIROptions: ParsableArguments {
     )
     var fhirSubscriptionTrustedCaFile: String?
     @Option(
-        help: "How many of a FHIR base's 100 active Subscriptions one caller may have.",
+        help:
+            "How many of a FHIR base's 100 active Subscriptions one caller may have. The default is \(SubscriptionSettings().countPerCallerMax).",
         transform: { text in
             let limit = SubscriptionSettings().countMax
             guard let count = Int(text), 1...limit ~= count else {

@@ -25,6 +25,7 @@ extension Database {
         var access = FHIRAccess(grant: admission.grant, actor: admission.actor)
         access.policy = RecordPolicy.Caller(
             admission.grant, admission.policy, administers: !request.isConsole)
+        access.keyspace = admission.isClusterUser ? settings.mount : nil
         let reason = admission.grant.isUnrestricted ? nil : request.emergencyReason
         if let reason {
             do { try Self.checkEmergency(reason, access) } catch {

@@ -12,6 +12,8 @@ package struct FHIRAccess: Sendable {
     package let grant: SMARTGrant
     package let actor: String?
     package var policy = RecordPolicy.Caller()
+    /// For one of the cluster's users, so that a denial can name the permission.
+    var keyspace: String?
 
     package init(grant: SMARTGrant, actor: String?) { (self.grant, self.actor) = (grant, actor) }
 
@@ -20,6 +22,24 @@ package struct FHIRAccess: Sendable {
     package var owner: String { "\(grant.patient ?? "") \(actor ?? "")" }
 
     package func require(_ requirement: AccessRequirement) throws(FHIRFailure) {
+        do { try requireScopes(requirement) } catch {
+            guard let keyspace, requirement != .auditLog, requirement != .expunge else {
+                throw error
+            }
+            var kind = "read"
+            switch requirement {
+            case .some(let needed, _), .all(let needed, _):
+                if !grant.allowsAll(needed.subtracting([.read, .search]), of: nil) {
+                    kind = "write"
+                }
+            default: break
+            }
+            throw .insufficientScope(
+                "The user needs \(kind) permission on all keys of keyspace \(keyspace)")
+        }
+    }
+
+    private func requireScopes(_ requirement: AccessRequirement) throws(FHIRFailure) {
         switch requirement {
         case .isPublic, .perEntry: break
         case .anyScope:

@@ -61,6 +61,12 @@ extension SearchsetPage {
         }
         bundle["link"] = asked.paging.links(
             asked.base + asked.path, used, next: next, previous: previous)
+        if next != nil, PercentCoding.encode(used).utf8.count > RequestHead.bytesMax * 3 / 4 {
+            entries.append(
+                FHIRService.outcomeEntry(
+                    "The next link may be too long for a URL. Send its query as a form, with POST to _search",
+                    .tooLong))
+        }
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
         (answer.body, answer.warning) = (.object(bundle), warning ?? caveat)
         answer.headers["X-Search-Plan"] = plan
