@@ -277,11 +277,11 @@ class Story:
         writes = [entry for entry in entries if entry["kind"] == "write"]
         denied = [entry["operation"] for entry in entries if entry["kind"] == "denied"]
         unrecorded = {write.key for write in damage} - {key for entry in writes for key in entry["keys"]}
-        if unrecorded or denied != ["Backup/Disable"]:
+        if unrecorded or sorted(denied) != ["Backup/Disable", "KV/DeleteRange"]:
             raise ClusterError(f"for {actors[0]}, the audit log lacks {len(unrecorded)} damaged records and has the denials {denied}")
         hosts = sorted({entry["address"].rpartition(":")[0] for entry in writes})
         say(f"7. The attacker is the user {actors[0]}. The sealed audit log confirms it: {len(writes)} writes from "
-            f"{', '.join(hosts)}, and a denied {denied[0]}.")
+            f"{', '.join(hosts)}, and denials of {' and '.join(denied)}.")
         return str(actors[0])
 
     def check_locked_out(self, clean: SecuredCluster, attacker: str) -> None:
