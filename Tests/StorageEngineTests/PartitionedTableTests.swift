@@ -82,10 +82,11 @@ import Testing
         try old.put([5], [5])
         let expected = try old.makeReadView().entries()
         #expect(expected.count == 300)
+        // Once it is reopened, an automatic compaction may replace them at any moment.
+        #expect(try !old.unpartitionedTables().isEmpty)
         try old.close()
 
         let engine = try open()
-        #expect(try !engine.unpartitionedTables().isEmpty)
         try rewriteAll(engine)
         #expect(try engine.makeReadView().entries() == expected)
         try engine.close()
