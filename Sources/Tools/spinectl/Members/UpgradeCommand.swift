@@ -92,8 +92,21 @@ struct UpgradeFinalizeCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.runOnCluster {
-            try UpgradeCommand.print(try await $0.finalizeUpgrade(), output)
+        try await connection.runOnCluster { client in
+            // An old member takes its own level for the highest, so it would end the hold and report success.
+            let members = try await client.upgradeStatus().members
+            let highest = members.compactMap(\.supportedLevel).max() ?? 0
+            let reasons: [String] = members.compactMap { member in
+                guard let level = member.supportedLevel, level < highest else { return nil }
+                return "member \(hexadecimal(member.id)) (\(member.name)) supports level \(level)"
+            }
+            guard reasons.isEmpty else {
+                complain(
+                    "cannot raise the cluster to level \(highest): \(reasons.joined(separator: ", ")); first upgrade or remove each of them, or drop its --max-cluster-level"
+                )
+                throw ExitCode(1)
+            }
+            try UpgradeCommand.print(try await client.finalizeUpgrade(), output)
         }
     }
 }
