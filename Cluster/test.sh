@@ -16,7 +16,7 @@ export SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH="$((3 * $(nproc)))"
 LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
 
 # In seconds. A build that runs beside tests gets only the processor time that they leave.
-BUILD_LIMIT=2400
+BUILD_LIMIT=3300
 BESIDE_LIMIT=4500
 [ $# -eq 0 ] || BESIDE_LIMIT=14400
 
