@@ -12,7 +12,7 @@ from .run import Refusal, Run, encoded
 TEMPLATES = Path(__file__).resolve().parent
 RESULTS = "docs/benchmarks.jsonl"
 # The pages of which one block is generated, with the template of that block.
-BLOCKS = {"README.md": "readme.md.in", "docs/operations/recovery.md": "runbook.md.in"}
+BLOCKS = {"README.md": "readme.md.in", "docs/reference/recovery.md": "runbook.md.in"}
 BEGIN, END = "<!-- begin: written by `Cluster/run bench publish` -->", "<!-- end: written by `Cluster/run bench publish` -->"
 
 

@@ -181,7 +181,7 @@ def test_publishing_keeps_the_docs_whole(repository, lines):
     publish("--from", saved(repository, lines))
     after = contents(repository)
     assert {str(path.relative_to(repository)) for path in after if after[path] != before.get(path)} == {
-        "README.md", "docs/benchmarks.md", "docs/benchmarks.jsonl", "docs/operations/recovery.md", "docs/images/cpu.svg",
+        "README.md", "docs/benchmarks.md", "docs/benchmarks.jsonl", "docs/reference/recovery.md", "docs/images/cpu.svg",
         "docs/images/national-latency.svg"}
     for name in pages.BLOCKS:
         old, new = (re.split(r"<!-- (?:begin|end): .* -->", texts[repository / name].decode()) for texts in (before, after))

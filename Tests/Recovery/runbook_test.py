@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations/recovery.md as printed: the practice, a revert and a restore after a break-in."""
+"""Runs the commands of docs/reference/recovery.md as printed: the practice, a revert and a restore after a break-in."""
 
 import os
 import re
@@ -10,7 +10,7 @@ from Harness import ROOT
 from lib import auth
 from lib.backups import endpoints, now, wait_archived
 
-PAGE = ROOT / "docs/operations/recovery.md"
+PAGE = ROOT / "docs/reference/recovery.md"
 RESTORE = ("Offline", "Release")
 # The page's ports are fixed, and its servers must end with the test whatever happens.
 ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",

@@ -2,7 +2,7 @@ import Primitives
 import RecordModel
 
 /// An interval in which one group of keys changed as it would in an attack
-/// (docs/operations/recovery.md, "Find the damage").
+/// (docs/reference/recovery.md, "Find the damage").
 package struct Outlier: Hashable, Sendable, CustomStringConvertible {
     package enum Kind: String, Codable, Sendable {
         case massDeletion = "mass deletion"

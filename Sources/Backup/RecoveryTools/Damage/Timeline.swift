@@ -5,7 +5,7 @@ import RecordModel
 import SnapshotArchive
 
 /// Writes and deletes per interval and group of keys, with the outliers among them
-/// (docs/operations/recovery.md, "Find the damage").
+/// (docs/reference/recovery.md, "Find the damage").
 package struct Timeline: Sendable {
     package static let intervalsMax = 2_000
     /// Each makes the timeline start again. With more, it fails and names the next.

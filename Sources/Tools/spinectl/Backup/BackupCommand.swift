@@ -8,7 +8,7 @@ import RecoveryTools
 import SpineClient
 import WireProtocol
 
-/// Scheduled backups (docs/operations/backup.md), and the tools that read them (docs/operations/recovery.md).
+/// Scheduled backups (docs/operations/backup.md), and the tools that read them (docs/reference/recovery.md).
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",

@@ -6,7 +6,7 @@ import Primitives
 import RecoveryTools
 import UnixSignals
 
-/// docs/operations/recovery.md, "Drills".
+/// docs/reference/recovery.md, "Drills".
 struct DrillCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drill", abstract: "Rehearse a recovery and verify its report.",
