@@ -2,8 +2,11 @@
 fail, and a fresh batch of seeds for a minute."""
 
 import json
+import os
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
 
 import pytest
 from Harness import ROOT
@@ -51,8 +54,22 @@ def expect_decided(runs, unknown, detail):
         assert unknown <= max(UNKNOWN_FREE, UNKNOWN_SHARE_MAX * 2 * runs), detail
 
 
+def test_rare_and_regression_seeds(simulator):
+    """The committed seeds that are named one by one."""
+    source = (ROOT / "Sources/Core/Simulation/CommittedSeeds.swift").read_text()
+    seeds = re.findall(r"\d+", ",".join(re.findall(r"\[([\d_,\s]+)\]", source)).replace("_", ""))
+    assert len(seeds) >= 17
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        runs = list(pool.map(lambda seed: simulate(simulator, "--seed", seed, "--jobs", "1"), seeds))
+    for run in runs:
+        assert run.returncode in (0, UNKNOWN_EXIT_CODE) and digests(run), told(run)
+    undecided = [told(run) for run in runs if run.returncode]
+    expect_decided(len(runs), len(undecided), undecided)
+
+
+@pytest.mark.full
 def test_committed_seeds(simulator):
-    run = simulate(simulator, "--committed")
+    run = simulate(simulator, "--committed", seconds=2 * LIMIT_SECONDS)
     totals = re.search(r"totals: (\d+) runs, 0 failed, .* (\d+) undecided histories", run.stdout)
     with check("no committed seed fails, and they reach every path"):
         assert run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run)
