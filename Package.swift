@@ -132,7 +132,8 @@ let package = Package(
         pure(
             "NHSRecords",
             [
-                "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation", "JSON",
+                "RecordModel", "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch",
+                "FHIRValidation", "JSON",
                 "Primitives",
             ]),
 
@@ -259,7 +260,7 @@ let package = Package(
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
                 "FHIRCore", "FHIRDatabase", "FHIRServer", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
-                nioCore, log,
+                "Routing", nioCore, log, protobuf,
             ]),
         .target(
             name: "NHSAPI",
@@ -351,7 +352,8 @@ let package = Package(
         .target(
             name: "RecoveryTools",
             dependencies: [
-                "AccessModel", "AuditTrail",
+                "StoreAPI",
+                "NHSRecords", "StoreAPI", "AccessModel", "AuditTrail",
                 "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
                 "MultiRaft",
                 "NodeRuntime",
@@ -399,6 +401,7 @@ let package = Package(
         .executableTarget(
             name: "spinectl",
             dependencies: [
+                "StoreAPI",
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
@@ -509,9 +512,11 @@ let package = Package(
         test(
             "RecoveryTests",
             [
-                "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage", "Primitives",
+                "StoreAPI",
+                "FHIRSearch", "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage",
+                "Primitives",
                 "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
-                "AccessModel", "AuditTrail", "Transfers", "OutgoingHTTP",
+                "AccessModel", "AuditTrail", "Transfers", "OutgoingHTTP", "JSON", "NHSRecords",
             ]),
         test("WireProtocolTests", ["WireProtocol", "RecordModel", "Primitives", protobuf]),
         test(

@@ -60,6 +60,9 @@ import Testing
     private static let metricCases: [([String: Double?], String?)] = [
         (["spine_groups_quarantined": 1], "critical replicas n2 replace-node"),
         ([#"spine_state_untrusted{keyspace="fhir"}"#: 1], "critical replicas n2 integrity"),
+        ([#"spine_setting_disagrees{setting="eps-base"}"#: 1], "critical members n2 install"),
+        ([#"spine_setting_disagrees{setting="encryption"}"#: 1], "critical members n2 encryption"),
+        (["spine_keyspaces_not_restored": 1], "warning keyspaces - recovery"),
         ([applied: 99], "warning lag n2 stalls"),
         ([applied: 100, committed: 9_000], nil),
         (["spine_groups_log_stalled": 1], "critical disk-latency n2 stalls"),

@@ -90,14 +90,6 @@ import Testing
         #expect(completed(split, revision: 60, floor: 50).shards[1].origins.count == 1)
     }
 
-    @Test func aBackupWithoutAShardStillCoversAllKeys() throws {
-        let three = completed(
-            try completed(try map().splitting(at: key("m"))).splitting(at: key("t")))
-        let kept = try #require(three.keeping([4]))
-        #expect(kept.shards.map(\.keys) == [.everything])
-        #expect(try ShardMap(decoding: kept.encoded).shards == kept.shards)
-    }
-
     @Test func aFenceIsEncodedAsDocumented() {
         #expect(
             TransferRequest.apply(TransferCommand(id: "m1", sequence: 0, .fence)).encoded == [

@@ -178,9 +178,15 @@ def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, bac
     for keyspace in ("default", "later"):
         assert "restor" in site.ctl.fails("get", "a/1", "--keyspace", keyspace, *endpoints(target))
     assert "already serves" in site.ctl.fails("snapshot", "abort", *endpoints(target))
+    repository = site.path("repository")
+    target.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    wait_archived(site.ctl, target, PATIENCE)
     assert "keyspace people serves, after" in site.ctl.ok(*words, *endpoints(target)).stderr
     assert state(site, target) == backup.latest
+    wait_archived(site.ctl, target, PATIENCE)
     target.kill()
+    with check("the backups that began meanwhile have the later keyspaces too"), site.restored(repository, "--latest") as again:
+        assert state(site, again) == backup.latest
 
 
 @pytest.mark.full
@@ -200,9 +206,9 @@ def test_a_killed_restore_into_a_running_cluster(site, backup, stage):
         target.refuses("put", "t/1", "x", "--keyspace", "past", saying="being restored")
     if stage[0] == "ActivateRestore":
         target.refuses("snapshot", "abort", saying="already serves")
-        processes.wait_until("the alarm", lambda: "past" in target.json("backup", "status").get("alarm", ""), PATIENCE, 0.3)
+        wait_archived(site.ctl, target, PATIENCE)
         partial = site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", "--data-dir", site.path("data"))
-        assert "past is left out" in partial.stderr and "past" not in partial.stdout
+        assert "unavailable: past." in partial.stderr and partial.stdout.count("past.") == 1
     else:
         with check("it is reported, and backups continue without it"):
             assert {row["name"]: row["status"] for row in target.json("keyspace", "list")}["past"] == "restoring"
@@ -262,11 +268,20 @@ def test_only_the_chosen_keyspaces_are_restored(module_site, backup):
     assert '"people.2" is not such a name' in site.ctl.fails(*backup.to_latest, "--keyspace", "people.2", *endpoints(target))
     assert "no keyspace default" in site.ctl.fails(*backup.to_latest, "--keyspace", "people", "--first", "default", *endpoints(target))
     assert "leaves out default, fhir\n" in site.ctl.ok(*backup.to_latest, "--keyspace", "people, later", *endpoints(target)).stderr
-    assert state(site, target) == backup.latest | {"default": backup.latest["fhir"]}
+    target.refuses("get", "a/1", saying="was not restored")
     point = site.path("point")
     target.ok("snapshot", "create", point)
+    with check("an aborted later restore leaves them closed, and a whole one fills only them"):
+        kill_at(site, target, ("ApplyRestoreRows", 1), backup.to_latest)
+        target.ok("snapshot", "abort")
+        target.refuses("get", "a/1", saying="was not restored")
+        target.ok(*backup.to_latest)
+        assert state(site, target) == backup.latest
     target.kill()
     second = site.clusters.new(nodes=1)
     site.ctl.ok("snapshot", "restore", point, "--keyspace", "later", "--data-dir", second.nodes[0].data)
-    assert state(site, second.serve()) == {"default": backup.latest["fhir"], "fhir": backup.latest["fhir"], "later": backup.latest["later"]}
+    assert http("GET", f"{second.serve().nodes[0].fhir}/Patient/a")[0] == 503
+    for name in ("default", "fhir"):
+        second.ok("snapshot", "open-empty", "--keyspace", name)
+    assert state(site, second) == {"default": backup.latest["fhir"], "fhir": backup.latest["fhir"], "later": backup.latest["later"]}
     second.kill()

@@ -268,9 +268,12 @@ def test_a_partial_point_names_the_missing_keyspaces(site):
         point, missing = create("--data-dir", storage.data)
         assert missing == {"default", "fhir", "scripts"}, missing
         only_notes = {"default": {"versions": []}, "notes": expected["notes"]}
-        assert_restores(site, only_notes, point)
+        with site.restored(point) as target:
+            site.ctl.ok("snapshot", "open-empty", "--keyspace", "default", *endpoints(target))
+            assert_state(target, only_notes)
         with empty_cluster(site) as target:
             site.ctl.ok("snapshot", "restore", point, *site.identity, *endpoints(target))
+            site.ctl.ok("snapshot", "open-empty", "--keyspace", "default", *endpoints(target))
             assert_state(target, only_notes)
     source.start([storage])
     source.kill([source.nodes[2]])

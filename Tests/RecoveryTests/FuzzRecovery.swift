@@ -1,3 +1,4 @@
+import FHIRSearch
 import AccessModel
 import AuditTrail
 import BackupRepository
@@ -6,6 +7,12 @@ import Cryptography
 import ObjectStorage
 import Primitives
 import RecordModel
+
+// The fuzzer compiles the few files that it needs of this target.
+#if SWIFT_PACKAGE
+    import RecoveryTools
+#endif
+import StoreAPI
 
 /// Gives the bytes after the first to the parser that the first selects.
 ///
@@ -31,15 +38,36 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
             return (try? AgeRecipient(parsing: "\(recipient)")) == recipient
         }
     case 2:
+        #if SWIFT_PACKAGE
+            _ = try? RecoveryPlan(parsing: bytes, named: "").facts
+        #endif
         _ = (
             try? SignedDocument(verifying: bytes, named: ""),
-            try? ChainManifest(decoding: bytes, named: "")
+            try? ChainManifest(decoding: bytes, named: ""),
+            try? AuditEndorsement.signers(in: bytes, named: "")
         )
     case 3:
+        if let rule = try? Exclusions.Rule(parsing: text) {
+            return (rule.from ?? rule.to).map {
+                Exclusions([rule]).excludes(actor: rule.actor, at: $0)
+            } == true
+        }
+        let parts = bytes.split(separator: 0, maxSplits: 1, omittingEmptySubsequences: false)
+        for key in [RecoveryHold.prefix + parts[0], Bytes("$hold/Task/a/2".utf8)] {
+            guard let hold = RecoveryHold(key: key, value: Bytes(parts[parts.count - 1])) else {
+                continue
+            }
+            if RecoveryHold(key: hold.key, value: hold.value) != hold { return false }
+        }
         if let time = try? UTCTime(parsing: text) {
             return (try? UTCTime(parsing: "\(time)")) == time
         }
     case 4:
+        if let settings = ClusterSettings(parsing: text),
+            ClusterSettings(parsing: settings.text) != settings
+        {
+            return false
+        }
         if let map = try? ShardMap(decoding: bytes), (try? ShardMap(decoding: map.encoded)) != map {
             return false
         }
@@ -58,6 +86,9 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
     case 5:
         var rest = bytes[...]
         while let row = try? RowView(taking: &rest) {
+            if let authorship = try? row.decoded().authorship {
+                precondition(Authorship(stored: authorship.stored).kind == authorship.kind)
+            }
             if let version = try? row.decoded(), version.modRevision != row.modRevision {
                 return false
             }

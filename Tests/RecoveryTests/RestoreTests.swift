@@ -5,6 +5,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StorageEngine
+import StoreAPI
 import Testing
 
 @testable import RecoveryTools
@@ -125,6 +126,7 @@ import Testing
         var id: String { source.id }
         var cluster: ClusterID? { source.cluster }
         var policy: Policy? { source.policy }
+        var settings: ClusterSettings? { source.settings }
         var keyspaces: [RestoredKeyspace] { source.keyspaces }
 
         func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream {

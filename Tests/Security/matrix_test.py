@@ -33,15 +33,18 @@ GROUPS = [
                    "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Reshard Keyspaces/Create "
                    "Keyspaces/CreateSplit Keyspaces/SetReplicas")),
     ({"operator", "recovery"}, "Keyspaces/Shards"),
-    (MONITORS, "Backup/Status Recovery/Status Capacity/Get Access/GetSigners"),
+    (MONITORS, "Backup/Status Recovery/Status Capacity/Get Access/GetSigners Settings/Get"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
-                   "Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy")),
+                   "Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy Settings/Restore")),
+    # It also needs permission on the whole keyspace.
+    (set(), "Reconcile/Replay"),
+    ({"recovery"}, "Reconcile/Revert Reconcile/ListHolds Reconcile/PlaceHolds Reconcile/ClearHolds"),
     ({"auditor"}, "Auth/UserGet Auth/UserList Auth/RoleGet Auth/RoleList Access/GetPolicy Access/ReadAudit Access/FindPatients"),
     (set(), ("KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
             "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
-            "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
+            "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Settings/Set Access/SetLimits Access/SetAuditing "
             "Access/SetRecordPolicy "
             "Access/SetTwoPersonRule Access/SetApprover Access/RotateSigners Transfer/Copy Transfer/Fence Transfer/Control Keyspaces/Delete")),
 ]

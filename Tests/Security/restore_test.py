@@ -458,12 +458,32 @@ def test_chosen_keyspaces_are_restored_only_into_an_empty_cluster(clusters):
             assert is_open(site, live)
             assert "notes" not in site.anonymous.ok("keyspace", "list", *endpoints(live)).stdout
     live.kill()
-    with check("an empty cluster gets the keyspace and the users, and its other keyspaces serve"):
+    with check("an empty cluster gets the keyspace and the users, and its other keyspaces serve once they are opened"):
         target = site.cluster()
         site.anonymous.ok(*restore, *new_root(target), *endpoints(target))
         assert users(target) == {"root": "password"} | dict.fromkeys(USERS, "locked")
         assert "good" in target.ctl("root").ok("get", "--keyspace", "notes", "a", *endpoints(target)).stdout
+        target.ctl("root").ok("snapshot", "open-empty", "--keyspace", "default", *endpoints(target))
         target.ctl("root").ok("put", "a", "new", *endpoints(target))
+
+
+def test_the_old_audit_log_is_named_and_opens_with_the_backups_keys(clusters):
+    site = Site(clusters, nodes=1)
+    site.start_source()
+    assert fhir(site.source, "PUT", "Patient/ada", {"resourceType": "Patient", "id": "ada"})[0] == 201
+    signer = site.team.json("backup", "enable", *site.at, "--repository", site.repository, *site.recipient, "--archive-interval", "1s")["signer"]
+    wait_archived(site.team, site.source)
+    search, notice = ["audit", "search", "--patient", "ada"], "restored from a backup"
+    processes.wait_until("the log's copy", lambda: "Patient/ada" in site.anonymous.run(*search, *site.archive).stdout, 60, 0.3)
+    for words in ([], ["--whole-log"]):
+        assert "Patient/ada" in site.anonymous.ok(*search, *site.archive, "--signer", signer, *words).stdout
+    assert notice not in site.root.ok(*search, *site.at).stderr
+    restored = site.offline(site.repository, *site.identity, "--latest")
+    for words in (search, [*search, "--csv"], ["audit", "search", "--actor", "thief"]):
+        said = restored.ctl("root").ok(*words, *endpoints(restored)).stderr
+        assert notice in said and "nothing matches" not in said, said
+    assert notice not in restored.ctl("root").ok(*search, "--since", now(), *endpoints(restored)).stderr
+    assert notice in str(fhir(restored, "GET", "AuditEvent/$log?patient=ada"))
 
 
 def test_a_copy_in_a_running_cluster_keeps_its_auditing(clusters):

@@ -120,6 +120,10 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package var keyspaces: [Keyspace]
     /// nil if authentication was off.
     package var policy: ArchivedPolicy.Summary?
+    /// `ClusterSettings.text`.
+    package var settings: String?
+    /// Of a segment: each sharded keyspace's split size, by `ShardMap.identity`. It changes without new shards.
+    package var splitBytes: [String: UInt64]?
     /// `SealedDetails` as an age file, in base64.
     package var sealed: String
 

@@ -44,6 +44,9 @@ package struct ManifestBuilder: Sendable {
     private var parts: [ManifestPart] = []
     /// Of a differential point.
     package var base: ChainManifest.Link?
+    /// As in `ChainManifest`.
+    package var settings = ""
+    package var splitBytes: [String: UInt64] = [:]
     private var users: (summary: ArchivedPolicy.Summary, encoded: Bytes?)?
 
     package init(
@@ -136,7 +139,9 @@ package struct ManifestBuilder: Sendable {
             kind: kind, origin: origin, base: base, clusterId: "\(cluster)", created: now,
             covered: covered ?? keyspaces.map(\.lastWrite).max() ?? now, keepUntil: keepUntil,
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,
-            policy: users?.summary, sealed: try sealed.sealed(to: policy.recipients))
+            policy: users?.summary, settings: settings.isEmpty ? nil : settings,
+            splitBytes: splitBytes.isEmpty ? nil : splitBytes,
+            sealed: try sealed.sealed(to: policy.recipients))
     }
 
     /// Packs that were uploaded stay until pruning removes them.

@@ -8,6 +8,7 @@ package struct ManifestPart: Sendable {
     package var keyspace: ChainManifest.Keyspace
     var details: SealedDetails.Keyspace
 
+    package var isClosed: Bool { details.metadata.isClosed }
     package var bytes: Int { keyspace.packs.reduce(0) { $0 + $1.bytes } }
 
     /// For a segment's part with all rows of a restored group. Their timestamps are older than the keyspace, so its first

@@ -12,6 +12,7 @@ struct ArchiveDestination {
         ArchiveLayout.manifestDigest, ArchiveLayout.partialPrefix + ArchiveLayout.manifestDigest,
         ArchiveLayout.partialPrefix + ArchiveLayout.manifest,
         ArchiveLayout.policy, ArchiveLayout.partialPrefix + ArchiveLayout.policy,
+        ArchiveLayout.settings, ArchiveLayout.partialPrefix + ArchiveLayout.settings,
     ]
 
     /// - Throws: `directoryNotEmpty`, `directoryInUse`, or a file system error.
@@ -37,7 +38,7 @@ struct ArchiveDestination {
             throw .directoryNotEmpty(path: path)
         }
         let strays =
-            names.filter { StrayFiles.isHarmless($0) && $0 != ArchiveLayout.policy }.map(
+            names.filter { StrayFiles.isHarmless($0) && !Self.temporaryNames.contains($0) }.map(
                 directory.path(of:))
             + packNames.filter(StrayFiles.isHarmless).map(packs.path(of:))
         warnings = strays.map { "\(printable($0)): not part of a recovery point; left as it is" }

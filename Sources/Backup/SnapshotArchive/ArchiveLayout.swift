@@ -3,6 +3,7 @@ enum ArchiveLayout {
     static let manifest = "manifest.json"
     static let manifestDigest = "manifest.sha256"
     static let policy = ".policy"
+    static let settings = ".settings"
     static let packs = "packs"
     static let packSuffix = ".pack"
     /// Starts the name of a file that is being written. Such a file is never read.

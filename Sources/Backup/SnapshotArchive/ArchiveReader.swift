@@ -9,6 +9,8 @@ package final class ArchiveReader {
     package let manifestDigest: SHA256Digest
     /// Users and roles; nil if authentication was off.
     package let policy: Bytes?
+    /// nil if all had their defaults.
+    package let settings: Bytes?
     private let directory: ArchiveDirectory
     private let packs: ArchiveDirectory
 
@@ -27,6 +29,7 @@ package final class ArchiveReader {
         manifest = try file.decoded(in: directory)
         manifestDigest = file.digest
         policy = try PolicyFile.read(namedBy: manifest, in: directory)
+        settings = try SettingsFile.read(namedBy: manifest, in: directory)
         // Without packs nothing is read from their directory, and a copy may have dropped it.
         packs =
             manifest.hasPacks ? try directory.open(subdirectory: ArchiveLayout.packs) : directory

@@ -36,6 +36,7 @@ private struct Verification {
     private let purpose: ArchiveVerifier.Purpose
     private var hasManifestFile = false
     private var hasPolicyFile = false
+    private var hasSettingsFile = false
 
     init(path: String, purpose: ArchiveVerifier.Purpose) {
         report = VerificationReport(directory: path)
@@ -52,6 +53,7 @@ private struct Verification {
         }
         checkManifest(in: directory, expectedManifest: expectedManifest)
         checkPolicy(in: directory)
+        checkSettings(in: directory)
         let packs: ArchiveDirectory
         let names: [String]
         do throws(ArchiveError) {
@@ -82,7 +84,11 @@ private struct Verification {
         let names = try directory.names()
         hasManifestFile = names.contains(ArchiveLayout.manifest)
         hasPolicyFile = names.contains(ArchiveLayout.policy)
-        for name in names where !known.contains(name) && name != ArchiveLayout.policy {
+        hasSettingsFile = names.contains(ArchiveLayout.settings)
+        for name in names
+        where !known.contains(name) && name != ArchiveLayout.policy
+            && name != ArchiveLayout.settings
+        {
             if !hasManifestFile, !StrayFiles.isHarmless(name),
                 let inner = try? directory.open(subdirectory: name).names(),
                 inner.contains(ArchiveLayout.manifest)
@@ -187,6 +193,20 @@ private struct Verification {
             report.add(
                 .missing, file: ArchiveLayout.policy,
                 "the users and roles are missing; copy the directory with its hidden files")
+        }
+    }
+
+    private mutating func checkSettings(in directory: ArchiveDirectory) {
+        guard let manifest = report.manifest else { return }
+        do throws(ArchiveError) {
+            if try SettingsFile.read(namedBy: manifest, in: directory) == nil, hasSettingsFile {
+                addUnexpected(ArchiveLayout.settings, name: ArchiveLayout.settings)
+            }
+        } catch {
+            guard error.isMissingFile else { return add(error, file: ArchiveLayout.settings) }
+            report.add(
+                .missing, file: ArchiveLayout.settings,
+                "the settings are missing; copy the directory with its hidden files")
         }
     }
 

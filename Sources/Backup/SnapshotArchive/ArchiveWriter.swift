@@ -184,7 +184,9 @@ package final class ArchiveWriter {
     ///
     /// - Parameter policy: users and roles, without their credentials.
     /// - Returns: the manifest's SHA-256, to be kept apart from the directory.
-    package func finish(policy: Bytes? = nil) throws(ArchiveError) -> SHA256Digest {
+    package func finish(policy: Bytes? = nil, settings: Bytes? = nil) throws(ArchiveError)
+        -> SHA256Digest
+    {
         guard case .betweenKeyspaces = state, let clusterID else {
             preconditionFailure("finish within a keyspace, before the first, or after the end")
         }
@@ -199,6 +201,10 @@ package final class ArchiveWriter {
                 reason: "was deleted while the recovery point was being created")
         }
         var productVersion = productVersion
+        if let settings {
+            productVersion = try SettingsFile.naming(settings, in: productVersion)
+            try directory.create(object: ArchiveLayout.settings, settings)
+        }
         if let policy {
             productVersion = try PolicyFile.naming(policy, in: productVersion)
             try directory.create(object: ArchiveLayout.policy, policy)

@@ -22,6 +22,8 @@ package enum SnapshotEvent: Sendable {
     case keyspaceEnd(rowCount: UInt64, digest: [UInt8])
     /// Users and roles. Precedes `end` if metadata was asked for and authentication is on.
     case policy([UInt8])
+    /// The cluster's settings as text, before `end`.
+    case settings(String)
     /// A created keyspace that a stale stream leaves out.
     case missing(keyspace: String)
     /// Nothing follows; a stream that ends without it was cut off.
@@ -148,7 +150,11 @@ extension SpineClient {
                 .confirmed(agreeing: Int(end.agreeing), voters: Int(end.voters)), try event(chunk),
             ]
         case .end(let end):
-            return end.missingKeyspaces.map(SnapshotEvent.missing)
+            let settings: [SnapshotEvent] =
+                end.settings.isEmpty
+                ? [] : [.settings(String(decoding: end.settings, as: UTF8.self))]
+            let known: [SnapshotEvent] = settings + end.missingKeyspaces.map(SnapshotEvent.missing)
+            return known
                 + (end.policy.isEmpty ? [] : [.policy([UInt8](end.policy))]) + [.end]
         default: return [try event(chunk)]
         }

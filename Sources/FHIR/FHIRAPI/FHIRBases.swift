@@ -20,6 +20,8 @@ package final class FHIRBases: FHIRBaseDirectory {
         /// The member's serving replica of a created keyspace. An ID is never used twice.
         var replica: @Sendable (KeyspaceID) -> ReplicaID?
         var connection: @Sendable (NodeID) -> RPCClient?
+        /// Whether a restore has left the keyspace out.
+        package var isLeftOut: @Sendable (KeyspaceID) -> Bool = { _ in false }
 
         package init(
             keyspaces: @escaping @Sendable () -> [KeyspaceID],
@@ -85,9 +87,20 @@ package final class FHIRBases: FHIRBaseDirectory {
         for ended in (served.withLock { $0.take() } ?? [:]).values { ended.work.cancel() }
     }
 
+    /// Gives every base new caches and background work, after a change of the settings.
+    package func restart() {
+        served.withLock { served in
+            for ended in (served ?? [:]).values { ended.work.cancel() }
+            served?.removeAll()
+        }
+    }
+
     package func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation {
         guard let keyspace = KeyspaceID(name: name), keyspace.isFHIR else { return .unknown }
         let found = await locate(keyspace, confirming: confirming)
+        if case .unknown = found, member.isLeftOut(keyspace) {
+            return .unavailable(reason: "the base \(name) was not restored")
+        }
         // Partitions are read without `SecuredStore`, which makes this check for a plain base.
         if case .here(let base) = found, base.partitioned != nil, await !access.hasConfirmedPolicy()
         {

@@ -9,7 +9,7 @@ import StoreAPI
 /// Publishes this member's FHIR origins in keyspace `system`, and follows those of the others, so that a reference by
 /// any member's URL is known to be local (docs/formats/system-records.md).
 package struct OriginDirectory: Sendable {
-    private static let prefix = Bytes("fhir-origins/".utf8)
+    private static let prefix = ClusterSettings.originsPrefix
     private static let interval: Duration = .milliseconds(200)
 
     private let store: any Store

@@ -5,6 +5,7 @@ import FHIRTerminology
 import FHIRValidation
 import JSON
 import RecordModel
+import WireProtocol
 
 /// Why a request is not answered as asked: an HTTP status and what its OperationOutcome says.
 /// Diagnostics name ids, parameters and places. Those of validation also quote the resource, so they are never logged.
@@ -14,6 +15,7 @@ package struct FHIRFailure: Error, Sendable {
         case invalid, structure, required, value, processing, duplicate, deleted, conflict
         case exception, timeout, throttled, transient, incomplete, login, forbidden
         case noStore = "no-store"
+        case lockError = "lock-error"
         case notSupported = "not-supported"
         case notFound = "not-found"
         case multipleMatches = "multiple-matches"
@@ -75,6 +77,11 @@ package struct FHIRFailure: Error, Sendable {
                 413, .tooLong,
                 "The write is too large: it has \(bytes) bytes, and the limit is \(limit). Send fewer or smaller resources"
             )
+        case .refused(.restoring(RestoreProgress.notRestoredID)):
+            self.init(
+                503, .transient,
+                "The base is unavailable, because it was not restored. An operator must restore it first",
+                retryAfterSeconds: 60)
         case .refused(.restoring):
             self.init(
                 503, .transient,

@@ -40,6 +40,7 @@ package struct FHIRServerSettings: Sendable {
     package var isStrictByDefault = false
     /// Shared by all bases of a process.
     package let metrics: FHIRMetrics
+    package let updates = SettingsUpdates()
 
     package init(
         host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,

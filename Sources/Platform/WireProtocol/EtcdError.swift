@@ -199,6 +199,10 @@ package struct EtcdError: Error, Hashable, Sendable {
         case .leaseTooLong: self = .leaseTTLTooLarge
         // Only leaders decide, and none of them is a client.
         case .leaseDecisionStale: self = .leaseNotFound
+        case .restoring(RestoreProgress.notRestoredID):
+            self = .precondition(
+                "this keyspace or shard was not restored, and does not serve; run spinectl "
+                    + "snapshot restore with --keyspace, or spinectl snapshot open-empty")
         case .restoring(let restoreID):
             self = .precondition(
                 "keyspace is being restored (\(restoreID)) and does not serve until that is done; "

@@ -118,6 +118,12 @@ package enum MethodPath {
         package static let override = "/spine.v1.Zones/Override"
     }
 
+    package enum Settings {
+        package static let get = "/spine.v1.Settings/Get"
+        package static let set = "/spine.v1.Settings/Set"
+        package static let restore = "/spine.v1.Settings/Restore"
+    }
+
     package enum Upgrade {
         package static let status = "/spine.v1.Upgrade/Status"
         package static let hold = "/spine.v1.Upgrade/Hold"
@@ -188,6 +194,14 @@ package enum MethodPath {
         package static let sign = "/spine.v1.Backup/Sign"
         package static let release = "/spine.v1.Backup/Release"
         package static let reinstate = "/spine.v1.Backup/Reinstate"
+    }
+
+    package enum Reconcile {
+        package static let revert = "/spine.v1.Reconcile/Revert"
+        package static let listHolds = "/spine.v1.Reconcile/ListHolds"
+        package static let placeHolds = "/spine.v1.Reconcile/PlaceHolds"
+        package static let clearHolds = "/spine.v1.Reconcile/ClearHolds"
+        package static let replay = "/spine.v1.Reconcile/Replay"
     }
 
     package enum Recovery {

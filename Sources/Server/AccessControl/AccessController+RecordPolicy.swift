@@ -1,4 +1,5 @@
 import AccessModel
+import Logging
 import Primitives
 import RecordModel
 import StoreAPI
@@ -11,7 +12,9 @@ extension AccessController {
     /// outlast the client's deadline.
     private static let levelWaitMax: Duration = .seconds(2)
 
-    private func reachesLevelFour(_ context: RequestContext) async -> Bool {
+    private static let summaryKeys = KeySet([.prefix(Bytes("DocumentReference/scr-".utf8))])
+
+    package func reachesLevelFour(_ context: RequestContext) async -> Bool {
         await withTaskGroup { [store] group in
             group.addTask { _ = await store.awaitLevel(.four, context) }
             group.addTask { try? await Task.sleep(for: Self.levelWaitMax) }
@@ -22,7 +25,9 @@ extension AccessController {
     }
 
     /// An older member would not enforce the policy.
-    func requireLevelFour(for subject: String, _ context: RequestContext) async throws(EtcdError) {
+    package func requireLevelFour(for subject: String, _ context: RequestContext)
+        async throws(EtcdError)
+    {
         guard await reachesLevelFour(context) else {
             throw .precondition("\(subject) needs cluster level 4 (spinectl upgrade status)")
         }
@@ -30,7 +35,13 @@ extension AccessController {
 
     /// The changes that precede turning authentication on or off.
     func settlingRecordPolicy(_ context: RequestContext) async -> [PolicyChange] {
-        await reachesLevelFour(context) ? [.settleRecordPolicy] : []
+        if await reachesLevelFour(context) { return [.settleRecordPolicy] }
+        if !policy.isEnabled {
+            logger.warning(
+                "the record policy stays off below cluster level 4; at that level, run spinectl auth record-policy on"
+            )
+        }
+        return []
     }
 
     /// Counts a permitted key-value request that goes round the record policy.
@@ -43,7 +54,27 @@ extension AccessController {
             unenforcedKeyRequests.add(1, ordering: .relaxed)
             return nil
         }
-        guard principal.privileges.isUnderRecordPolicy else { return nil }
+        return principal.privileges.isUnderRecordPolicy ? countOverride() : nil
+    }
+
+    /// The same for a read. A reader who needs no right still overrides opt-outs, if the read can return a summary.
+    ///
+    /// - Parameter returned: narrower than `ranges`, for a query.
+    func countBypass(
+        reading ranges: [KeyRange], returning returned: @autoclosure () -> [KeyRange]? = nil,
+        in keyspace: KeyspaceID, by principal: Principal
+    ) -> String? {
+        if let right = principal.privileges.recordRight(reading: ranges, in: keyspace) {
+            return countBypass(needing: right, by: principal)
+        }
+
+        guard keyspace.isFHIR, principal.privileges.isUnderRecordPolicy,
+            (returned() ?? ranges).contains(where: Self.summaryKeys.intersects)
+        else { return nil }
+        return countOverride()
+    }
+
+    private func countOverride() -> String {
         keyOverrides.add(1, ordering: .relaxed)
         return "\(AuditDetail.Field.overrides.rawValue)=key-value"
     }

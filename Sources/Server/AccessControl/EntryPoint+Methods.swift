@@ -180,6 +180,16 @@ extension EntryPoint {
             MethodPath.Zones.override,
             EntryPoint(operate, Spine_V1_OverrideZonesRequest.self, .queued).withoutQuorum
         ),
+        (MethodPath.Settings.get, EntryPoint(.duty(.monitor))),
+        // Another base takes a service's records out of the record policy.
+        (
+            MethodPath.Settings.set,
+            EntryPoint(administer, Spine_V1_SetSettingRequest.self, approved: true)
+        ),
+        (
+            MethodPath.Settings.restore,
+            EntryPoint(recover, Spine_V1_RestoreSettingsRequest.self) { $0.settings = Data() }
+        ),
         (MethodPath.Upgrade.hold, EntryPoint(operate, Spine_V1_UpgradeRequest.self)),
         (MethodPath.Upgrade.finalize, EntryPoint(operate, Spine_V1_UpgradeRequest.self)),
     ]
@@ -195,6 +205,15 @@ extension EntryPoint {
         (
             MethodPath.Backup.disable,
             EntryPoint(recover, Spine_V1_BackupRequest.self, approved: true)
+        ),
+        // Each transaction that it writes is audited.
+        (MethodPath.Reconcile.replay, EntryPoint(recover)),
+        (MethodPath.Reconcile.revert, EntryPoint(recover)),
+        (MethodPath.Reconcile.placeHolds, EntryPoint(recover)),
+        (MethodPath.Reconcile.clearHolds, EntryPoint(recover)),
+        (
+            MethodPath.Reconcile.listHolds,
+            EntryPoint(recover, Spine_V1_ListHoldsRequest.self, .queued) { $0.after = Data() }
         ),
         (MethodPath.Backup.release, EntryPoint(recover, Spine_V1_BackupRequest.self)),
         (

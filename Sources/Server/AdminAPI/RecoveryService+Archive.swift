@@ -230,6 +230,9 @@ extension Spine_V1_ArchivePosition {
     init(_ reader: RecordReader) {
         self.init()
         (revision, historyFloor) = (reader.revision.rawValue, reader.historyFloor.rawValue)
+        if reader.restoreProgress.isClosed {
+            (revision, historyFloor) = (Revision.initial.rawValue, 0)
+        }
         hasRestore_p = reader.restoreProgress.phase != .none
     }
 }

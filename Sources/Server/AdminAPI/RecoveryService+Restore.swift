@@ -85,7 +85,10 @@ extension RecoveryService {
                 switch command {
                 case .begin where live == nil: try await requireEmptyCluster(for: keyspace, call)
                 case .activate(let id, let clock, var metadata):
-                    guard let hold = try await live?.prepareActivation(of: id) else { break }
+                    try await live?.prepareActivation(of: id)
+                    guard let hold = try await ArchiveHold.atActivation(in: archive.store) else {
+                        break
+                    }
                     metadata.holds = [hold] + metadata.holds.prefix(RetentionHold.countMax - 1)
                     command = .activate(restoreID: id, clockMicroseconds: clock, metadata: metadata)
                 case .abort(let id):
@@ -114,6 +117,12 @@ extension RecoveryService {
     private func requireEmptyCluster(for begun: KeyspaceID, _ call: ServiceCall)
         async throws(EtcdError)
     {
+        // A closed keyspace has no service to lose, and may be filled long after the others have opened.
+        if case .success(true) = await store.value(
+            .linearizable, call.context(begun), { $0.restoreProgress.isClosed })
+        {
+            return
+        }
         var keyspaces = Self.keyspaces.map { keyspace in
             guard case .elsewhere(let holders) = store.location(of: keyspace) else {
                 return ArchiveGroup(id: keyspace, created: nil, holders: [])

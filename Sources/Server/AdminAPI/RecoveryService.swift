@@ -166,6 +166,7 @@ package struct RecoveryService: StoreService {
             }
         }
         if request.withMetadata, let policy = cut.policy { end.end.policy = Data(policy.encoded) }
+        if request.withMetadata { end.end.settings = Data(archive.settings().text.utf8) }
         guard send(end, to: writer) else { return }
         writer.finish()
     }
@@ -177,18 +178,34 @@ package struct RecoveryService: StoreService {
         to writer: RPCStreamWriter
     ) -> Bool {
         do {
+            let isClosed = request.withMetadata && reader.restoreProgress.isClosed
             var start = start(of: reader)
-            if request.withMetadata { start.metadata = Data(try reader.metadata().encoded) }
+            if request.withMetadata {
+                start.metadata = Data(try (isClosed ? .closed : reader.metadata()).encoded)
+            }
             start.coveredUs = covered?.microseconds ?? 0
             (start.replicas, start.incarnation) = (
                 UInt32(created?.replicas ?? 0), created?.incarnation ?? 0
             )
+            if isClosed { return streamClosed(start, to: writer) }
             return try stream(
                 try ConfirmedExport(reader, holds: holds, store, context), from: start, to: writer)
         } catch {
             finish(writer, after: error, of: reader)
             return false
         }
+    }
+
+    /// A group that waits for its restore has no rows yet, whatever it has loaded.
+    private func streamClosed(
+        _ loaded: Spine_V1_SnapshotChunk.KeyspaceStart, to writer: RPCStreamWriter
+    ) -> Bool {
+        var (start, end) = (loaded, Spine_V1_SnapshotChunk.KeyspaceEnd())
+        (start.revision, start.compactRevision, start.skippedRevisions) = (1, 0, [])
+        start.clearHistoryFloor()
+        (end.digest, end.agreeing, end.voters) = (Data(LogicalDigest().bytes), 1, 1)
+        return send(Spine_V1_SnapshotChunk.with { $0.keyspaceStart = start }, to: writer)
+            && send(Spine_V1_SnapshotChunk.with { $0.keyspaceEnd = end }, to: writer)
     }
 
     func finish(_ writer: RPCStreamWriter, after error: any Error, of reader: RecordReader) {

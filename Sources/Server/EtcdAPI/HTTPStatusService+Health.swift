@@ -3,6 +3,7 @@ import RPC
 import RecordModel
 import RecordStore
 import StoreAPI
+import WireProtocol
 
 /// What `/livez` and `/readyz` look at, with etcd's names (`server/etcdserver/api/etcdhttp/health.go`).
 /// `/readyz/linearizable_read` asks for one of them, `?exclude=` leaves one out.
@@ -160,7 +161,7 @@ extension HTTPStatusService {
             switch restore {
             case .failure(let error): return error
             case .success(let restore)
-            where restore.phase == .loading || restore.phase == .verified:
+            where restore.isClosed && restore.restoreID != RestoreProgress.notRestoredID:
                 return .refused(.restoring(restoreID: restore.restoreID))
             case .success: continue
             }

@@ -17,7 +17,9 @@ package struct KeyspaceRouter: Sendable {
     enum Scope {
         /// Any replica of the keyspace can serve it.
         case keyspace
-        /// The same if it names a keyspace. Otherwise it is about the cluster.
+        /// The same, but every member serves it for a partitioned FHIR base.
+        case base
+        /// As `keyspace` if it names one. Otherwise it is about the cluster.
         case named
         /// It is about this member's own replica.
         case replica
@@ -70,6 +72,7 @@ package struct KeyspaceRouter: Sendable {
         if services.contains(where: path.hasPrefix) || path.hasPrefix(MethodPath.trusted("/")) {
             return .keyspace
         }
+        if path.hasPrefix("/spine.v1.Reconcile/") { return .base }
         // It writes to the FHIR base that it names.
         if path == MethodPath.Backup.reinstate { return .keyspace }
         if path.hasPrefix("/spine.v1.Backup/") || path == MethodPath.Recovery.createSnapshot {
@@ -78,6 +81,7 @@ package struct KeyspaceRouter: Sendable {
         if path.hasPrefix("/spine.v1.Recovery/") { return .restore }
         switch path {
         case MethodPath.Maintenance.snapshot: return .keyspace
+        case MethodPath.Settings.restore: return .backup
         case MethodPath.Cluster.memberList: return .named
         case MethodPath.Maintenance.hash, MethodPath.Maintenance.hashKV,
             MethodPath.Maintenance.moveLeader:
@@ -160,7 +164,7 @@ package struct KeyspaceRouter: Sendable {
         }
         let keyspace: KeyspaceID? =
             switch scope {
-            case .keyspace, .replica: try? call.metadata.keyspace()
+            case .keyspace, .base, .replica: try? call.metadata.keyspace()
             case .status, .cluster:
                 (try? call.metadata.keyspace()).flatMap { $0.isPlaced ? $0 : nil }
             case .named: call.metadata.value(for: "spine-keyspace").flatMap(KeyspaceID.init(name:))
@@ -242,7 +246,8 @@ package struct KeyspaceRouter: Sendable {
         }
         switch scope {
         case .cluster: return .local
-        case .keyspace, .named:
+        case .base where keyspace.isFHIR: return .local
+        case .keyspace, .base, .named:
             return connections.map { .sharded(ShardedCall(call, map, store, $0)) }
                 ?? .refused(Self.notHere)
         case .replica, .status, .restore, .backup:
@@ -260,7 +265,8 @@ package struct KeyspaceRouter: Sendable {
     {
         switch (location, scope) {
         // The member that chose the shard has an older map.
-        case (.unknown, .keyspace) where keyspace.isShard: .refused(Self.notHere)
+        case (.unknown, .keyspace) where keyspace.isShard, (.unknown, .base) where keyspace.isShard:
+            .refused(Self.notHere)
         case (.unknown, _): .refused(.unknownKeyspace(keyspace.name))
         case (.here, _), (.elsewhere, .cluster): .local
         case (.elsewhere, .replica), (.elsewhere, .status):

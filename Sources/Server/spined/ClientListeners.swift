@@ -1,6 +1,7 @@
 import AccessControl
 import AdminAPI
 import EtcdAPI
+import FHIRAPI
 import FHIRDatabase
 import FHIRServer
 import Logging
@@ -33,13 +34,15 @@ struct ClientListeners {
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
         security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
         recorder: TrafficRecorder, readiness: Readiness, monitor: RequestMonitor?,
+        fhir: FHIRServerSettings, follower: SettingsFollower,
         eventLoops: MultiThreadedEventLoopGroup,
         logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
-        let archive = ArchiveClient(store: direct) {
+        var archive = ArchiveClient(store: direct) {
             node.forwarding.client(of: $0, isLasting: false)
         }
+        archive.settings = { follower.forBackup }
         let recovery = RecoveryService(store: store, archive: archive, logger: logger)
         // Its callers are members, each of which has its own limit.
         let exports = RecoveryService(store: direct, streamsMax: .max, logger: logger)
@@ -68,8 +71,12 @@ struct ClientListeners {
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
             capacity.methods,
+            SettingsService(access: access, follower: follower, archive: archive).methods,
             BackupService(store: store, scheduler: scheduler).methods,
             RevertService(store: store, patients: RecordPatients.ids).methods,
+            ReconcileService(store: direct, access: access, settings: fhir) {
+                FHIRListeners.forwarded.bases
+            }.methods,
             keyspaces.methods, shards.methods,
             TransferService(store: store).methods,
         ]

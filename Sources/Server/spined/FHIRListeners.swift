@@ -1,4 +1,5 @@
 import AccessControl
+import AdminAPI
 import BearerTokens
 import FHIRAPI
 import FHIRDatabase
@@ -22,17 +23,21 @@ struct FHIRListeners {
     /// - Parameter store: without access control, for the background work.
     static func start(
         node: Node, store: any Store, access: AccessController, verifier: BearerVerifier?,
-        urls: [HostPort], settings given: FHIRServerSettings,
+        urls: [HostPort], settings given: FHIRServerSettings, follower: SettingsFollower,
+        update: @escaping @Sendable (ClusterSettings) -> SettingsUpdates.Update,
         security: ServerSecurity?, logger: Logger
     ) async throws -> FHIRListeners {
+        var member = FHIRBases.Member(
+            keyspaces: { node.createdKeyspaces }, replica: { node.servingReplica(of: $0) },
+            connection: { node.forwarding.client(of: $0, isLasting: false) })
+        member.isLeftOut = { follower.notRestored.contains($0) }
         let bases = FHIRBases(
-            store: store, access: access, verifier: verifier,
-            member: FHIRBases.Member(
-                keyspaces: { node.createdKeyspaces }, replica: { node.servingReplica(of: $0) },
-                connection: { node.forwarding.client(of: $0, isLasting: false) }),
+            store: store, access: access, verifier: verifier, member: member,
             work: try work(given, store, logger: logger))
         node.addMetrics { given.metrics.text(indexes: bases.caches) + (verifier?.metrics() ?? "") }
-        access.auditReplicas.findPatients { try await bases.patients(in: $0, matching: $1, given) }
+        access.auditReplicas.findPatients {
+            try await bases.patients(in: $0, matching: $1, given.current)
+        }
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
         common.bases = bases
@@ -64,8 +69,12 @@ struct FHIRListeners {
             background: Task {
                 async let publishing: Void = directory.run()
                 async let reloading: Void? = verifier?.keepKeysCurrent()
+                async let following: Void = follower.run { used in
+                    given.updates.publish(update(used))
+                    bases.restart()
+                }
                 await bases.run()
-                _ = await (publishing, reloading)
+                _ = await (publishing, reloading, following)
             })
     }
 
@@ -100,7 +109,7 @@ struct FHIRListeners {
             if base.name != FHIRBase.builtInName {
                 logger[metadataKey: "keyspace"] = "\(name)"
             }
-            let settings = common.of(base)
+            let settings = common.current.of(base)
             let indexer = FHIRIndexer(records: records, settings: settings.database, logger: logger)
             async let indexing: Void = indexer.run()
             async let publishing: Void = { [logger] in

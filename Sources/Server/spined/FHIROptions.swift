@@ -8,6 +8,7 @@ import NHSAPI
 import NodeRuntime
 import ProductVersion
 import RecordModel
+import StoreAPI
 
 /// The flags of the FHIR layer (docs/fhir.md). Give every member the same ones.
 struct FHIROptions: ParsableArguments {
@@ -21,7 +22,7 @@ struct FHIROptions: ParsableArguments {
     @Option(
         help: "The URL that FHIR links start with. Overrides the Host and forwarding headers.",
         transform: { text in
-            if let url = BaseURL.checked(text) { return url }
+            if !text.isEmpty { return try FHIROptions.check(.baseURL, text) }
             throw ValidationError("expected http[s]://host[:port][/path]")
         })
     var fhirBaseUrl: String?
@@ -73,33 +74,39 @@ struct FHIROptions: ParsableArguments {
     )
     var fhirHandling = Handling.lenient
     @Option(
-        help: "The time zone of FHIR dates that have none, such as Europe/London. (default: UTC)",
-        transform: { text in
-            if let zone = LocalZone(named: text) { return zone }
-            throw ValidationError(
-                "expected UTC or a name of the tz database, such as Europe/London")
-        })
-    var fhirTimeZone: LocalZone?
+        help:
+            "The time zone of FHIR dates that have none, such as Europe/London. (default: the cluster's setting, or UTC)",
+        transform: { try FHIROptions.check(.timeZone, $0) })
+    var fhirTimeZone: String?
     @Option(
-        help: "The FHIR base that holds the patients of PDS. It cannot be partitioned.",
+        help:
+            "The FHIR base that holds the patients of PDS. It cannot be partitioned. (default: the cluster's setting, or fhir)",
         transform: FHIROptions.baseName)
-    var pdsBase: String = FHIRBase.builtInName
+    var pdsBase: String?
     @Option(
-        help: "The FHIR base that holds the pointers of the NRL.", transform: FHIROptions.baseName)
-    var nrlBase: String = FHIRBase.builtInName
+        help:
+            "The FHIR base that holds the pointers of the NRL. (default: the cluster's setting, or fhir)",
+        transform: FHIROptions.baseName)
+    var nrlBase: String?
     @Option(
-        help: "The FHIR base that holds the prescriptions of EPS.", transform: FHIROptions.baseName)
-    var epsBase: String = FHIRBase.builtInName
+        help:
+            "The FHIR base that holds the prescriptions of EPS. (default: the cluster's setting, or fhir)",
+        transform: FHIROptions.baseName)
+    var epsBase: String?
     @Option(
-        help: "The FHIR base that holds the Summary Care Records.", transform: FHIROptions.baseName)
-    var scrBase: String = FHIRBase.builtInName
+        help:
+            "The FHIR base that holds the Summary Care Records. (default: the cluster's setting, or fhir)",
+        transform: FHIROptions.baseName)
+    var scrBase: String?
+    @Option(
+        help: ArgumentHelp(
+            "How long after a restore EPS releases older prescriptions with a warning, and accepts notifications and claims whose release was lost.",
+            valueName: "hours"))
+    var epsRecoveryWindow = UInt16(NHSFacades().epsRecoveryHours)
     @OptionGroup var tokens: FHIRTokenOptions
 
     private static func baseName(_ text: String) throws -> String {
-        guard KeyspaceID(name: text)?.isFHIR == true else {
-            throw ValidationError("expected fhir or fhir-NAME")
-        }
-        return text
+        try check(.pdsBase, text)
     }
 
     /// Blocks: reads the files. nil without an issuer.
@@ -112,19 +119,12 @@ struct FHIROptions: ParsableArguments {
         }
     }
 
+    /// Without the settings that the cluster stores.
     var settings: FHIRServerSettings {
         var settings = FHIRServerSettings(softwareVersion: ProductVersion.number)
-        settings.baseURL = fhirBaseUrl
-        var facades = NHSFacades()
-        facades.pdsBase = pdsBase
-        facades.nrlBase = nrlBase
-        facades.epsBase = epsBase
-        facades.scrBase = scrBase
-        settings.facades = facades.all()
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.proxies = fhirTrustedProxies ?? TrustedProxies()
         settings.validation = fhirValidation
-        settings.zone = fhirTimeZone ?? .utc
         settings.subscriptions.hosts = fhirSubscriptionHosts ?? []
         settings.subscriptions.trustedCAFile = fhirSubscriptionTrustedCaFile
         settings.subscriptions.countPerCallerMax = fhirSubscriptionsPerCaller

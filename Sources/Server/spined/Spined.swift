@@ -17,6 +17,7 @@ import ProductVersion
 import RPC
 import RecordModel
 import ResourceLimits
+import StoreAPI
 import Telemetry
 import TransportSecurity
 
@@ -284,9 +285,16 @@ struct Spined: AsyncParsableCommand {
             readiness: readiness, eventLoops: eventLoops, logger: logger)
         await manager.catchingUp(isJoining: isJoining) { await node.caughtUp() }
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
+        let follower = await SettingsFollower(
+            store: store, flags: fhirOptions.flags(isEncrypted: configuration.encryption != nil),
+            logger: logger, check: FHIROptions.check)
+        node.addMetrics { follower.metrics() }
+        let update: @Sendable (ClusterSettings) -> SettingsUpdates.Update = {
+            [fhirOptions, origins] used in
+            fhirOptions.update(to: used) { origins.policy(node, access: access, fhirBaseURL: $0) }
+        }
         var fhirSettings = fhirOptions.settings
-        fhirSettings.origins = origins.policy(
-            node, access: access, fhirBaseURL: fhirSettings.baseURL)
+        update(follower.used)(&fhirSettings)
         fhirSettings.memory = node.configuration.processLimits.memory
         fhirSettings.monitor = monitor
         fhirSettings.isShuttingDown = { readiness.isShuttingDown }
@@ -299,11 +307,12 @@ struct Spined: AsyncParsableCommand {
             node: node, store: store, access: access, urls: configuration.clientListeners,
             security: clientPort, origins: fhirSettings.origins,
             console: console.settings(fhir: fhirSettings, verifier: verifier),
-            recorder: recorder, readiness: readiness, monitor: monitor, eventLoops: eventLoops,
+            recorder: recorder, readiness: readiness, monitor: monitor,
+            fhir: fhirSettings, follower: follower, eventLoops: eventLoops,
             logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,
-            settings: fhirSettings,
+            settings: fhirSettings, follower: follower, update: update,
             security: fhirPort, logger: logger)
         readiness.clientsAreServed { [servers = clients.servers] in
             for server in servers { server.announceShutdown() }

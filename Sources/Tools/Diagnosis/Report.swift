@@ -74,8 +74,12 @@ extension Examination {
         }
         switch check {
         case .quorum: checkQuorum()
-        case .keyspaces: checkKeyspaces()
-        case .members: checkMembers()
+        case .keyspaces:
+            checkKeyspaces()
+            checkNotRestored()
+        case .members:
+            checkMembers()
+            checkSettings()
         case .zones: checkZones()
         case .replicas: checkReplicas()
         case .lag: checkLag()

@@ -34,7 +34,7 @@ struct Spinectl: AsyncParsableCommand {
                 name: "Cluster",
                 subcommands: [
                     MemberCommand.self, MembersCommand.self, ZonesCommand.self,
-                    AutopilotCommand.self, UpgradeCommand.self,
+                    AutopilotCommand.self, UpgradeCommand.self, SettingsCommand.self,
                 ]),
             CommandGroup(
                 name: "Keyspace",
@@ -44,7 +44,10 @@ struct Spinectl: AsyncParsableCommand {
                 ]),
             CommandGroup(
                 name: "Backup and recovery",
-                subcommands: [BackupCommand.self, SnapshotCommand.self, DrillCommand.self]),
+                subcommands: [
+                    RecoverCommand.self, BackupCommand.self, SnapshotCommand.self,
+                    DrillCommand.self,
+                ]),
             CommandGroup(
                 name: "Security",
                 subcommands: [
@@ -60,6 +63,7 @@ struct Spinectl: AsyncParsableCommand {
 }
 
 @Sendable func complain(_ line: String) {
+    guard Subcommand.log?.add(line) ?? true else { return }
     FileHandle.standardError.write(Data("spinectl: \(line)\n".utf8))
 }
 

@@ -6,6 +6,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import SpineClient
+import StoreAPI
 import WireProtocol
 
 /// Copies a recovery point from a running cluster or a stopped node into a sink.
@@ -24,6 +25,7 @@ package struct PointCreator {
     package private(set) var keyspaces: [Keyspace] = []
     /// Without credentials; nil if authentication is off.
     package private(set) var policy: Policy?
+    package private(set) var settings = ClusterSettings()
 
     package init(sink: any PointSink, workspace: Workspace) {
         self.sink = sink
@@ -40,11 +42,12 @@ package struct PointCreator {
         var copied: [Keyspace] = []
         var head: KeyspaceHead?
         var users: Policy?
+        var stated = ClusterSettings()
         var agreement = (agreeing: 0, voters: 0)
         try await client.createSnapshot(request) { failure in
             workspace.warn("the stream failed; restarting it: \(failure)")
             try sink.restart()
-            (copied, head, users) = ([], nil, nil)
+            (copied, head, users, stated) = ([], nil, nil, ClusterSettings())
         } _: { event in
             if case .details(let metadata, let covered, let created) = event {
                 head?.created = created
@@ -58,6 +61,7 @@ package struct PointCreator {
                         "the server is of an earlier release: leases, retention and holds are not included"
                     )
                 }
+                if begun.metadata.isClosed { workspace.warn(Self.closed(begun.name)) }
                 try await sink.begin(begun)
                 copied.append(
                     Keyspace(name: begun.name, revision: begun.point.revision, newest: begun.newest)
@@ -95,13 +99,19 @@ package struct PointCreator {
                     voters: agreement.voters)
                 copied[copied.count - 1].digest = digest
             case .policy(let bytes): users = try Policy(archived: bytes, in: "the stream")
+            case .settings(let text): stated = try ClusterSettings(archived: text, in: "the stream")
             case .missing(let name):
+                stated.leaveOut([name])
                 workspace.warn(
                     "keyspace \(name) is not included, because no replica of it responded")
             case .details, .end: break
             }
         }
-        (keyspaces, policy) = (copied, users)
+        (keyspaces, policy, settings) = (copied, users, stated)
+    }
+
+    private static func closed(_ name: String) -> String {
+        "keyspace \(name) is included without records, because it has not been restored yet"
     }
 
     /// - Returns: the number of log entries that are included although the node did not know them to be committed.
@@ -113,6 +123,7 @@ package struct PointCreator {
             let node = try StoppedNode(path: path, scratch: scratch, encryption: encryption)
             defer { node.close() }
             try await copy(node)
+            if encryption != nil { settings.values[.encryption] = "on" }
             node.warnings.forEach(workspace.warn)
             return node.unconfirmedEntries
         }
@@ -133,8 +144,11 @@ package struct PointCreator {
         guard readers.count > 1 else {
             throw BackupProblem(.missing, "this storage member has no replica of any keyspace")
         }
+        settings = try ClusterSettings(reading: all[0])
+        let servesAny = readers.contains { $0.keyspace != .system && !$0.restoreProgress.isClosed }
         for name in ["default", "fhir"] + placements.map(\.name)
         where !readers.contains(where: { $0.keyspace.name == name }) {
+            settings.leaveOut([name])
             workspace.warn(
                 "keyspace \(name) is not included, because this member has no replica of it")
         }
@@ -147,17 +161,25 @@ package struct PointCreator {
                 continue
             }
             let newest = UTCTime(microseconds: reader.newestTimestamp.microseconds)
-            var export = try reader.exportRows()
-            var metadata = try reader.metadata()
+            let isClosed = servesAny && reader.restoreProgress.isClosed
+            var metadata = try isClosed ? .closed : reader.metadata()
             metadata.shardMap = maps.first { $0.keyspace == reader.keyspace.whole }?.settled
             try await sink.begin(
                 KeyspaceHead(
-                    name: reader.keyspace.name, cluster: node.cluster, point: reader.restorePoint,
+                    name: reader.keyspace.name, cluster: node.cluster,
+                    point: isClosed
+                        ? .init(revision: .initial, compactRevision: .none) : reader.restorePoint,
                     newest: newest,
                     metadata: metadata,
                     created: served.first { $0.group == reader.keyspace.group }.map {
                         KeyspaceCreation(replicas: $0.replicasWanted, incarnation: $0.incarnation)
                     }))
+            if isClosed {
+                workspace.warn(Self.closed(reader.keyspace.name))
+                try await sink.end(rowCount: 0, digest: LogicalDigest(), agreeing: 0, voters: 0)
+                continue
+            }
+            var export = try reader.exportRows()
             while !export.isAtEnd {
                 let before = export.count
                 let rows = try export.nextRows(maxBytes: 1 << 20)

@@ -6,6 +6,7 @@ import OutgoingHTTP
 import Primitives
 import RecordModel
 import SnapshotArchive
+import StoreAPI
 
 /// What the source of a recovery point states before a keyspace's rows.
 package struct KeyspaceHead: Sendable {
@@ -28,7 +29,7 @@ package protocol PointSink: AnyObject {
     func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) async throws
     /// - Parameter policy: without credentials; nil if authentication is off.
     /// - Returns: the manifest's SHA-256.
-    func finish(policy: Policy?) async throws -> String
+    func finish(policy: Policy?, settings: ClusterSettings) async throws -> String
 }
 
 /// A clear-text directory of format version 1. It is made when the first rows arrive, so that an unreachable cluster
@@ -73,8 +74,12 @@ package final class DirectorySink: PointSink {
         try opened().endKeyspace(rowCount: rowCount, digest: digest)
     }
 
-    package func finish(policy: Policy?) throws -> String {
-        "\(try opened().finish(policy: policy?.encoded))"
+    package func finish(policy: Policy?, settings: ClusterSettings) throws -> String {
+        // A point of a cluster with the defaults needs no further hidden file.
+        let text: Bytes? =
+            settings.chosen.isEmpty && settings.notRestored.isEmpty
+            ? nil : Bytes(settings.text.utf8)
+        return "\(try opened().finish(policy: policy?.encoded, settings: text))"
     }
 }
 
@@ -134,13 +139,14 @@ package final class RepositorySink: PointSink {
             rowCount: rowCount, digest: digest, agreeing: agreeing, voters: voters)
     }
 
-    package func finish(policy users: Policy?) async throws -> String {
+    package func finish(policy users: Policy?, settings: ClusterSettings) async throws -> String {
         guard case (var chain, var builder, let head)? = open else {
             preconditionFailure("a point without a keyspace")
         }
         if let users {
             builder.add(ArchivedPolicy(revision: users.revision, encoded: users.encoded))
         }
+        builder.settings = settings.text
         let draft = try builder.finish(
             cluster: head.cluster, covered: origin.isCurrent ? head.covered : nil, now: .now)
         let appended = try await chain.append(

@@ -6,6 +6,7 @@ import ObjectStorage
 import Primitives
 import RecordModel
 import SpineClient
+import StoreAPI
 
 /// Restores a repository into a disposable node, checks the result, and reports on it. A failed check does not end the
 /// drill, unless later ones depend on it.
@@ -115,12 +116,13 @@ package final class Drill {
             "The offline identity opens the backups, which are sealed with age.")
         try await workspace.withDirectory { directory in
             let root = try Administrator(password: Hex.encode(try Crypto.randomBytes(32)))
+            let key = try EphemeralKey()
             if settings.first == nil {
                 try await OfflineRestore(source, administrator: root, workspace: workspace).run(
-                    into: ["\(directory)/data"])
+                    into: ["\(directory)/data"], encryption: try key.settings())
             }
             let node = try DisposableNode(
-                program: settings.server, dataDirectory: "\(directory)/data",
+                program: settings.server, dataDirectory: "\(directory)/data", key: key,
                 log: "\(directory)/log", credentials: root.credentials)
             defer { node.stop() }
             var opened: ContinuousClock.Instant?
@@ -191,6 +193,8 @@ private final class HeldSource: RestoreSource {
 
     var id: String { source.id }
     var cluster: ClusterID? { source.cluster }
+    /// A base URL would make the disposable node link to the production cluster.
+    var settings: ClusterSettings? { nil }
 
     /// Without the limits, which would throttle the checks.
     var policy: Policy? {

@@ -3,6 +3,7 @@ import BackupRepository
 import Cryptography
 import Primitives
 import RecordModel
+import StoreAPI
 
 /// A recovery point merged with the archived changes up to a target.
 ///
@@ -43,6 +44,7 @@ package final class ChainSource: RestoreSource {
     package private(set) var id: String
     package let cluster: ClusterID?
     package let policy: Policy?
+    package let settings: ClusterSettings?
     package private(set) var keyspaces: [RestoredKeyspace] = []
 
     /// What the manifests state of each of `keyspaces`.
@@ -74,13 +76,20 @@ package final class ChainSource: RestoreSource {
         }
         let point = try await Opened(plan.point, chain, identities)
         policy = try await plan.policy(in: chain, identities: identities)
+        let last = plan.division.last
+        let stating =
+            last.sequence == plan.point.sequence
+            ? point.manifest : try await chain.manifest(of: last)
+        var settings = try plan.settings(of: stating, in: chain)
+        settings.leaveOut(all.filter { unwanted.contains($0.identity) }.map(\.name))
+        self.settings = settings
         id = try selection?.restoreID(of: plan.point.sha256) ?? plan.point.sha256
         cluster = ClusterID(plan.point.cluster)
         func makeGroup(_ part: Chain.Part) throws -> GroupHistory {
             try GroupHistory(part, in: chain, identities: identities, scratch: workspace.scratch)
         }
         var base: Opened?
-        if let entry = chain.base(of: plan.point) {
+        if let entry = plan.fullPoint {
             base = try await Opened(entry, chain, identities)
         }
         var families: [Family] = []
@@ -124,6 +133,12 @@ package final class ChainSource: RestoreSource {
             done += 1
             workspace.progress("reading the archive's segments", done, of: wanted.count)
         }
+        if !plan.keepsErased {
+            try await plan.expungeWarnings(in: chain, identities: identities) {
+                names.contains(String($0.name.prefix { $0 != "." }))
+                    && !unwanted.contains($0.identity)
+            }.forEach(workspace.warn)
+        }
         let found = Dictionary(families.flatMap(\.groups).map { ($0.identity, $0) }) { $1 }
         for (index, part) in parts.enumerated() {
             guard let group = found[part.identity] else {
@@ -132,6 +147,11 @@ package final class ChainSource: RestoreSource {
             workspace.progress("counting the versions of the keyspaces", index, of: parts.count)
             try await group.finish(counts: !plan.keepsErased)
             group.keyspace.replicas = try plan.replicas(of: part)
+            if let bytes = stating.splitBytes?[part.family],
+                bytes == 0 || bytes >= ShardMap.splitBytesMin
+            {
+                group.keyspace.metadata.shardMap?.splitBytes = bytes
+            }
             groups.append(group)
             keyspaces.append(group.keyspace)
         }

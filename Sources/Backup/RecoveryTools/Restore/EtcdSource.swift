@@ -5,6 +5,7 @@ import Cryptography
 import Foundation
 import Primitives
 import RecordModel
+import StoreAPI
 import SwiftProtobuf
 import WireProtocol
 
@@ -14,6 +15,7 @@ package final class EtcdSource: RestoreSource {
     package let id: String
     package let cluster: ClusterID? = nil
     package let policy: Policy? = nil
+    package let settings: ClusterSettings? = nil
     package let keyspaces: [RestoredKeyspace]
 
     /// Reads the whole file.

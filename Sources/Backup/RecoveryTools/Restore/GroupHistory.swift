@@ -193,6 +193,8 @@ final class GroupHistory {
     ///
     /// - Parameter counts: false if neither is needed.
     func finish(counts: Bool) async throws {
+        // The group has opened since its last metadata.
+        if keyspace.isClosed, keyspace.point.revision > .initial { keyspace.metadata.holds = [] }
         let known = Set(keyspace.metadata.leases.map(\.id))
         let added = Dictionary(leased.values.map { ($0.id, $0) }) {
             $0.seconds > $1.seconds ? $0 : $1

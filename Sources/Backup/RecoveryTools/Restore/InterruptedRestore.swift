@@ -16,11 +16,18 @@ package struct InterruptedRestore {
         /// It was created for a restore into the running cluster, and an abort deletes it.
         package var isProvisional: Bool
         package var state: RestoreState
+        /// Of its keyspace.
+        var incarnation: UInt64
+
+        /// A restore has left it out, and keeps it closed.
+        var isLeftOut: Bool { state.restoreID == RestoreProgress.notRestoredID }
     }
+
+    private static let emptyID = "opened empty"
 
     private let client: SpineClient
     /// The built-in keyspaces first.
-    private let parts: [Part]
+    let parts: [Part]
 
     package init(in client: SpineClient, only: KeyspaceID? = nil) async throws {
         self.client = client
@@ -38,13 +45,47 @@ package struct InterruptedRestore {
                     Part(
                         name: part.name, keyspace: keyspace.name, isBuiltIn: keyspace.builtIn,
                         isProvisional: keyspace.restoring,
-                        state: try await client.restoreState(keyspace: part.name)))
+                        state: try await client.restoreState(keyspace: part.name),
+                        incarnation: keyspace.incarnation))
             }
         }
         self.parts = parts.filter(\.isBuiltIn) + parts.filter { !$0.isBuiltIn }
     }
 
-    package var unfinished: [Part] { parts.filter(\.state.isUnfinished) }
+    package var unfinished: [Part] { parts.filter { $0.state.isUnfinished && !$0.isLeftOut } }
+
+    /// Whether a keyspace serves restored data.
+    func serves(otherThan restoreID: String? = nil) -> Bool {
+        parts.contains { $0.state.progress.phase == .active && $0.state.restoreID != restoreID }
+    }
+
+    /// Opens the parts of a keyspace that were left out. It is a restore of nothing, so that the source's revisions are not used again.
+    ///
+    /// - Returns: their names.
+    package func openEmpty(_ keyspace: String) async throws -> [String] {
+        let own = parts.filter { $0.keyspace == keyspace }
+        let closed = own.filter {
+            $0.isLeftOut || $0.state.isUnfinished && $0.state.restoreID == Self.emptyID
+        }.map(\.name)
+        guard !closed.isEmpty else {
+            throw SpineError(
+                code: .refused,
+                message: own.isEmpty
+                    ? "keyspace \(keyspace) does not exist; `spinectl keyspace create` opens it empty"
+                    : "keyspace \(keyspace) serves, or is in the middle of a restore; nothing was done"
+            )
+        }
+        for name in closed {
+            _ = try await client.beginRestore(
+                keyspace: name, restoreID: Self.emptyID, revision: 1, compactRevision: 0,
+                keepsOtherRestore: false)
+            _ = try await client.finishRestore(
+                keyspace: name, restoreID: Self.emptyID, rowCount: 0, digest: LogicalDigest().bytes)
+            _ = try await client.activateRestore(
+                keyspace: name, restoreID: Self.emptyID, metadata: KeyspaceMetadata())
+        }
+        return closed
+    }
 
     /// The cluster does not record whether the restore or an operator has created these.
     package var createdKeyspaces: [String] {
@@ -60,10 +101,14 @@ package struct InterruptedRestore {
                 + "`snapshot restore` again to finish; nothing was done")
     }
 
-    /// Empties and opens every unfinished part.
+    /// Empties and opens every unfinished part. One that a finished restore has left out stays closed.
     package func abort() async throws {
         try requireNoneServes(of: unfinished)
-        try await abort(unfinished)
+        guard serves() else { return try await abort(parts.filter(\.state.isUnfinished)) }
+        let listed = try await client.clusterSettings().notRestored
+        let kept = unfinished.filter { !$0.isProvisional && listed.contains($0.name) }.map(\.name)
+        for name in kept { try await client.leaveUnrestored(name) }
+        try await abort(unfinished.filter { !kept.contains($0.name) })
     }
 
     /// The built-in keyspaces open last, so that an interrupted abort does not look like an empty cluster.

@@ -3,6 +3,7 @@ import BackupRepository
 import Cryptography
 import Primitives
 import RecordModel
+import StoreAPI
 
 /// Keyspaces that an option of a restore names, each with all its shards.
 package struct KeyspaceSelection: Sendable {
@@ -67,6 +68,12 @@ package final class SelectedSource: RestoreSource {
     package let keyspaces: [RestoredKeyspace]
     package var cluster: ClusterID? { source.cluster }
     package var policy: Policy? { source.policy }
+    package var settings: ClusterSettings? {
+        var settings = source.settings
+        settings?.notRestored.formUnion(
+            Set(source.keyspaces.map(\.id)).subtracting(keyspaces.map(\.id)))
+        return settings
+    }
 
     package init(_ source: any RestoreSource, _ selection: KeyspaceSelection, workspace: Workspace)
         throws

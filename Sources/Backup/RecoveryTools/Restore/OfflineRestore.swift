@@ -6,6 +6,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StorageEngine
+import StoreAPI
 
 /// Restores into the data directories of nodes that have never run, by ingesting table files.
 ///
@@ -37,9 +38,16 @@ package struct OfflineRestore {
         guard administrator != nil || source.policy == nil else { throw Administrator.missing }
         let restored = try administrator?.policy(restoring: source.policy)
         let policy = restored?.encoded
+        let scope = try RestoreScope(source)
+        scope.announce(to: workspace)
+        if encryption == nil, scope.settings?.isEncrypted == true {
+            workspace.warn(
+                "\(ClusterSettings.clearTextWarning); to avoid that, restore into a new directory with --encryption-key-file"
+            )
+        }
         var created: [KeyspaceID: Int] = [:]
-        for keyspace in source.keyspaces { created[keyspace.id] = keyspace.replicas }
-        let maps = try source.shardMaps()
+        for keyspace in scope.keyspaces { created[keyspace.id] = keyspace.replicas }
+        let maps = scope.maps
         for map in maps {
             for shard in map.groups { created[shard] = map.replicas }
         }
@@ -47,7 +55,9 @@ package struct OfflineRestore {
         umask(0o077)
         let directories = try paths.map {
             try RestoredDirectory(
-                path: $0, restoreID: id, needsLevelFour: restored?.enforcesRecordPolicy == true,
+                path: $0, restoreID: id,
+                needsLevelFour: source.keyspaces.contains { $0.holds.count > 0 }
+                    || restored?.enforcesRecordPolicy == true,
                 encryption: encryption)
         }
         guard let first = directories.first else { return }
@@ -59,21 +69,21 @@ package struct OfflineRestore {
             let engine = try first.openEngine()
             do {
                 try await ParallelLoad(
-                    source, as: id, into: engine, of: first, batchBytes: batchBytes, workspace
+                    scope, as: id, into: engine, of: first, batchBytes: batchBytes, workspace
                 ).run()
             } catch {
                 try? engine.close()
                 throw error
             }
             try engine.close()
-            try first.complete(created: created, shardMaps: maps)
+            try first.complete(created: created, shardMaps: maps, settings: scope.settings)
         }
         for directory in directories.dropFirst() where !directory.isComplete {
             workspace.note("copying to \(directory.path)")
             try directory.copyKeys(from: first)
             try Self.copy(try first.statePath(), to: try directory.statePath())
             if let policy { try directory.setPolicy(policy) }
-            try directory.complete(created: created, shardMaps: maps)
+            try directory.complete(created: created, shardMaps: maps, settings: scope.settings)
         }
     }
 

@@ -11,15 +11,20 @@ package struct SharedRestore {
     let id: String
     package let groups: [String]
 
-    package init(_ plan: RestorePlan, only selection: KeyspaceSelection?) throws {
+    package init(_ plan: RestorePlan, only selection: KeyspaceSelection?, holds: LaterHolds? = nil)
+        throws
+    {
         groups = plan.keyspaces.filter { selection?.includes($0.keyspaceName) ?? true }.map(\.name)
             .sorted()
         let end = plan.cutTime.map { "\($0)" } ?? plan.segments.last?.sha256 ?? ""
         let revision = plan.cutRevision.map { "\($0.keyspace)=\($0.revision)" } ?? ""
+        let held: [String] = holds?.fingerprint.map { [$0] } ?? []
         id = Hex.encode(
             try Crypto.sha256(
-                (["members", plan.point.sha256, end, revision] + groups).joined(separator: "\n")
-                    .utf8))
+                (["members", plan.point.sha256, end, revision] + groups + held).joined(
+                    separator: "\n"
+                )
+                .utf8))
     }
 
     /// The groups that a member is to load.
@@ -31,17 +36,23 @@ package struct SharedRestore {
                 "--member: the cluster has no member \(member.debugDescription), only \(members.sorted().joined(separator: ", "))"
             )
         }
+        let leftOut = try await client.clusterSettings().notRestored
+        var begun: [String] = []
         for group in groups {
-            guard loaders[group] != nil,
-                try await client.restoreState(keyspace: group).restoreID == id
-            else { throw Self.notBegun }
+            if loaders[group] != nil, try await client.restoreState(keyspace: group).restoreID == id
+            {
+                begun.append(group)
+            } else if !leftOut.contains(where: { group == $0 || group.hasPrefix($0 + ".") }) {
+                throw Self.notBegun
+            }
         }
-        return Set(groups.filter { loaders[$0] == member })
+        guard !begun.isEmpty else { throw Self.notBegun }
+        return Set(begun.filter { loaders[$0] == member })
     }
 
     static let notBegun = BackupProblem(
         .refused,
-        "this restore has not begun; first run it with --by-members, and the same target and --keyspace, until it names the members; nothing was done"
+        "this restore has not begun; first run it with --by-members, and the same target, --keyspace, exclusions and --holds-until, until it names the members; nothing was done"
     )
 
     /// By group, one of the members with a replica of it. They get about the same number.
@@ -69,8 +80,8 @@ extension OnlineRestore {
         // The coordinating run turns authentication on before any row may be sent.
         guard try await checkAuthentication() || root == nil else { throw SharedRestore.notBegun }
         let meter = RestoreMeter(source.keyspaces, workspace: workspace)
-        let stages = Dictionary(grouping: source.keyspaces) {
-            first?.keyspaces.firstIndex(of: $0.id.whole) ?? .max
+        let stages = Dictionary(grouping: source.keyspaces.filter { !$0.isClosed }) {
+            firstKeyspaces.firstIndex(of: $0.id.whole) ?? .max
         }
         for (_, keyspaces) in stages.sorted(by: { $0.key < $1.key }) {
             var jobs: [(RestoredKeyspace, RestoreState?)] = []

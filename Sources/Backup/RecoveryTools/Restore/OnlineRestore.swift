@@ -4,6 +4,7 @@ import ObjectStorage
 import Primitives
 import RecordModel
 import SpineClient
+import StoreAPI
 import Transfers
 import WireProtocol
 
@@ -18,7 +19,8 @@ package final class OnlineRestore {
     private static let howToContinue =
         "the restore is not finished: run this command again, or `spinectl snapshot abort`"
 
-    let source: any RestoreSource
+    /// `run` narrows it to the groups that it fills.
+    private(set) var source: any RestoreSource
     private let name: String
     var client: SpineClient
     let root: (administrator: Administrator, client: SpineClient)?
@@ -29,10 +31,26 @@ package final class OnlineRestore {
     private var absent: Set<KeyspaceID> = []
     private var shardMaps: [ShardMap] = []
     private let shared: SharedRestore?
+    /// A restore that is complete already is no error.
+    package var acceptsFinished = false
     /// When the first of the `first` keyspaces opened.
     package private(set) var firstService: ContinuousClock.Instant?
     var id: String { shared?.id ?? source.id }
-    private var renamed: RenamedSource? { source as? RenamedSource }
+    private let renamed: RenamedSource?
+    /// It fills groups that an earlier restore has left out, in a cluster that is in use.
+    private var isLate = false
+    /// The groups to close and the settings to store, before the first row.
+    private var setup: (closed: [KeyspaceID], settings: ClusterSettings?) = ([], nil)
+
+    /// The `first` keyspaces. A service's base follows that of PDS, without which it cannot serve.
+    var firstKeyspaces: [KeyspaceID] {
+        var ordered: [KeyspaceID] = []
+        for keyspace in first?.keyspaces ?? [] {
+            for next in [source.settings?.registry(neededBy: [keyspace]) ?? keyspace, keyspace]
+            where !ordered.contains(next) { ordered.append(next) }
+        }
+        return ordered
+    }
 
     /// - Parameter name: of the source, for messages.
     /// - Parameter root: the new administrator, and an unused client with those credentials.
@@ -44,6 +62,7 @@ package final class OnlineRestore {
         first: KeyspaceSelection? = nil, shared: SharedRestore? = nil, workspace: Workspace
     ) {
         self.source = source
+        renamed = source as? RenamedSource
         self.name = name
         self.client = client
         self.root = root
@@ -54,11 +73,36 @@ package final class OnlineRestore {
     }
 
     /// - Parameter timeout: for the cluster to reach level 2, and to delete a discarded keyspace.
-    /// - Returns: the state of each keyspace of the source.
+    /// - Returns: the state of each keyspace of the source; `none` for one that was not restored.
     package func run(timeout: Duration) async throws -> [RestoreState] {
         try first?.check(among: source.keyspaces.map(\.id.name))
         let isSecured = try await checkAuthentication()
-        shardMaps = try source.shardMaps()
+        let all = source.keyspaces.map(\.id)
+        let cluster = source.cluster == nil ? nil : try await InterruptedRestore(in: client)
+        let late = try await lateGroups(in: cluster)
+        let scope = try RestoreScope(source, only: late)
+        (source, shardMaps, isLate) = (scope, scope.maps, late != nil)
+        if let cluster, cluster.serves() {
+            setup.closed = scope.closed.filter { group in
+                !cluster.parts.contains { $0.keyspace == group.whole.name && !$0.isProvisional }
+            }
+        } else {
+            setup = (scope.closed, scope.settings)
+            scope.announce(to: workspace)
+        }
+        if let settings = isLate ? scope.settings : renamed?.originalSettings {
+            try await compare(settings)
+        }
+        let states = try await fill(
+            isSecured: isSecured, isInUse: cluster?.serves() == true, timeout: timeout)
+        return all.map { id in
+            scope.keyspaces.firstIndex { $0.id == id }.map { states[$0] } ?? RestoreState.none
+        }
+    }
+
+    private func fill(isSecured: Bool, isInUse: Bool, timeout: Duration) async throws
+        -> [RestoreState]
+    {
         if let renamed {
             if renamed.wasUnderRecordPolicy, try await !client.enforcesRecordPolicy() {
                 workspace.warn(
@@ -69,12 +113,12 @@ package final class OnlineRestore {
         } else {
             try await refuseSource()
             try await requireRevisionJump(within: timeout)
-            try await discardOtherRestores(within: timeout)
+            if !isLate { try await discardOtherRestores(within: timeout) }
         }
         if source.keyspaces.contains(where: \.id.isPlaced) {
             let listed = try await client.keyspaces()?.filter { !$0.deleting } ?? []
             let existing = listed + listed.flatMap(\.shards)
-            if let found = try await withOtherShards(listed).first {
+            if !isLate, let found = try await withOtherShards(listed).first {
                 throw SpineError(
                     code: .refused,
                     message:
@@ -98,21 +142,22 @@ package final class OnlineRestore {
                 absent.contains(keyspace.id)
                     ? .none : try await client.restoreState(keyspace: keyspace.id.name))
         }
-        let stages = (first?.keyspaces ?? []).map { keyspace in
+        let stages = firstKeyspaces.map { keyspace in
             source.keyspaces.indices.filter { source.keyspaces[$0].id.whole == keyspace }
         }
         guard let plan = OnlineRestorePlan(id: id, states: states.map(\.progress), first: stages)
         else {
+            if acceptsFinished { return states }
             throw SpineError(
                 code: .refused,
                 message:
                     "this cluster was restored from \(name) already and is not empty; nothing was done"
             )
         }
-        if source.cluster != nil, source.keyspaces.allSatisfy(\.id.isPlaced),
+        if !isLate, source.cluster != nil, source.keyspaces.allSatisfy(\.id.isPlaced),
             !states.contains(where: { $0.restoreID == id })
         {
-            try await requireEmptyCluster()
+            try await requireEmptyCluster(isInUse: isInUse)
         }
         if shared != nil {
             // The plan skips the check of a verified group, but a member has made that with its own digest.
@@ -152,7 +197,10 @@ package final class OnlineRestore {
                         workspace.note(isGone ? Self.deleted(renamed.target) : Self.howToContinue)
                     }
                 } else if let aborted = plan.rollback(after: failure, of: step) {
-                    await rollBack(aborted.map { source.keyspaces[$0].id })
+                    await rollBack(aborted.map { source.keyspaces[$0].id }, of: id)
+                    if !isLate, aborted.count == states.count {
+                        await rollBack(setup.closed, of: RestoreProgress.notRestoredID)
+                    }
                 } else if case .activate(let index) = step, failure == .refused {
                     throw activationRefused(at: index, states, cause: error)
                 } else {
@@ -165,8 +213,18 @@ package final class OnlineRestore {
     }
 
     /// The cluster checks all its keyspaces only when a built-in one begins a restore, and this source has none.
-    private func requireEmptyCluster() async throws(SpineError) {
+    private func requireEmptyCluster(isInUse: Bool) async throws(SpineError) {
         let keyspace = KeyspaceID.default.name
+        if try await client.restoreState(keyspace: keyspace).restoreID
+            == RestoreProgress.notRestoredID
+        {
+            guard isInUse else { return }
+            throw SpineError(
+                code: .refused,
+                message:
+                    "this cluster is not empty, and no restore has left these keyspaces out; use --as; nothing was done"
+            )
+        }
         do {
             _ = try await client.beginRestore(
                 keyspace: keyspace, restoreID: id, revision: UInt64(Revision.initial.rawValue),
@@ -259,7 +317,7 @@ package final class OnlineRestore {
 
     private func restorePolicy(isSecured: Bool) async throws {
         if isSecured {
-            guard let policy = source.policy else { return }
+            guard !isLate, let policy = source.policy else { return }
             try await client.restorePolicy(policy.encoded, rootPassword: nil)
         } else if let root {
             try await client.restorePolicy(
@@ -314,8 +372,14 @@ package final class OnlineRestore {
         isSecured: Bool
     ) async throws {
         switch batch[0] {
-        case .begin(let index): try await begin(source.keyspaces[index])
-        case .restorePolicy: try await restorePolicy(isSecured: isSecured)
+        case .begin(let index):
+            try await begin(
+                source.keyspaces[index],
+                isLeftOut: states[index].restoreID == RestoreProgress.notRestoredID)
+        case .restorePolicy:
+            try await close(setup.closed)
+            try await restorePolicy(isSecured: isSecured)
+            if let settings = setup.settings { try await restore(settings) }
         case .send:
             let jobs = batch.compactMap { step -> (RestoredKeyspace, RestoreState?)? in
                 guard case .send(let index, let resumes) = step else { return nil }
@@ -376,14 +440,17 @@ package final class OnlineRestore {
         }
     }
 
-    private func begin(_ keyspace: RestoredKeyspace) async throws(SpineError) {
+    private func begin(_ keyspace: RestoredKeyspace, isLeftOut: Bool = false)
+        async throws(SpineError)
+    {
         // A built-in keyspace begins first, so a cluster that is not empty has refused by now.
         if absent.contains(keyspace.id), let replicas = keyspace.replicas {
             let map = shardMaps.first { $0.keyspace == keyspace.id.whole }
             _ = try await client.createKeyspace(
                 keyspace.id.whole.name, replicas: UInt32(map?.replicas ?? replicas),
                 allowsFewer: true,
-                shardMap: map?.encoded ?? [], restoredFrom: renamed?.original.name ?? "")
+                shardMap: map?.encoded ?? [],
+                restoredFrom: renamed?.original.name ?? (isLate ? keyspace.id.whole.name : ""))
             absent.subtract(map?.groups ?? [keyspace.id])
             workspace.note("keyspace \(keyspace.id.whole) created")
         }
@@ -392,7 +459,8 @@ package final class OnlineRestore {
             keyspace: keyspace.id.name, restoreID: id, revision: UInt64(point.revision.rawValue),
             compactRevision: UInt64(point.compactRevision.rawValue),
             historyFloor: point.historyFloor.map { UInt64($0.rawValue) },
-            skippedRevisions: point.skippedRevisions, keepsOtherRestore: !discardsInterrupted)
+            skippedRevisions: point.skippedRevisions,
+            keepsOtherRestore: !discardsInterrupted && !isLeftOut)
     }
 
     private func open(_ keyspace: RestoredKeyspace, resuming state: RestoreState?) async throws
@@ -428,7 +496,7 @@ package final class OnlineRestore {
         }
     }
 
-    private func rollBack(_ keyspaces: [KeyspaceID]) async {
+    private func rollBack(_ keyspaces: [KeyspaceID], of id: String) async {
         for keyspace in keyspaces {
             do throws(SpineError) {
                 _ = try await client.abortRestore(keyspace: keyspace.name, restoreID: id)

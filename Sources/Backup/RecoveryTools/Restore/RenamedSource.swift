@@ -3,6 +3,7 @@ import BackupRepository
 import Cryptography
 import Primitives
 import RecordModel
+import StoreAPI
 
 /// The only keyspace of a source, as a new keyspace of a running cluster. It brings no users.
 package final class RenamedSource: RestoreSource {
@@ -13,6 +14,8 @@ package final class RenamedSource: RestoreSource {
     package let keyspaces: [RestoredKeyspace]
     package var cluster: ClusterID? { nil }
     package var policy: Policy? { nil }
+    package var settings: ClusterSettings? { nil }
+    var originalSettings: ClusterSettings? { source.settings }
     var wasUnderRecordPolicy: Bool { target.isFHIR && source.policy?.enforcesRecordPolicy == true }
 
     package static func target(named name: String, for original: KeyspaceID) throws(BackupProblem)

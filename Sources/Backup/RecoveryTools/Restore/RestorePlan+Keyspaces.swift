@@ -3,7 +3,7 @@ import Primitives
 
 extension RestorePlan {
     /// The last manifest that was complete at the plan's time, and the segments after it.
-    private var division: (last: Chain.Entry, later: [Chain.Entry]) {
+    var division: (last: Chain.Entry, later: [Chain.Entry]) {
         let cut = cutTime ?? UTCTime(microseconds: .max)
         let following = segments.filter { point.covered < $0.covered }
         return (
@@ -39,7 +39,7 @@ extension RestorePlan {
 
     /// The families of the new keyspaces whose first upload had not ended. Unless one is known to have begun empty, a
     /// restore may have filled it, and it would come back without some or all of its records.
-    private var unarchived: Set<String> {
+    var unarchived: Set<String> {
         guard cutTime == nil else { return [] }
         let waiting = (segments.last?.parts ?? []).filter {
             $0.isStalled && $0.revisions.upperBound == 1 && point.parts(of: $0.family).isEmpty

@@ -4,6 +4,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import SnapshotArchive
+import StoreAPI
 
 /// What a restore must produce in one keyspace.
 package struct RestoredKeyspace: Sendable {
@@ -16,6 +17,11 @@ package struct RestoredKeyspace: Sendable {
     package var replicas: Int?
     /// The versions up to this revision came with a restore after the recovery point. They are no changes of this keyspace.
     var restoredThrough = Revision.none
+    /// They are included in `rowCount` and `digest`.
+    package var holds = HoldRows()
+
+    /// It waited for its own restore when it was backed up.
+    package var isClosed: Bool { metadata.isClosed }
 
     /// Tells the shards of a deleted keyspace from those of a later one with its name.
     var family: String { metadata.shardMap?.identity ?? id.whole.name }
@@ -46,22 +52,21 @@ package protocol RestoreSource: AnyObject {
     var keyspaces: [RestoredKeyspace] { get }
     /// Users and roles; nil if the source had no authentication.
     var policy: Policy? { get }
+    /// nil if the restore concerns only its own keyspaces, and leaves the rest of the cluster as it is.
+    var settings: ClusterSettings? { get }
 
     /// - Parameter key: the stream may leave out some rows of the keys up to this one.
     func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
 }
 
 extension RestoreSource {
-    /// Of the sharded keyspaces, by name.
+    /// Of the sharded keyspaces, by name. They may have shards that the source lacks.
     func shardMaps() throws(BackupProblem) -> [ShardMap] {
         let shards = Dictionary(grouping: keyspaces.filter(\.id.isShard), by: \.family)
         return try shards.sorted { $0.key < $1.key }.map { _, parts throws(BackupProblem) in
             let name = parts[0].id.whole.name
             let stated = parts[0].metadata.shardMap
             let ids = Set(parts.map(\.id))
-            let numbers =
-                stated?.shards.map(\.number).filter { ids.contains(parts[0].id.whole.shard($0)) }
-                ?? []
             if let stated, stated.isPartitionedBase,
                 let missing = stated.groups.first(where: { !ids.contains($0) })
             {
@@ -70,7 +75,7 @@ extension RestoreSource {
                     "the backup lacks partition \(missing), so \(name) would be incomplete; choose the other keyspaces with --keyspace, and restore \(name) from another backup"
                 )
             }
-            guard var map = stated?.keeping(Set(numbers)), Set(map.groups) == ids,
+            guard var map = stated?.settled, ids.isSubset(of: map.groups),
                 let replicas = parts[0].replicas
             else {
                 throw BackupProblem(
@@ -138,9 +143,13 @@ package final class DirectorySource: RestoreSource {
     private let reader: ArchiveReader
     package let keyspaces: [RestoredKeyspace]
     package let policy: Policy?
+    package let settings: ClusterSettings?
 
     package init(_ reader: ArchiveReader) throws(BackupProblem) {
         self.reader = reader
+        settings = try ClusterSettings(
+            archived: reader.settings.map { String(decoding: $0, as: UTF8.self) },
+            in: "the recovery point")
         policy = try reader.policy.map { bytes throws(BackupProblem) in
             try Policy(archived: bytes, in: "the recovery point")
         }

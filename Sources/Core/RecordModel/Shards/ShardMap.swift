@@ -98,20 +98,6 @@ package struct ShardMap: Hashable, Sendable {
         return map
     }
 
-    /// For a backup that lacks some shards: their keys go to a neighbour.
-    package func keeping(_ numbers: Set<UInt32>) -> ShardMap? {
-        var map = settled
-        map.shards.removeAll { !numbers.contains($0.number) }
-        // No other partition can stand in for a missing one.
-        if isPartitionedBase { return map.shards == shards ? map : nil }
-        guard !map.shards.isEmpty else { return nil }
-        map.shards[0].keys.lower = []
-        for index in map.shards.indices {
-            map.shards[index].keys.upper = map.shards.dropFirst(index + 1).first?.keys.lower
-        }
-        return map
-    }
-
     package func shard(of key: Bytes) -> Shard {
         shards.first { $0.keys.endsAfter(key) } ?? shards[shards.count - 1]
     }

@@ -18,11 +18,12 @@ package struct Exports: Sendable {
     package func start(
         request: String, base: String, isSystemLevel: Bool, group: String?, items: [QueryItem]
     ) async throws -> (id: String, warning: String?) {
-        let listed = try ExportParameters(
-            items, isSystemLevel: isSystemLevel, zone: db.settings.zone
-        ).patients
+        let parameters = try ExportParameters(
+            items, isSystemLevel: isSystemLevel, zone: db.settings.zone)
+        let listed = parameters.patients
         var rest = items
         _ = try db.access.searchableTypes(try Searcher.takeTypes(from: &rest))
+        try await db.refuseUndoneTimes(in: items)
         // This entry changes nothing. Its timestamp separates the writes that the export contains
         // from all later ones, whatever the clock of this node says.
         let (id, all) = (randomResourceID(), db.layout.all)
@@ -37,12 +38,18 @@ package struct Exports: Sendable {
             revision: cuts[0].revision, time: cuts.map(\.timestamp.microseconds).min() ?? 0,
             owner: db.access.grant.isUnrestricted ? nil : db.access.owner)
         if db.settings.partitioned != nil { job.revisions = cuts.map(\.revision) }
+        var merged: String?
         if db.clusterLevel >= .four, listed != nil || group != nil {
-            job.linked = try await db.withView(base: base) { view in
+            (job.linked, merged) = try await db.withView(base: base) { view in
                 let named =
                     try listed ?? Everything(db: db, type: "Group", id: group).namedPatients(
                         in: view) ?? []
-                return try view.patientRecords.linked(to: named).subtracting(named).sorted()
+                return try (
+                    view.patientRecords.linked(to: named).subtracting(named).sorted(),
+                    parameters.since.flatMap {
+                        try view.patientRecords.mergeWarning(for: named, since: $0)
+                    }
+                )
             }
         }
         do {
@@ -50,11 +57,11 @@ package struct Exports: Sendable {
                 .values
             job.files = Set(others.flatMap(\.files)).sorted()
             let first = try await db.call(StartExportCall(job: job), in: PartitionLayout.first)
-            return (
-                id,
-                first.warning ?? others.compactMap(\.warning).first
-                    ?? db.policy?.exportWarning(files: first.files)
-            )
+            let warnings: [String] = [
+                first.warning ?? others.compactMap(\.warning).first, merged,
+                db.policy?.exportWarning(files: first.files),
+            ].compactMap(\.self)
+            return (id, warnings.isEmpty ? nil : warnings.joined(separator: ". "))
         } catch {
             // A copy that cannot be deleted now expires.
             if all.count > 1 { _ = try? await cancel(id) }

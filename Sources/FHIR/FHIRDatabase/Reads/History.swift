@@ -50,12 +50,15 @@ package struct History: Sendable {
     package init(_ db: Database) { self.db = db }
 
     /// The count is the total if the page is the only one.
-    package typealias HistoryPage = (versions: [RecordVersion], count: Int, next: String?)
+    package typealias HistoryPage = (
+        versions: [RecordVersion], count: Int, next: String?, hasWithheld: Bool
+    )
 
     /// - Parameter count: 0 only counts.
     package func page(
         _ type: String?, _ id: String?, query: [QueryItem], count: Int, token: String?
     ) async throws(FHIRFailure) -> HistoryPage {
+        if token == nil { try await db.refuseUndoneTimes(in: query) }
         let path = [type, id].compactMap(\.self).joined(separator: "/")
         let call = HistoryCall(
             type: type, id: id, query: query, count: count, bytesMax: db.limits.pageBytesMax)
@@ -76,7 +79,7 @@ package struct History: Sendable {
             call.before = .first(of: revision)
         case .snapshot(let position):
             guard case .after(let last) = position.cursor else { throw PageToken.failure }
-            call.before = last
+            (call.before, call.shown) = (last, position.revision)
         default: throw PageToken.failure
         }
         let reply = try await call.run(on: db.replica)
@@ -88,7 +91,7 @@ package struct History: Sendable {
                 : .history(before: last.revision)
             next = PageToken(fingerprint: fingerprint, position: position).text
         }
-        return (reply.page.items.map(\.value), reply.total, next)
+        return (reply.page.items.map(\.value), reply.total, next, reply.hasWithheld)
     }
 
     /// Merges the partitions' histories by timestamp.
@@ -108,6 +111,7 @@ package struct History: Sendable {
             MergedPage<RecordVersion>(skipping: 0, count: asked.count, bytesMax: asked.bytesMax), 0,
             db.searchEnd
         )
+        var hasWithheld = false
         repeat {
             let calls: [Int: HistoryCall] = wanted.mapValues { cursor in
                 var one = asked
@@ -120,11 +124,14 @@ package struct History: Sendable {
                     reply.page, of: partition,
                     from: .after(calls[partition]?.before ?? .first(of: reply.revision.next)))
                 total += reply.total
+                hasWithheld = hasWithheld || reply.hasWithheld
             }
             wanted = merged.advance()
         } while !wanted.isEmpty && ContinuousClock.now < end
         let next = PartitionedPageToken(cursors: merged.cursors)
-        return (merged.values, total, next.cursors.isEmpty ? nil : next.text(for: identity))
+        return (
+            merged.values, total, next.cursors.isEmpty ? nil : next.text(for: identity), hasWithheld
+        )
     }
 
     /// Calls `body` with each version that passes the filter, newest first, until it returns false.

@@ -10,10 +10,18 @@ import RecordModel
 struct Searcher: Sendable {
     let db: Database
 
-    func page(_ given: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+    func page(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+        try checkCount(of: asked.items)
+        let notices =
+            asked.paging.token == nil ? try await db.refuseUndoneTimes(in: asked.items) : []
+        var page = try await checkedPage(asked)
+        page.notices += notices
+        return page
+    }
+
+    private func checkedPage(_ given: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
         var asked = given
         let (items, paging, terms) = (asked.items, asked.paging, TermSearch(db: db))
-        try checkCount(of: items)
         if case .everything(let type, let id) = asked.target {
             var rest = items
             asked.shownTypes = try Self.takeTypes(from: &rest)
@@ -175,7 +183,14 @@ struct Searcher: Sendable {
         guard [nil, "none", "estimate", "accurate"].contains(asked.total) else {
             throw FHIRFailure(400, .value, "_total must be none, estimate or accurate")
         }
-        if db.settings.partitioned != nil { return try await partitionedPage(asked) }
+        let probe = try WithheldProbe(asked, in: db)
+        if db.settings.partitioned != nil {
+            guard let probe else { return try await partitionedPage(asked) }
+            async let found = try? probe.searcher.partitionedPage(probe.request)
+            var page = try await partitionedPage(asked)
+            page.notices += WithheldProbe.notices(await found)
+            return page
+        }
         var start: PageToken.SnapshotPosition?
         if let token = asked.paging.token {
             guard
@@ -187,7 +202,14 @@ struct Searcher: Sendable {
         let level = db.clusterLevel
         return try await db.replica.withView(base: asked.base, at: start?.revision) {
             [start] view in
-            try plainPage(asked, from: start, level, view)
+            var page = try plainPage(asked, from: start, level, view)
+            if let probe {
+                page.notices += WithheldProbe.notices(
+                    try? view.unscreened {
+                        try probe.searcher.plainPage(probe.request, from: nil, level, view)
+                    })
+            }
+            return page
         }
     }
 
@@ -249,6 +271,7 @@ struct Searcher: Sendable {
                 (token($0), min(paging.count, here.offset ?? 0))
             }
         }
+        result.noteHolds(view.holdReads?.hasWithheld == true)
         result.plan = asked.explains ? view.plan.description : nil
         // Without a total, the plan tells whether the offset skipped any matches.
         let tellsOfOthers: Bool =

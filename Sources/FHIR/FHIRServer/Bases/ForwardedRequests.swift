@@ -58,7 +58,7 @@ package final class ForwardedRequests: Sendable {
             guard let server = server.withLock({ $0 }),
                 let bytes = try await servePartitionCall(
                     Array(RequestPart(part: message)?.body ?? Data()), among: server.bases,
-                    settings: server.responder.service.settings.database)
+                    settings: server.responder.service.settings.current.database)
             else {
                 return reply.fail(RPCStatus(.notFound, "this member does not serve the partition"))
             }
@@ -69,12 +69,12 @@ package final class ForwardedRequests: Sendable {
     }
 
     private func serve(_ request: Request, _ call: ForwardedCall) async {
-        guard let server = server.withLock({ $0 }),
+        guard let server = server.withLock({ $0 }), case let common = server.responder.current,
             case .here(let base) = await server.bases.locate(
-                server.responder.service.settings.baseName(of: RequestHead(request.head)),
+                common.service.settings.baseName(of: RequestHead(request.head)),
                 confirming: true)
         else { return call.refuse() }
-        let responder = server.responder.serving(base)
+        let responder = common.serving(base)
         await call.send(
             await responder.monitoring(request, from: call) {
                 await responder.respond(to: request, from: call)

@@ -46,7 +46,7 @@ struct FHIRResponder: HTTPResponder {
     }
 
     func respond(to request: Request, context: Context) async throws -> Response {
-        var response = await dispatch(request, context: context)
+        var response = await current.dispatch(request, context: context)
         response.headers[.cacheControl] = Self.cacheControl
         if service.settings.isShuttingDown() { response.headers[.connection] = "close" }
         return response

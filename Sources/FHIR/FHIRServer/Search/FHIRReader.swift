@@ -53,7 +53,8 @@ package struct FHIRReader: Sendable {
                 switch await bases.locate(name, confirming: confirming) {
                 case .here(let base):
                     var service = FHIRService(
-                        records: base.records, settings: settings.of(base), newID: randomResourceID
+                        records: base.records, settings: settings.current.of(base),
+                        newID: randomResourceID
                     )
                     service.db = try await service.db.admitting(
                         asked, through: gatekeeper, findsPatient: true)

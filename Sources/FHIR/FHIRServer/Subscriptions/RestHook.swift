@@ -94,6 +94,12 @@ struct RestHook: Sendable {
         return search
     }
 
+    /// The notification that only tells the subscriber to search; nil if the channel has a payload.
+    var ping: HookRequest? {
+        payload == nil
+            ? HookRequest(method: .POST, endpoint: endpoint, headers: headers, body: []) : nil
+    }
+
     func notification(of resource: Resource) throws(FHIRFailure) -> HookRequest {
         guard let payload else {
             return HookRequest(method: .POST, endpoint: endpoint, headers: headers, body: [])

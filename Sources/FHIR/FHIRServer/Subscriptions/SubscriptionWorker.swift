@@ -4,6 +4,7 @@ import FHIRSearch
 import Glibc
 import JSON
 import Logging
+import NIOHTTP1
 import OutgoingHTTP
 import Primitives
 import RecordModel
@@ -58,6 +59,8 @@ package struct SubscriptionWorker: Sendable {
         var historyFloor: Revision
         /// nil while the worker backs off.
         var scan: Result<SubscriptionScan, FHIRFailure>?
+        /// Set until the Subscription has been marked after a restore.
+        var notice: RestoreNotice?
     }
 
     private let id: String
@@ -69,6 +72,8 @@ package struct SubscriptionWorker: Sendable {
     /// The ids of the events that have been delivered of a change that has more.
     private var delivered: [String] = []
     private var backoff: Backoff?
+    /// A restore is a reason to search, even if nothing has been written since.
+    private var owesPing = false
     private var saveAt: ContinuousClock.Instant?
 
     private var settings: SubscriptionSettings { server.subscriptions }
@@ -112,6 +117,11 @@ package struct SubscriptionWorker: Sendable {
             try await setStatus("off", of: subscription)
             return .proceed
         }
+        if let notice = reading.notice {
+            try await setStatus("active", adding: notice, of: subscription)
+            owesPing = true
+            return .proceed
+        }
         if backoff?.applies(to: subscription) == false { backoff = nil }
 
         var isBusy = false
@@ -135,7 +145,7 @@ package struct SubscriptionWorker: Sendable {
         return .wait(until: [backoff?.until, saveAt, end].compactMap(\.self).min())
     }
 
-    /// - Returns: nil if there is no cursor.
+    /// - Returns: nil if there is no cursor, or the Subscription is held after a recovery.
     private func read(at now: ContinuousClock.Instant) async throws(FHIRFailure) -> Reading? {
         let mode =
             try await server.gatekeeper?.policyMode().mapError { FHIRFailure($0) }.get() ?? .off
@@ -143,11 +153,17 @@ package struct SubscriptionWorker: Sendable {
             guard let record = try view.reader.record(SubscriptionCursor.key(id), at: nil) else {
                 return nil
             }
+            // It keeps its cursor, and catches up if the hold is cleared.
+            let key = KeptResource.key("Subscription", id)
+            guard try view.holds(on: key).isEmpty else { return nil }
             var reading = Reading(
                 cursorRecord: record, cursor: SubscriptionCursor(record),
-                subscription: try view.resource(KeptResource.key("Subscription", id)),
+                subscription: try view.resource(key),
                 revision: view.revision, historyFloor: try view.reader.historyFloor)
             guard let subscription = reading.subscription else { return reading }
+            if replica.number == PartitionLayout.first {
+                reading.notice = try RestoreNotice(dueFor: subscription, in: view.reader)
+            }
             if let backoff, backoff.applies(to: subscription), now < backoff.until {
                 return reading
             }
@@ -175,8 +191,9 @@ package struct SubscriptionWorker: Sendable {
                 } else {
                     view.confinement = SubscriptionGrants.confinement(
                         of: subscription.record, base: server.baseURL)
-                    view.screen = SubscriptionGrants.screen(
-                        of: subscription.record, mode, replica.db)
+                    replica.db.screen(
+                        view,
+                        with: SubscriptionGrants.screen(of: subscription.record, mode, replica.db))
                 }
                 reading.scan = .success(
                     try SubscriptionScan(
@@ -211,6 +228,7 @@ package struct SubscriptionWorker: Sendable {
             }
             guard try await send(notification.request, subscription, clock) else { return false }
             server.metrics.notificationsDelivered.add()
+            owesPing = false
             if let id = notification.unfinished {
                 delivered.append(id)
             } else {
@@ -222,6 +240,10 @@ package struct SubscriptionWorker: Sendable {
             return true
         } else {
             behindSince = nil
+            if owesPing, let ping = try RestHook(subscription.treeWithSecrets, server).ping {
+                guard try await send(ping, subscription, clock) else { return false }
+            }
+            owesPing = false
         }
         backoff = nil
         try await setStatus("active", of: subscription)
@@ -261,6 +283,10 @@ package struct SubscriptionWorker: Sendable {
         _ request: HookRequest, _ subscription: Resource,
         _ clock: @Sendable () -> ContinuousClock.Instant
     ) async throws(FHIRFailure) -> Bool {
+        var request = request
+        if let notice = RestoreNotice(in: subscription) {
+            request.headers.replaceOrAdd(name: RestoreNotice.header, value: notice.time)
+        }
         var response: HookResponse?
         var cause: String
         do throws(HookError) {
@@ -307,24 +333,30 @@ package struct SubscriptionWorker: Sendable {
 
     /// Writes a new version if it differs, unless a client has changed the Subscription meanwhile.
     private mutating func setStatus(
-        _ status: String, error: String? = nil, of subscription: Resource
+        _ status: String, error: String? = nil, adding due: RestoreNotice? = nil,
+        of subscription: Resource
     ) async throws(FHIRFailure) {
         let stored = subscription.treeWithSecrets
         // Each partition has a worker, and only the one that reported an error may replace it.
         let prefix = replica.messagePrefix
-        if status != "off", stored["status"] == "error", let reported = stored["error"]?.string,
+        if due == nil, status != "off", stored["status"] == "error",
+            let reported = stored["error"]?.string,
             reported.hasPrefix("Partition "), !reported.hasPrefix(prefix)
         {
             return
         }
         var tree = stored
         tree["status"] = .string(status)
-        if let error {
-            tree.set("error", to: .string(prefix + error), after: "criteria")
-        } else if status == "active" {
-            tree["error"] = nil
+        let notice = due ?? RestoreNotice(in: subscription)
+        let texts: [String] = [error.map { prefix + $0 }, notice?.text].compactMap(\.self)
+        if error != nil || status == "active" {
+            if texts.isEmpty {
+                tree["error"] = nil
+            } else {
+                tree.set("error", to: .string(texts.joined(separator: ". ")), after: "criteria")
+            }
         }
-        guard tree != stored else { return }
+        guard tree != stored || due != nil else { return }
         var resource = try KeptResource(.object(tree), type: "Subscription", id: id, method: .put)
         resource.terms = (resource.terms + SubscriptionGrants.terms(in: subscription.record))
             .sortedWithoutDuplicates()

@@ -211,6 +211,9 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     /// With `stale`: the created keyspaces that are left out because no replica responded.
     package var missingKeyspaces: [String] = []
 
+    /// The cluster's settings (docs/formats/system-records.md). Set with `with_metadata`.
+    package var settings: Data = Data()
+
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
@@ -732,7 +735,7 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceEnd: SwiftProtobuf.Message,
 
 nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".End"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0\u{3}missing_keyspaces\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0\u{3}missing_keyspaces\0\u{1}settings\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -742,6 +745,7 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBytesField(value: &self.policy) }()
       case 2: try { try decoder.decodeRepeatedStringField(value: &self.missingKeyspaces) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.settings) }()
       default: break
       }
     }
@@ -754,12 +758,16 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
     if !self.missingKeyspaces.isEmpty {
       try visitor.visitRepeatedStringField(value: self.missingKeyspaces, fieldNumber: 2)
     }
+    if !self.settings.isEmpty {
+      try visitor.visitSingularBytesField(value: self.settings, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_SnapshotChunk.End, rhs: Spine_V1_SnapshotChunk.End) -> Bool {
     if lhs.policy != rhs.policy {return false}
     if lhs.missingKeyspaces != rhs.missingKeyspaces {return false}
+    if lhs.settings != rhs.settings {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -50,6 +50,8 @@ package struct ArchiveClient: Sendable {
     /// Without access control.
     let store: any Store
     private let connections: @Sendable (NodeID) -> RPCClient?
+    /// The settings that a backup states.
+    package var settings: @Sendable () -> ClusterSettings = { ClusterSettings() }
 
     /// - Parameter connections: to each member's server for forwarded calls, this member's included.
     package init(
@@ -95,6 +97,16 @@ package struct ArchiveClient: Sendable {
     /// Without the built-in keyspaces.
     func created(linearizable: Bool = true) async throws(NodeError) -> [ArchiveGroup] {
         try await groups(linearizable: linearizable).filter(\.id.isPlaced)
+    }
+
+    /// False from the moment at which a restore has closed the built-in keyspaces until it opens its first keyspace.
+    func servesAnyKeyspace() async throws(NodeError) -> Bool {
+        guard try await store.restoreMarks(.linearizable, .system).isEmpty else { return true }
+        for group in try await created() {
+            guard let found = try? await position(of: group) else { throw .noLeader }
+            if found.hasRestore_p, found.revision > Revision.initial.rawValue { return true }
+        }
+        return false
     }
 
     /// Lets the first holder that can do so upload the group's rows.

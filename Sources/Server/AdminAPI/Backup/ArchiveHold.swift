@@ -1,3 +1,4 @@
+import AccessControl
 import Logging
 import Primitives
 import RecordModel
@@ -15,6 +16,19 @@ enum ArchiveHold {
     static let seconds: Int64 = 3_600
     /// For an archive that is far behind, but advancing.
     private static let secondsMin: Int64 = 300
+
+    /// For a restore's activation: keeps the group's history until it is archived. nil without backups.
+    static func atActivation(in store: any Store) async throws(EtcdError) -> RetentionHold? {
+        let records: BackupRecords
+        do { records = try await BackupRecords.read(.serializable, store, .system) } catch {
+            throw EtcdError(error as? NodeError ?? .storage("\(error)"))
+        }
+        return records.settings.map { _ in
+            RetentionHold(
+                name: name, revision: .initial,
+                expiry: store.now.adding(seconds: seconds).microseconds)
+        }
+    }
 
     /// - Parameter age: of the moment through which the archive is complete, in seconds.
     static func seconds(atAge age: Double, _ settings: BackupSettings) -> Int64 {
@@ -105,7 +119,8 @@ enum ArchiveHold {
     /// To within a second. nil without a hold.
     static func covered(_ store: any Store, _ context: RequestContext) async throws -> UTCTime? {
         try await store.reading(.serializable, context) { reader in
-            try reader.retentionStatus().holds.first { $0.name == name }
+            guard !reader.restoreProgress.isClosed else { return nil }
+            return try reader.retentionStatus().holds.first { $0.name == name }
                 .map { UTCTime(microseconds: $0.expiry).adding(seconds: -seconds) }
         }
     }

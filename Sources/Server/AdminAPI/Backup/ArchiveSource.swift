@@ -24,7 +24,10 @@ struct ArchiveSource: Sendable {
     let policy: SealingPolicy
 
     func builder(_ kind: ChainManifest.Kind, cut: UTCTime) -> ManifestBuilder {
-        ManifestBuilder(kind, origin: .scheduled, store: repository, policy: policy, now: cut)
+        var builder = ManifestBuilder(
+            kind, origin: .scheduled, store: repository, policy: policy, now: cut)
+        builder.settings = archive.settings().text
+        return builder
     }
 
     func finish(_ builder: ManifestBuilder, covered: UTCTime) async throws -> ChainManifest {

@@ -15,7 +15,10 @@ extension Archiver {
         nextSegment = .now + interval
         mayStall = store.clusterLevel >= .three
         let covered = store.now
-        let groups = try await source.archive.groups()
+        var groups = try await source.archive.groups()
+        for index in groups.indices where closed.contains(groups[index].id) {
+            groups[index].isRestored = true
+        }
         let replaced = try await source.keys(
             of: segments?.replacedShards(by: groups) ?? [], replacedBy: groups)
         switch segments?.begin(groups, covered: covered, replaced: mayStall ? replaced : nil) {
@@ -41,6 +44,11 @@ extension Archiver {
         for (upload, result) in segmentUploads.takeEnded() where running.contains(upload.number) {
             switch result {
             case .success(.uploaded(let part, let nextWrite)):
+                if part.isClosed {
+                    closed.insert(upload.group.id)
+                } else {
+                    closed.remove(upload.group.id)
+                }
                 segments?.delivered(
                     .init(
                         part: part, revision: Revision(part.keyspace.revision), nextWrite: nextWrite
@@ -62,6 +70,7 @@ extension Archiver {
         let stated = mayStall ? covered : entries.map(\.position.covered).min() ?? covered
         var builder = source.builder(.segment, cut: covered)
         for entry in entries { builder.add(entry, covered: stated) }
+        for map in groups.compactMap(\.map) { builder.splitBytes[map.identity] = map.splitBytes }
         // Read after the records, so that records written under authentication never come without it.
         let policy = try await store.archivedPolicy(.linearizable, context)
         if let policy { builder.add(policy, unless: archivedPolicy) }
@@ -73,7 +82,7 @@ extension Archiver {
             policy?.revision == archivedPolicy && parts.count == entries.count
             && parts.count == lastParts.count
             && parts.allSatisfy { lastParts[$0.key].map($0.value.repeats) == true }
-        if !isIdle { changedAt = .now }
+        if !isIdle || lastSettings != (builder.settings, builder.splitBytes) { changedAt = .now }
         if mayStall, failures == nil,
             .now - max(changedAt, wokenAt()) > interval * Self.activeIntervals,
             covered < planner.covered.adding(seconds: settings.idleSeconds)
@@ -92,7 +101,7 @@ extension Archiver {
             return try await checkChain()
         }
         segments?.stored(entries)
-        lastParts = parts
+        (lastParts, lastSettings) = (parts, (builder.settings, builder.splitBytes))
         (lastSegment, archivedPolicy) = (stored.sequence, stored.policy?.revision)
         if entries.contains(where: { $0.delivery?.nextWrite != nil }) { nextSegment = .now }
         try await segmentStored(entries.filter { $0.delivery != nil }.map(\.position), of: groups)

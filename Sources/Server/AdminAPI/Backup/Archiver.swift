@@ -63,6 +63,10 @@ struct Archiver {
     /// What the last segment said of each group, by identity, and when one last said something new.
     var lastParts: [String: ManifestPart] = [:]
     var changedAt = ContinuousClock.now
+    /// What the last segment said of the cluster.
+    var lastSettings: (String, [String: UInt64]) = ("", [:])
+    /// The groups whose last part says that they wait for their restore.
+    var closed: Set<KeyspaceID> = []
     /// Where and when each created group's hold was last set, by identity.
     var holds: [String: (revision: Revision, at: ContinuousClock.Instant)] = [:]
     /// The last manifest for which an update of the catalogue was started, and whether that is still running.
@@ -310,7 +314,8 @@ struct Archiver {
 
     mutating func storeProgress() async throws {
         var compared = progress
-        compared.archivedThrough = storedProgress?.archivedThrough
+        // While `fhir` is closed, it has no hold from which the other members could tell the archive's age.
+        if !closed.contains(.fhir) { compared.archivedThrough = storedProgress?.archivedThrough }
         guard compared != storedProgress else { return }
         let put = try BackupRecords.put(progress, under: BackupProgress.key)
         if try await records.write([put], store, context) { storedProgress = progress }

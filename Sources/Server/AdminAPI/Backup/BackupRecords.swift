@@ -7,6 +7,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import WireProtocol
 
 /// The record `backup/settings` of the `system` keyspace (docs/formats/system-records.md).
 struct BackupSettings: Codable, Hashable, Sendable {
@@ -18,12 +19,27 @@ struct BackupSettings: Codable, Hashable, Sendable {
     var archiveIntervalSeconds: Int64
     var keepSeconds: Int64
     var objectLock: ObjectLock.Mode?
-    /// `restoreMark` when the operator last enabled or released the cluster.
+    /// The highest of `restoreMarks` when the operator last enabled or released the cluster.
     var restoreMark: Int64
     /// The time of the last `enable` or `take`. A point that starts later fulfils it.
     var requested: UTCTime
     var differentialEverySeconds: Int64?
     var keepArchiveSeconds: Int64?
+    /// The built-in keyspaces that waited for their restore at that time. They join the backups when they open.
+    var awaited: [String]?
+
+    /// Whether a restore has begun since the operator last enabled or released the cluster.
+    func isPaused(by marks: [KeyspaceID: Int64]) -> Bool {
+        let known = RecoveryService.keyspaces.filter { awaited?.contains($0.name) != true }.map {
+            marks[$0]
+        }
+        return known.contains(nil) || known.compactMap(\.self).max() ?? 0 != restoreMark
+    }
+
+    mutating func accept(_ marks: [KeyspaceID: Int64]) {
+        let closed = RecoveryService.keyspaces.filter { marks[$0] == nil }.map(\.name)
+        (restoreMark, awaited) = (marks.values.max() ?? 0, closed.isEmpty ? nil : closed)
+    }
 
     /// How long an idle cluster goes without a segment, from cluster level 3.
     var idleSeconds: Int64 { min(12 * archiveIntervalSeconds, 60) }
@@ -161,19 +177,19 @@ extension Store {
         return result.succeeded
     }
 
-    /// Changes with each restore into this cluster. nil while one is in progress.
-    func restoreMark(_ mode: ReadMode, _ context: RequestContext) async throws -> Int64? {
-        var (mark, context): (Int64, _) = (0, context)
+    /// The revision at which each built-in keyspace resumed after its restore, or 0. A closed one has no entry.
+    func restoreMarks(_ mode: ReadMode, _ context: RequestContext) async throws(NodeError)
+        -> [KeyspaceID: Int64]
+    {
+        var (marks, context) = ([KeyspaceID: Int64](), context)
         context.readsWhileClosed = true
         for keyspace in RecoveryService.keyspaces {
-            let end = try await reading(mode, context.with(keyspace)) { reader in
-                [.none, .active].contains(reader.restoreProgress.phase)
-                    ? reader.restoreMark : nil
+            let mark: Result<Int64?, NodeError> = await value(mode, context.with(keyspace)) {
+                $0.restoreProgress.isClosed ? nil : $0.restoreMark.rawValue
             }
-            guard let end else { return nil }
-            mark = max(mark, end.rawValue)
+            marks[keyspace] = try mark.get()
         }
-        return mark
+        return marks
     }
 
     var now: UTCTime { UTCTime(microseconds: clockMicroseconds) }

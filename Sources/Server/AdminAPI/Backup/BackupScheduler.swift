@@ -149,7 +149,7 @@ package final class BackupScheduler: Sendable {
         guard let settings = records.settings else { return (records, status) }
         status.settings = settings.wire
         status.archiver = store.status(of: .system)?.leaderNode?.rawValue ?? 0
-        status.paused = try await store.restoreMark(.serializable, context) != settings.restoreMark
+        status.paused = settings.isPaused(by: try await store.restoreMarks(.serializable, context))
         if status.paused { return (records, status) }
 
         let (exact, startFailure) = state.withLock { ($0.archivedThrough, $0.startFailure) }

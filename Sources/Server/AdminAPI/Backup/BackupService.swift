@@ -110,11 +110,18 @@ package struct BackupService: StoreService {
         }
     }
 
-    private func restoreMark(_ context: RequestContext) async throws -> Int64 {
-        guard let mark = try await store.restoreMark(.linearizable, context) else {
+    private func restoreMarks(_ context: RequestContext) async throws -> [KeyspaceID: Int64] {
+        let marks = try await store.restoreMarks(.linearizable, context)
+        if marks.count == RecoveryService.keyspaces.count { return marks }
+        guard try await scheduler.archive.servesAnyKeyspace() else {
             throw EtcdError.precondition("a restore is in progress; finish or abort it first")
         }
-        return mark
+        guard await store.awaitLevel(.four, context) else {
+            throw EtcdError.precondition(
+                "below cluster level 4, default and fhir must both serve: finish the restore, or see spinectl snapshot open-empty"
+            )
+        }
+        return marks
     }
 
     private func enable(_ wire: Spine_V1_BackupSettings, _ context: RequestContext) async throws
@@ -138,10 +145,11 @@ package struct BackupService: StoreService {
             fullEverySeconds: wire.fullEverySeconds,
             archiveIntervalSeconds: wire.archiveIntervalSeconds, keepSeconds: wire.keepSeconds,
             objectLock: lock,
-            restoreMark: try await restoreMark(context), requested: store.now,
+            restoreMark: 0, requested: store.now,
             differentialEverySeconds: wire.differentialEverySeconds > 0
                 ? wire.differentialEverySeconds : nil,
             keepArchiveSeconds: wire.keepArchiveSeconds > 0 ? wire.keepArchiveSeconds : nil)
+        settings.accept(try await restoreMarks(context))
         settings.recipients = try settings.policy().recipients.map(\.description)
         let records = try await BackupRecords.read(.linearizable, store, context)
         let known = records.progress
@@ -158,6 +166,13 @@ package struct BackupService: StoreService {
         try await chain.checkWritable(
             lock: try settings.policy().lock(
                 keepingUntil: store.now.adding(seconds: settings.keepSeconds)))
+        if chain.head != nil {
+            let earlier =
+                records.settings?.repository == settings.repository ? records.settings : nil
+            try await KeepNotice(try settings.policy()).announce(
+                replacing: try earlier.map { KeepNotice(try $0.policy()) }, in: chain.store,
+                now: store.now)
+        }
         _ = try await ClusterKey.backup.current(in: scheduler.store)
         try await change(context) { _ in
             var operations = [try BackupRecords.put(settings, under: BackupSettings.key)]
@@ -209,7 +224,7 @@ package struct BackupService: StoreService {
     }
 
     private func release(_ context: RequestContext) async throws -> Spine_V1_BackupStatus {
-        let mark = try await restoreMark(context)
+        let marks = try await restoreMarks(context)
         let restore = try await store.reading(
             .linearizable, context.with(.fhir), RestoreRelease.value(for:))
         let bases = try await restoredBases()
@@ -220,8 +235,9 @@ package struct BackupService: StoreService {
             if !bases.isEmpty {
                 operations.append(.put(PutRequest(key: RestoreRelease.basesKey, value: bases)))
             }
-            if var settings, settings.restoreMark != mark {
-                (settings.restoreMark, settings.requested) = (mark, store.now)
+            if var settings, settings.isPaused(by: marks) {
+                settings.accept(marks)
+                settings.requested = store.now
                 operations.append(try BackupRecords.put(settings, under: BackupSettings.key))
                 // The archive so far describes the cluster before the restore.
                 operations.append(.deleteRange(DeleteRangeRequest(range: .key(BackupProgress.key))))

@@ -7,6 +7,7 @@ import RecordStore
 import StoreAPI
 import Synchronization
 import Threading
+import WireProtocol
 
 /// Seals the rows of this member's replicas, and stores them in the repository.
 final class GroupUploader: Sendable {
@@ -75,15 +76,18 @@ final class GroupUploader: Sendable {
             let reader = try await store.reader(
                 of: request.incarnation, linearizable: true, context
             ).0
-            guard [.none, .active].contains(reader.restoreProgress.phase) else {
+            guard !reader.restoreProgress.isClosed || store.clusterLevel >= .four else {
                 throw BackupProblem(
                     .refused, "its restore is not finished; run spinectl snapshot restore again")
             }
             return reader
         }
         let reader = try await store.value(.linearizable, context) { $0 }.get()
+        if request.settings.awaited?.contains(context.keyspace.name) == true { return reader }
         // The scheduler is about to pause the backups.
-        guard reader.restoreMark.rawValue <= request.settings.restoreMark else {
+        guard !reader.restoreProgress.isClosed,
+            reader.restoreMark.rawValue <= request.settings.restoreMark
+        else {
             throw BackupProblem(.refused, "a restore has replaced keyspace \(context.keyspace)")
         }
         return reader
@@ -107,7 +111,24 @@ final class GroupUploader: Sendable {
         {
             return .uploaded(part, nextWrite: nil)
         }
-        return try await point(of: try await reader(request, context), hold, request, context)
+        let reader = try await reader(request, context)
+        if reader.restoreProgress.isClosed {
+            return try await closed(after: .none, request, context)
+        }
+        return try await point(of: reader, hold, request, context)
+    }
+
+    /// The part of a group that waits for its restore. The linearizable read has confirmed that.
+    private func closed(after: Revision, _ request: GroupUpload.Request, _ context: RequestContext)
+        async throws -> GroupUpload.Result
+    {
+        var writer = try writer(request.isPoint ? .point : .segment, request.settings)
+        let head = ManifestPart(
+            context.keyspace.name, RestoreCommand.Point(revision: .initial, compactRevision: .none),
+            after: after, newest: UTCTime(microseconds: 0), metadata: .closed)
+        return counting(
+            try await writer.finish(
+                head, rowCount: 0, digest: LogicalDigest(), agreeing: 1, voters: 1))
     }
 
     private func changes(
@@ -117,7 +138,10 @@ final class GroupUploader: Sendable {
     {
         for _ in 0..<Self.readsMax {
             let reader = try await reader(request, context)
-            if request.after == .initial, context.keyspace.isPlaced, reader.restoreMark > .none {
+            if reader.restoreProgress.isClosed {
+                return try await closed(after: .initial, request, context)
+            }
+            if request.after == .initial, reader.restoreMark > .none {
                 return request.isPoint ? .compacted : try await restoredRows(request, context)
             }
             if let result = try await changes(of: reader, request, context, hold) { return result }

@@ -28,25 +28,13 @@ struct LiveRestore {
     }
 
     /// Adds the keyspace to the backups. This precedes the activation, so that no write can be left out of them.
-    ///
-    /// - Returns: the hold that keeps its history until it is archived; nil without backups.
-    func prepareActivation(of restoreID: String) async throws(EtcdError) -> RetentionHold? {
-        if origin == .restoring {
-            guard try await phase(of: restoreID) == .verified else {
-                throw .precondition(
-                    "keyspace \(keyspace) has no verified restore \(restoreID) to activate")
-            }
-            try await store.change(.endRestore(keyspace.whole, keeps: true), .system).get()
+    func prepareActivation(of restoreID: String) async throws(EtcdError) {
+        guard origin == .restoring else { return }
+        guard try await phase(of: restoreID) == .verified else {
+            throw .precondition(
+                "keyspace \(keyspace) has no verified restore \(restoreID) to activate")
         }
-        let records: BackupRecords
-        do { records = try await BackupRecords.read(.serializable, store, .system) } catch {
-            throw EtcdError(error as? NodeError ?? .storage("\(error)"))
-        }
-        return records.settings.map { _ in
-            RetentionHold(
-                name: RetentionHold.archiveName, revision: .initial,
-                expiry: store.now.adding(seconds: ArchiveHold.seconds).microseconds)
-        }
+        try await store.change(.endRestore(keyspace.whole, keeps: true), .system).get()
     }
 
     /// Deletes the keyspace with all its shards.

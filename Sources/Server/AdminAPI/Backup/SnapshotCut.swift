@@ -5,6 +5,7 @@ import RecordModel
 import RecordStore
 import StoreAPI
 import Transfers
+import WireProtocol
 
 /// The built-in keyspaces at one moment, and the created keyspaces that existed then.
 struct SnapshotCut: Sendable {
@@ -33,6 +34,11 @@ struct SnapshotCut: Sendable {
             for keyspace in RecoveryService.keyspaces {
                 readers.append(
                     try await store.value(mode, context.with(keyspace), { $0 }).get())
+            }
+            if readers.allSatisfy(\.restoreProgress.isClosed), linearizable,
+                try await !archive.servesAnyKeyspace()
+            {
+                throw .refused(.restoring(restoreID: readers[0].restoreProgress.restoreID))
             }
             created = try await archive.created(linearizable: linearizable)
             policy = try await store.archivedPolicy(mode, context)

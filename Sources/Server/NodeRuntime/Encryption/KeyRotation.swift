@@ -123,7 +123,7 @@ final class KeyRotation: NodeComponent {
 
         for name in [
             ScrubPlace.fileName, Dispute.fileName, RestoredPolicy.fileName,
-            RestoredKeyspaces.fileName,
+            RestoredKeyspaces.fileName, RestoredSettings.fileName,
         ] {
             try SensitiveFile(name, in: storage.directory.path, keys: keys).reencrypt()
         }

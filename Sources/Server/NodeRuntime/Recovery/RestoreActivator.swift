@@ -5,6 +5,7 @@ import RecordModel
 import RecordStore
 import StoreAPI
 import Synchronization
+import WireProtocol
 
 /// Activates the keyspaces of an offline restore, after storing its users and roles. The revision jump depends on the
 /// time and a password hash on its salt, so both go through the log: states that were restored separately are identical.
@@ -53,6 +54,7 @@ final class RestoreActivator: NodeComponent {
         do throws(ConfigurationError) {
             if isSecured { try await storePolicy() }
             try await storePlacements()
+            try await storeSettings()
         } catch {
             return context.fatal("\(error)")
         }
@@ -97,6 +99,33 @@ final class RestoreActivator: NodeComponent {
         }
         try SensitiveFile(RestoredKeyspaces.fileName, in: directory.path, keys: directory.keys)
             .write(nil)
+    }
+
+    /// Returns when the groups that the restore left out are closed here and this member has applied the settings, or after `giveUp`.
+    private func storeSettings() async throws(ConfigurationError) {
+        guard let settings = try RestoredSettings.read(in: directory.path, keys: directory.keys)
+        else { return }
+        let close = RestoreCommand.begin(
+            restoreID: RestoreProgress.notRestoredID,
+            .init(revision: .initial, compactRevision: .none), keepsOtherRestore: true)
+        while true {
+            let open = stores.values.filter {
+                settings.notRestored.contains($0.keyspace)
+                    && (!$0.keyspace.isPlaced || $0.keyspace.isShard)
+                    && $0.restoreProgress.phase == .none && $0.revision == .initial
+            }
+            if open.isEmpty, has(RestoredSettings.recordKey) == true { break }
+            if isGivenUp.load(ordering: .relaxed) { return }
+            for store in open where board.status(of: store.group)?.role == .leader {
+                _ = await proposer.submit(.restore(close), to: store.keyspace)
+            }
+            if open.isEmpty, board.status(of: .system)?.role == .leader {
+                _ = await proposer.submit(
+                    .operation(.txn(RestoredSettings.creating(settings))), to: .system)
+            }
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+        try RestoredSettings.write(nil, in: directory.path, keys: directory.keys)
     }
 
     func giveUp() { isGivenUp.store(true, ordering: .relaxed) }

@@ -3,6 +3,7 @@ import Primitives
 import RecordModel
 import RocksDBEngine
 import StorageEngine
+import StoreAPI
 
 /// A data directory that an offline restore fills before the node's first start
 /// (docs/formats/data-directory.md, "restored"). It is locked while this object exists.
@@ -41,7 +42,7 @@ package final class RestoredDirectory {
 
     /// Creates the directory, or takes one that is empty or holds an earlier attempt at the same restore.
     ///
-    /// - Parameter needsLevelFour: the restored cluster enforces the record policy, so no older release may start here.
+    /// - Parameter needsLevelFour: the restored cluster enforces the record policy or holds, so no older release may start here.
     package init(
         path: String, restoreID: String, needsLevelFour: Bool = false,
         encryption: EncryptionSettings? = nil
@@ -133,12 +134,16 @@ package final class RestoredDirectory {
     /// From now on a node may start here. The state must be durable.
     ///
     /// - Parameter created: the replicas that each created keyspace of the restore is to have.
-    package func complete(created: [KeyspaceID: Int] = [:], shardMaps: [ShardMap] = [])
+    package func complete(
+        created: [KeyspaceID: Int] = [:], shardMaps: [ShardMap] = [],
+        settings: ClusterSettings? = nil
+    )
         throws(ConfigurationError)
     {
         if !created.isEmpty {
             try RestoredKeyspaces.write(created, shardMaps, in: path, keys: keys)
         }
+        if settings?.isEmpty == false { try RestoredSettings.write(settings, in: path, keys: keys) }
         record.isComplete = true
         try DataDirectory.replace(Self.fileName, in: path, with: record.body)
         for keyspace in KeyspaceID.all + created.keys {

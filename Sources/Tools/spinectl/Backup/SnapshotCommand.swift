@@ -7,6 +7,6 @@ struct SnapshotCommand: AsyncParsableCommand {
         examples: ["spinectl snapshot create backup"],
         subcommands: [
             SnapshotCreateCommand.self, SnapshotVerifyCommand.self, SnapshotRestoreCommand.self,
-            SnapshotAbortCommand.self, SnapshotReleaseCommand.self,
+            SnapshotAbortCommand.self, SnapshotReleaseCommand.self, SnapshotOpenEmptyCommand.self,
         ])
 }

@@ -159,7 +159,7 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
     private func finish(_ sink: any PointSink, _ creator: PointCreator, missing: String?)
         async throws
     {
-        let manifest = try await sink.finish(policy: creator.policy)
+        let manifest = try await sink.finish(policy: creator.policy, settings: creator.settings)
         let stored = (sink as? RepositorySink)?.stored
         if let missing { workspace.warn(missing) }
         if missing == nil, stored?.manifest.keyspaces.allSatisfy(\.isAgreed) == false {

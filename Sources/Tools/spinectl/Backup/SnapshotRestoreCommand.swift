@@ -1,3 +1,4 @@
+import Cryptography
 import AccessModel
 import ArgumentParser
 import BackupRepository
@@ -7,6 +8,7 @@ import RecordModel
 import RecoveryTools
 import SnapshotArchive
 import SpineClient
+import StoreAPI
 import WireProtocol
 
 /// Restores a repository, a clear-text point or an etcd snapshot: into a running, empty cluster through
@@ -71,9 +73,19 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             valueName: "name"))
     var member: String?
 
+    @Option(
+        help: ArgumentHelp(
+            "Make holds only for writes up to this time, so that several runs agree while the archive grows.",
+            valueName: "time"), transform: UTCTime.argument)
+    var holdsUntil: UTCTime?
+
+    @OptionGroup var holding: HoldOptions
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
     @OptionGroup var point: RecoveryPointOptions
+
+    /// Set by `recover`, which repeats a step that it has not recorded.
+    var acceptsFinished = false
 
     private struct Restored: Encodable {
         var name: String
@@ -88,9 +100,14 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         var time: UTCTime?
         /// How many the backup has, the same in every keyspace; nil if it has no authentication.
         var users, roles: Int?
+        /// Recovery holds, which `versions` and `digest` leave out; nil for none.
+        var holds: Int?
     }
 
     func validate() throws {
+        guard holdsUntil == nil || !holding.noHolds else {
+            throw ValidationError("give only one of --holds-until and --no-holds")
+        }
         try encryption.check(hasDataDirectory: !dataDir.isEmpty)
         guard dataDir.isEmpty || !discardInterrupted else {
             throw ValidationError(
@@ -141,7 +158,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             let workspace = point.trust.workspace
             let renamed = try newKeyspace()
             if member != nil, let administrator { ConnectionOptions.use(administrator.credentials) }
-            let (read, time, shared) = try await source(first, workspace)
+            let (read, time, shared) = try await source(first, administrator, workspace)
             let source = try await renaming(read, to: renamed)
             var states: [RestoreState] = []
             if dataDir.isEmpty {
@@ -176,7 +193,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         _ source: any RestoreSource, at time: UTCTime?, _ states: [RestoreState],
         as renamed: KeyspaceID?, _ administrator: Administrator?
     ) throws {
-        var restored = source.keyspaces.map {
+        var restored = source.keyspaces.map(\.withoutHolds).map {
             Restored(
                 name: $0.id.name, revision: $0.point.revision.rawValue, versions: $0.rowCount,
                 digest: "\($0.digest)",
@@ -186,8 +203,21 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         for (index, state) in states.enumerated() {
             restored[index].resumedRevision = state.resumedRevision
         }
-        var notes = [
+        for (index, keyspace) in source.keyspaces.enumerated() where keyspace.holds.count > 0 {
+            restored[index].holds = keyspace.holds.count
+        }
+        restored = restored.indices.filter {
+            !source.keyspaces[$0].isClosed && (states.isEmpty || states[$0] != RestoreState.none)
+        }.map { restored[$0] }
+        let settings: [String] =
+            source.settings.map { all in all.chosen.map { "\($0.rawValue) \(all[$0])" } } ?? []
+        let settingsNote: String? =
+            settings.isEmpty ? nil : "the backup's settings: \(settings.joined(separator: ", "))"
+        let holds: Int = source.keyspaces.reduce(0) { $0 + $1.holds.count }
+        var notes: [String?] = [
             time.map { "state as of \($0)" },
+            settingsNote,
+            HoldOptions.note(holds),
             source.policy.map {
                 "the backup has \($0.users.count.counting("user")) and \($0.roles.count.counting("role")); a restored user is locked until `spinectl user passwd`, or `user unlock` for one with only a certificate"
             },
@@ -235,6 +265,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                     source, named: point.path, client: client, root: root,
                     discardsInterrupted: discardInterrupted, first: first, shared: shared,
                     workspace: workspace)
+                restore.acceptsFinished = acceptsFinished
                 guard member == nil else { return try await restore.loadShare() }
                 states = try await restore.run(timeout: .seconds(connection.timeout))
             }
@@ -245,7 +276,9 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         return states
     }
 
-    private func source(_ first: KeyspaceSelection?, _ workspace: Workspace) async throws -> (
+    private func source(
+        _ first: KeyspaceSelection?, _ administrator: Administrator?, _ workspace: Workspace
+    ) async throws -> (
         any RestoreSource, UTCTime?, SharedRestore?
     ) {
         let kind = try point.kind()
@@ -259,6 +292,12 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 throw BackupProblem(
                     .unreachable,
                     "\(point.path) holds one moment only: omit --to-time, --to-revision and --point"
+                )
+            }
+            guard holding.excluded.isEmpty, holdsUntil == nil else {
+                throw BackupProblem(
+                    .refused,
+                    "\(point.path) has no later writes: omit --exclude, --exclude-actor and --holds-until"
                 )
             }
             guard case .etcdSnapshot = kind else {
@@ -298,7 +337,10 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 "\(entry.key): no majority of replicas confirmed its state digest, and later writes may be missing"
             )
         }
-        let shared = byMembers || member != nil ? try SharedRestore(plan, only: selection) : nil
+        let holds = try await laterHolds(plan, chain, identities, administrator, workspace)
+        let shared =
+            byMembers || member != nil
+            ? try SharedRestore(plan, only: selection, holds: holds) : nil
         var share: Set<String>?
         if let member, let shared {
             try first?.check(among: shared.groups)
@@ -306,11 +348,50 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 share = try await shared.share(of: member, $0)
             }
         }
-        return (
-            try await ChainSource(
-                plan, in: chain, only: selection, share: share, identities: identities,
-                workspace: workspace), plan.time, shared
-        )
+        let source = try await ChainSource(
+            plan, in: chain, only: selection, share: share, identities: identities,
+            workspace: workspace)
+        guard let holds else { return (source, plan.time, shared) }
+        let held = try await SourceWithHolds(
+            source, at: plan.time, holding: holds, groups: shared?.groups ?? [],
+            workspace: workspace)
+        return (held, plan.time, shared)
+    }
+
+    /// nil if the restore places none.
+    @inline(never) private func laterHolds(
+        _ plan: RestorePlan, _ chain: Chain, _ identities: [AgeIdentity],
+        _ administrator: Administrator?, _ workspace: Workspace
+    ) async throws -> LaterHolds? {
+        guard holding.areWanted(workspace) else { return nil }
+        let exclusions = holding.excluded.exclusions
+        let later = try await LaterTransactions(
+            after: plan, in: chain, only: try selection()?.keyspaces, identities: identities,
+            workspace: workspace)
+        if member == nil {
+            try await ImpactReport.announce(later, excluding: exclusions, workspace: workspace)
+        }
+        let holds = try await LaterHolds(
+            later, excluding: exclusions, until: holdsUntil, workspace: workspace)
+        guard holds.count > 0 else { return nil }
+        if holdsUntil == nil {
+            workspace.note(
+                "if the archive is still growing, give --holds-until \(holds.last) to every further run of this restore"
+            )
+        }
+        guard dataDir.isEmpty else { return holds }
+        try await connection.run(keyspace: "default") { client in
+            // An interrupted run has turned authentication on.
+            if let administrator, try await client.isAuthenticationEnabled() == true {
+                ConnectionOptions.use(administrator.credentials)
+            }
+        }
+        var isSupported = false
+        try await connection.run(keyspace: "default") {
+            isSupported = try await HoldOptions.areSupported(
+                holds.count, by: $0, within: .seconds(connection.timeout), workspace)
+        }
+        return isSupported ? holds : nil
     }
 
     private func selection() throws -> KeyspaceSelection? {

@@ -159,7 +159,7 @@ struct MirrorOptions: ParsableArguments {
                         : "the mirror has been aborted")
             } catch let error as SpineError where error.isRevisionUnavailable {
                 throw OperatorError(
-                    "the source has compacted history that the target needs (\(error.message)); abort, and mirror into an empty keyspace"
+                    "the source has compacted history that the target needs, or was restored to an earlier time (\(error.message)); abort, and mirror into an empty keyspace"
                 )
             }
         }

@@ -18,9 +18,17 @@ enum PartitionCallKind: Int {
     case identities
     /// Needs cluster level 4.
     case nominations
+    /// Needs cluster level 4.
+    case holds
+    /// Needs cluster level 4.
+    case probes
+
+    /// Needs cluster level 4.
+    case undoneTime
 
     var type: any PartitionCall.Type {
         switch self {
+        case .undoneTime: UndoneTimeCall.self
         case .lookups: LookupCall.self
         case .search: SearchCall.self
         case .history: HistoryCall.self
@@ -36,6 +44,8 @@ enum PartitionCallKind: Int {
         case .cancelExport: CancelExportCall.self
         case .identities: IdentityCall.self
         case .nominations: NominationsCall.self
+        case .probes: ProbeCall.self
+        case .holds: HoldsCall.self
         }
     }
 

@@ -10,6 +10,8 @@ struct HistoryCall: PartitionCall {
         var page = PartitionPage<RecordVersion>()
         var revision: Revision
         var total = 0
+        /// By a recovery hold. Earlier releases do not send it.
+        var hasWithheld = false
 
         var bytesRead: Int { page.items.reduce(0) { $0 + $1.bytes } }
     }
@@ -23,10 +25,17 @@ struct HistoryCall: PartitionCall {
     /// 0 only counts.
     var count: Int
     var bytesMax: Int
+    /// The revision of the page before. Only a plain base sets it, so it is not sent.
+    var shown: Revision?
 
     func run(on partition: Partition) async throws(FHIRFailure) -> Reply {
         let filter = try HistoryFilter(query, zone: partition.db.settings.zone)
         return try await partition.withView(for: id == nil ? .search : .read) { view in
+            // The pages before this one have versions that a restore has undone.
+            if let shown { try view.reader.refuseSkipped(shown) }
+            if let before, try view.reader.skippedRevisions.resumption(startingAt: before) != nil {
+                try view.reader.refuseSkipped(before.revision)
+            }
             var (reply, bytes) = (Reply(revision: view.revision), 0)
             let stoppedAt = try History(partition.db).forEachVersion(
                 type, id, filter, before: before, in: view
@@ -50,6 +59,7 @@ struct HistoryCall: PartitionCall {
                 reply.total += 1
                 return true
             }
+            reply.hasWithheld = view.holdReads?.hasWithheld == true
             guard let stoppedAt else { return reply }
             guard count > 0 else {
                 throw FHIRFailure(
@@ -72,9 +82,14 @@ extension HistoryCall {
 }
 
 extension HistoryCall.Reply {
-    func write(to wire: inout ByteWriter) { wire.put(page, revision, total) }
+    func write(to wire: inout ByteWriter) {
+        wire.put(page, revision, total)
+        if hasWithheld { wire.put(true) }
+    }
 
     init(from wire: inout ByteReader) throws {
-        self.init(page: try wire.take(), revision: try wire.take(), total: try wire.take())
+        self.init(
+            page: try wire.take(), revision: try wire.take(), total: try wire.take(),
+            hasWithheld: try wire.remaining > 0 && Bool(from: &wire))
     }
 }

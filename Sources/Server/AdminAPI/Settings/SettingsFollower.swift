@@ -1,0 +1,188 @@
+import AccessControl
+import Logging
+import MultiRaft
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+import WireProtocol
+
+/// Publishes this member's flags, follows the stored settings, and reports where the two differ.
+package final class SettingsFollower: Sendable {
+    /// Gives the value in its normal form, or throws why this member cannot use it.
+    package typealias Check = @Sendable (ClusterSettings.Name, String) throws -> String
+
+    static let interval: Duration = .milliseconds(200)
+
+    private struct State {
+        var cluster = SettingsState()
+        var used: ClusterSettings
+        /// The stored value that the log has named, for each setting on which this member disagrees.
+        var reported: [ClusterSettings.Name: String] = [:]
+    }
+
+    let store: any Store
+    let check: Check
+    private let flags: ClusterSettings
+    private let logger: Logger
+    private let state: Mutex<State>
+
+    /// - Parameter store: without access control.
+    package init(store: any Store, flags: ClusterSettings, logger: Logger, check: @escaping Check)
+        async
+    {
+        (self.store, self.flags, self.logger, self.check) = (store, flags, logger, check)
+        var used = ClusterSettings()
+        for name in ClusterSettings.Name.allCases { used.values[name] = flags[name] }
+        state = Mutex(State(used: used))
+        do { follow(try await read(linearizable: false).state) } catch {
+            logger.warning(
+                "failed to read the cluster's settings; using the flags until that succeeds: \(error)"
+            )
+        }
+    }
+
+    /// The values that this member uses.
+    package var used: ClusterSettings { state.withLock(\.used) }
+    package var forBackup: ClusterSettings { state.withLock { $0.cluster.forBackup(own: flags) } }
+    package var notRestored: Set<KeyspaceID> { state.withLock(\.cluster.stored.notRestored) }
+
+    func read(linearizable: Bool) async throws -> (state: SettingsState, members: [MemberRecord]) {
+        let report = try await store.keyspaces(linearizable: false, .system).get()
+        let members = report.membership.members
+        let (all, voters) = (members.map(\.node), members.filter { $0.role == .voter }.map(\.node))
+        let state = try await store.reading(.probe(linearizable: linearizable), .system) {
+            try SettingsState.read($0, members: all, voters: voters)
+        }
+        return (state, report.records)
+    }
+
+    /// Until the task is cancelled.
+    ///
+    /// - Parameter changed: receives `used` after each change.
+    package func run(changed: (ClusterSettings) -> Void) async {
+        var seen: (revision: Revision?, level: ClusterLevel?)
+        repeat {
+            do {
+                let (revision, level) = (store.revision(of: .system), store.clusterLevel)
+                if revision != seen.revision || level != seen.level {
+                    let (cluster, before) = (try await read(linearizable: false).state, used)
+                    follow(cluster)
+                    if used != before { changed(used) }
+                    if level >= .four { try await publish(to: cluster) }
+                    seen = (revision, level)
+                }
+                try await forgetOpened()
+            } catch {
+                logger.debug(
+                    "following the cluster's settings will be retried",
+                    metadata: ["cause": "\(error)"])
+            }
+        } while (try? await Task.sleep(for: Self.interval)) != nil
+    }
+
+    private func follow(_ cluster: SettingsState) {
+        var next = state.withLock(\.self)
+        next.cluster = cluster
+        for name in ClusterSettings.Name.allCases {
+            let (wanted, stored) = (
+                cluster.value(of: name, with: flags), cluster.stored.values[name]
+            )
+            var advice =
+                name == .encryption
+                ? "give it --encryption-key-file, or run `spinectl settings set encryption off`"
+                : "remove --\(name.rawValue), or run `spinectl settings set`"
+            if wanted != next.used[name] {
+                do {
+                    next.used.values[name] = try check(name, wanted)
+                    logger.notice(
+                        "using the cluster's setting",
+                        metadata: ["setting": "\(name.rawValue)", "value": "\(wanted)"])
+                } catch { advice = "it cannot use the stored value: \(error)" }
+            }
+            let disputed = cluster.disagrees(next.used[name], on: name) ? stored : nil
+            if let disputed, disputed != next.reported[name] {
+                logger.warning(
+                    "this member disagrees with the cluster's setting; \(advice)",
+                    metadata: [
+                        "setting": "\(name.rawValue)", "used": "\(next.used[name])",
+                        "stored": "\(disputed)",
+                    ])
+            }
+            next.reported[name] = disputed
+        }
+        state.withLock { [next] in $0 = next }
+    }
+
+    private func publish(to known: SettingsState) async throws {
+        var (cluster, operations) = (known, [Operation]())
+        if cluster.flags.updateValue(flags, forKey: store.member) != flags {
+            operations.append(
+                .put(
+                    PutRequest(
+                        key: SettingsState.flagsKey(of: store.member), value: Bytes(flags.text.utf8)
+                    )))
+        }
+        for (name, value) in cluster.adoptions {
+            let absent = Compare(range: .key(name.key), relation: .equal, target: .version(0))
+            operations.append(
+                .txn(
+                    TxnRequest(
+                        compares: [absent],
+                        success: [.put(PutRequest(key: name.key, value: Bytes(value.utf8)))])))
+        }
+        // The record of a member that is not listed would never be read back.
+        guard !operations.isEmpty, known.members.contains(store.member) else { return }
+        _ = try await store.write(TxnRequest(success: operations), .system)
+    }
+
+    /// Takes the keyspaces that serve by now off the list of those that were not restored.
+    private func forgetOpened() async throws {
+        for listed in notRestored {
+            let group = (listed.isShard ? nil : store.shards(of: listed)?.groups.first) ?? listed
+            let isDeleted = listed.isShard && store.shards(of: listed.whole) == nil
+            func isOpen(linearizable: Bool) async throws -> Bool {
+                try await store.value(
+                    .probe(linearizable: linearizable), RequestContext.system.with(group)
+                ) { !$0.restoreProgress.isClosed }.get()
+            }
+            if isDeleted {
+                guard
+                    try await store.keyspaces(linearizable: true, .system).get().shardMap(
+                        of: listed.whole) == nil
+                else { continue }
+            } else {
+                guard store.location(of: group) == .here, try await isOpen(linearizable: false),
+                    try await isOpen(linearizable: true)
+                else { continue }
+            }
+            let deletion = DeleteRangeRequest(range: .key(ClusterSettings.key(notRestored: listed)))
+            _ = try await store.write(TxnRequest(success: [.deleteRange(deletion)]), .system)
+        }
+    }
+
+    /// In Prometheus's text format.
+    package func metrics() -> String {
+        let state = state.withLock(\.self)
+        func label(_ name: String, _ value: String) -> String {
+            "\(name)=\"\(value.filter { $0 != "\"" && $0 != "\\" })\""
+        }
+        return MetricLine.text([
+            MetricLine(
+                name: "spine_setting_disagrees",
+                help: "1 if the value that this member uses is not the cluster's stored one.",
+                type: "gauge",
+                samples: ClusterSettings.Name.allCases.map { name in
+                    let labels = [
+                        label("setting", name.rawValue), label("used", state.used[name]),
+                        label("stored", state.cluster.stored[name]),
+                    ]
+                    return (labels.joined(separator: ","), state.reported[name] == nil ? "0" : "1")
+                }),
+            .gauge(
+                "spine_keyspaces_not_restored", "Keyspaces and shards that a restore has left out.",
+                state.cluster.stored.notRestored.count),
+        ])
+    }
+}

@@ -1,0 +1,153 @@
+import AccessControl
+import struct Foundation.Data
+import Primitives
+import RPC
+import RecordModel
+import Routing
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// `spine.v1.Settings` (docs/reference/settings.md).
+package struct SettingsService: StoreService {
+    package let store: any Store
+    private let follower: SettingsFollower
+    private let archive: ArchiveClient
+    private let access: AccessController
+
+    package init(access: AccessController, follower: SettingsFollower, archive: ArchiveClient) {
+        (store, self.access, self.follower, self.archive) = (
+            SecuredStore(access), access, follower, archive
+        )
+    }
+
+    package var methods: [String: RPCMethod] {
+        [
+            MethodPath.Settings.get: method(Spine_V1_GetSettingsRequest.self) { _, _ in
+                store.clusterLevel >= .four
+            },
+            MethodPath.Settings.set: method(Spine_V1_SetSettingRequest.self) {
+                try await set($0, $1)
+                return true
+            },
+            MethodPath.Settings.restore: method(Spine_V1_RestoreSettingsRequest.self) {
+                try await restore($0, $1)
+            },
+        ]
+    }
+
+    /// - Parameter handle: returns whether the cluster stores settings.
+    private func method<Request: SwiftProtobuf.Message>(
+        _ type: Request.Type,
+        _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Bool
+    ) -> RPCMethod {
+        unary(type) { request, call in
+            Task {
+                do {
+                    let isSupported = try await handle(request, call.context(.system))
+                    call.succeed(try await describe(isSupported: isSupported))
+                } catch {
+                    call.fail(
+                        error as? EtcdError ?? (error as? NodeError).map { EtcdError($0) }
+                            ?? .precondition("\(error)"))
+                }
+            }
+        }
+    }
+
+    private func describe(isSupported: Bool) async throws -> Spine_V1_SettingsResponse {
+        let (state, members) = try await follower.read(linearizable: true)
+        var response = Spine_V1_SettingsResponse()
+        (response.supported, response.notRestored) = (
+            isSupported, state.stored.notRestored.map(\.name).sorted()
+        )
+        for name in ClusterSettings.Name.allCases {
+            var setting = Spine_V1_SettingsResponse.Setting()
+            (setting.name, setting.stored) = (name.rawValue, state.stored.values[name] != nil)
+            setting.value = isSupported ? state.stored[name] : follower.used[name]
+            for member in members {
+                guard let flags = state.flags[member.id],
+                    case let used = state.value(of: name, with: flags),
+                    state.disagrees(used, on: name)
+                else { continue }
+                setting.disagreements.append(.with { ($0.member, $0.value) = (member.name, used) })
+            }
+            response.settings.append(setting)
+        }
+        return response
+    }
+
+    private func checked(_ name: ClusterSettings.Name, _ value: String) throws(EtcdError) -> String
+    {
+        guard ClusterSettings.isValue(value) else {
+            throw .malformed(
+                "\(name.rawValue): expected up to 2048 ASCII characters without spaces")
+        }
+        do { return try follower.check(name, value) } catch {
+            throw .malformed("\(name.rawValue): \(error)")
+        }
+    }
+
+    private func set(_ request: Spine_V1_SetSettingRequest, _ context: RequestContext) async throws
+    {
+        guard let name = ClusterSettings.Name(rawValue: request.name) else {
+            throw EtcdError.malformed(
+                "the settings are \(ClusterSettings.Name.allCases.map(\.rawValue).joined(separator: ", "))"
+            )
+        }
+        let value = try checked(name, request.value)
+        try await access.requireLevelFour(for: "changing a setting", context)
+        if ClusterSettings.Name.bases.contains(name), let base = KeyspaceID(name: value) {
+            let isPartitioned =
+                try await follower.store.keyspaces(linearizable: true, .system).get().shardMap(
+                    of: base) != nil
+            guard isPartitioned || store.location(of: base) != .unknown else {
+                throw EtcdError.unknownKeyspace(value)
+            }
+            guard name != .pdsBase || !isPartitioned else {
+                throw EtcdError.precondition("the base of PDS cannot be partitioned")
+            }
+        }
+        store.auditRequest("change of the setting \(name.rawValue)", context)
+        // Without a record, encryption is noted again once the members have keys.
+        let operation: Operation =
+            name == .encryption && value == name.defaultValue
+            ? .deleteRange(DeleteRangeRequest(range: .key(name.key)))
+            : .put(PutRequest(key: name.key, value: Bytes(value.utf8)))
+        _ = try await store.write(TxnRequest(success: [operation]), context)
+        try await awaitMembers()
+    }
+
+    private func restore(_ request: Spine_V1_RestoreSettingsRequest, _ context: RequestContext)
+        async throws -> Bool
+    {
+        guard
+            var settings = ClusterSettings(
+                parsing: String(decoding: request.settings, as: UTF8.self))
+        else {
+            throw EtcdError.malformed("the backup's settings are invalid")
+        }
+        for (name, value) in settings.values { settings.values[name] = try checked(name, value) }
+        guard try await !archive.servesAnyKeyspace() else {
+            throw EtcdError.precondition(
+                "settings are restored only while no keyspace serves; see spinectl settings set")
+        }
+        guard await access.reachesLevelFour(context) else { return false }
+        let before = try await follower.read(linearizable: true).state.stored
+        let outdated: [Operation] = before.notRestored.subtracting(settings.notRestored).map {
+            .deleteRange(DeleteRangeRequest(range: .key(ClusterSettings.key(notRestored: $0))))
+        }
+        _ = try await store.write(TxnRequest(success: outdated + settings.restoring), context)
+        if before.notRestored != settings.notRestored
+            || settings.values.contains(where: { before[$0] != $1 })
+        {
+            try await awaitMembers()
+        }
+        return true
+    }
+
+    /// Every member that keeps up with group 0 has seen a change by then.
+    private func awaitMembers() async throws {
+        try await Task.sleep(for: SettingsFollower.interval * 3)
+    }
+}

@@ -1,0 +1,74 @@
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+
+/// The stored settings, and the flags that the members have published.
+struct SettingsState: Sendable {
+    typealias Name = ClusterSettings.Name
+
+    private static let flagsPrefix = Bytes("member-flags/".utf8)
+
+    var stored = ClusterSettings()
+    var flags: [NodeID: ClusterSettings] = [:]
+    var members: [NodeID] = []
+    var voters: [NodeID] = []
+
+    static func flagsKey(of member: NodeID) -> Bytes { flagsPrefix + "\(member)".utf8 }
+
+    /// The value that a member with these flags uses. Only a key turns encryption on.
+    func value(of name: Name, with flags: ClusterSettings) -> String {
+        name == .encryption ? flags[name] : flags.values[name] ?? stored[name]
+    }
+
+    /// A member may be the first to encrypt.
+    func disagrees(_ value: String, on name: Name) -> Bool {
+        value != stored[name] && (name != .encryption || stored.isEncrypted)
+    }
+
+    /// The value that a majority of the voters uses; nil if there is none.
+    func prevailing(_ name: Name) -> String? {
+        let used: [String] = voters.compactMap { flags[$0] }.map { value(of: name, with: $0) }
+        return used.first { one in used.count { $0 == one } > voters.count / 2 }
+    }
+
+    /// The values to store. A flag never replaces a stored value, and one member's mistake never becomes everybody's.
+    /// A base URL and encryption can be added later, so their defaults are not stored.
+    var adoptions: [Name: String] {
+        var found: [Name: String] = [:]
+        for name in Name.allCases where stored.values[name] == nil {
+            let value = prevailing(name)
+            if value != name.defaultValue || ![.baseURL, .encryption].contains(name) {
+                found[name] = value
+            }
+        }
+        return found
+    }
+
+    /// A backup states the values under which its records were written, even if flags have overridden the stored ones.
+    ///
+    /// - Parameter own: this member's flags, which stand in until the members have published theirs.
+    func forBackup(own: ClusterSettings) -> ClusterSettings {
+        var settings = stored
+        for name in Name.allCases where name != .encryption || !stored.isEncrypted {
+            let value = prevailing(name) ?? stored.values[name] ?? own.values[name]
+            if value != name.defaultValue || stored.values[name] != nil {
+                settings.values[name] = value
+            }
+        }
+        return settings
+    }
+
+    static func read(_ system: RecordReader, members: [NodeID], voters: [NodeID])
+        throws(RecordReadFailure) -> SettingsState
+    {
+        var state = SettingsState(
+            stored: try ClusterSettings(reading: system), members: members, voters: voters)
+        for member in members {
+            state.flags[member] = try system.record(flagsKey(of: member)).flatMap {
+                ClusterSettings(parsing: String(decoding: $0.value, as: UTF8.self))
+            }
+        }
+        return state
+    }
+}

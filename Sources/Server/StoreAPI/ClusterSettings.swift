@@ -1,0 +1,126 @@
+import Primitives
+import RecordModel
+import RecordStore
+
+/// What a restored cluster must know to read its records as the source did (docs/reference/settings.md).
+package struct ClusterSettings: Hashable, Sendable {
+    /// Named like the flags of `spined`.
+    package enum Name: String, CaseIterable, Sendable {
+        case pdsBase = "pds-base"
+        case nrlBase = "nrl-base"
+        case epsBase = "eps-base"
+        case scrBase = "scr-base"
+        case timeZone = "fhir-time-zone"
+        case baseURL = "fhir-base-url"
+        case encryption
+
+        package static let bases: [Name] = [.pdsBase, .nrlBase, .epsBase, .scrBase]
+
+        package var defaultValue: String {
+            switch self {
+            case .pdsBase, .nrlBase, .epsBase, .scrBase: KeyspaceID.fhir.name
+            case .timeZone: "UTC"
+            case .baseURL: ""
+            case .encryption: "off"
+            }
+        }
+
+        /// In the `system` keyspace.
+        package var key: Bytes { ClusterSettings.prefix + rawValue.utf8 }
+    }
+
+    package static let originsPrefix = Bytes("fhir-origins/".utf8)
+    private static let prefix = Bytes("settings/".utf8)
+    private static let notRestoredPrefix = Bytes("not-restored/".utf8)
+    private static let linesMax = 10_000
+
+    package var values: [Name: String] = [:]
+    /// The keyspaces and shards that a restore has left out.
+    package var notRestored: Set<KeyspaceID> = []
+    /// The members' FHIR origins, under which an absolute reference is local.
+    package var origins: Set<String> = []
+
+    package init() {}
+
+    package subscript(name: Name) -> String { values[name] ?? name.defaultValue }
+
+    package var isEmpty: Bool { self == ClusterSettings() }
+    package var isEncrypted: Bool { self[.encryption] == "on" }
+    /// The settings that do not have their default.
+    package var chosen: [Name] { Name.allCases.filter { self[$0] != $0.defaultValue } }
+
+    package static func isValue(_ text: String) -> Bool {
+        text.utf8.count <= 2_048 && text.utf8.allSatisfy { 0x21...0x7E ~= $0 }
+    }
+}
+
+/// The text form: sorted lines of a name, a space and a value.
+extension ClusterSettings {
+    package var text: String {
+        var lines: [String] = values.map { "\($0.rawValue) \($1)\n" }
+        lines += notRestored.map { "not-restored \($0.name)\n" }
+        lines += origins.map { "fhir-origin \($0)\n" }
+        return lines.sorted().joined()
+    }
+
+    /// nil if a line is invalid. That includes an unknown name: the data would be misread without that setting.
+    package init?(parsing text: String) {
+        let lines = text.split(separator: "\n")
+        guard lines.count <= Self.linesMax else { return nil }
+        for line in lines {
+            let words = line.split(separator: " ", omittingEmptySubsequences: false).map(
+                String.init)
+            guard words.count == 2, Self.isValue(words[1]) else { return nil }
+            if let name = Name(rawValue: words[0]), values[name] == nil {
+                values[name] = words[1]
+            } else if words[0] == "not-restored", let group = KeyspaceID(nameOrShard: words[1]),
+                group != .system
+            {
+                notRestored.insert(group)
+            } else if words[0] == "fhir-origin", !words[1].isEmpty {
+                origins.insert(words[1])
+            } else {
+                return nil
+            }
+        }
+    }
+}
+
+/// The records of the `system` keyspace (docs/formats/system-records.md).
+extension ClusterSettings {
+    package static func key(notRestored group: KeyspaceID) -> Bytes {
+        notRestoredPrefix + group.name.utf8
+    }
+
+    package init(reading system: RecordReader) throws(RecordReadFailure) {
+        for name in Name.allCases {
+            values[name] = try system.record(name.key).map {
+                String(decoding: $0.value, as: UTF8.self)
+            }
+        }
+        let keys = try system.keys(in: .prefix(Self.notRestoredPrefix), limit: Self.linesMax)
+        notRestored = Set(
+            keys.compactMap {
+                KeyspaceID(
+                    nameOrShard: String(
+                        decoding: $0.dropFirst(Self.notRestoredPrefix.count), as: UTF8.self))
+            })
+        for record in try system.range(RangeRequest(range: .prefix(Self.originsPrefix))).records {
+            let lines = record.value.split(separator: 0x0A).map {
+                String(decoding: $0, as: UTF8.self)
+            }
+            origins.formUnion(lines.filter(Self.isValue))
+        }
+    }
+
+    /// The writes that give a cluster these settings from a backup.
+    package var restoring: [Operation] {
+        var puts: [PutRequest] = values.map { PutRequest(key: $0.key, value: Bytes($1.utf8)) }
+        puts += notRestored.map { PutRequest(key: Self.key(notRestored: $0), value: []) }
+        puts.append(
+            PutRequest(
+                key: Self.originsPrefix + "restored".utf8,
+                value: Bytes(origins.sorted().joined(separator: "\n").utf8)))
+        return puts.map { .put($0) }
+    }
+}

@@ -1,0 +1,47 @@
+/// The stored settings, and the keyspaces that a restore has left out. Earlier releases have neither metric.
+extension Examination {
+    mutating func checkSettings() {
+        var (used, reported) = ([String: Set<String>](), Set<String>())
+        for member in facts.members {
+            for sample in member.metrics.value?["spine_setting_disagrees"] ?? [] {
+                let (name, value) = (sample.labels["setting"] ?? "", sample.labels["used"] ?? "")
+                used[name, default: []].insert(value)
+                guard sample.value > 0 else { continue }
+                reported.insert(name)
+                if name == "encryption" {
+                    report(
+                        .critical, member.name,
+                        "the cluster's data was encrypted at rest, and \(member.name) stores it in clear text",
+                        action:
+                            "Start it with --encryption-key-file, or run `spinectl settings set encryption off`.",
+                        .encryption)
+                } else {
+                    report(
+                        name.hasSuffix("-base") ? .critical : .warning, member.name,
+                        "\(member.name) uses \(name) \"\(value)\", and the cluster's setting is \"\(sample.labels["stored"] ?? "")\"",
+                        action: "Restart it without --\(name), or run `spinectl settings set`.",
+                        .install)
+                }
+            }
+        }
+        for (name, values) in used.sorted(by: { $0.key < $1.key })
+        where values.count > 1 && !reported.contains(name) {
+            report(
+                .warning, nil,
+                "the members disagree on \(name): \(Words.list(values.sorted().map { "\"\($0)\"" }))",
+                action: "Give every member the same flags.", .install)
+        }
+    }
+
+    mutating func checkNotRestored() {
+        guard
+            let count = facts.scrapes.compactMap({ $0.value("spine_keyspaces_not_restored") })
+                .max(), count > 0
+        else { return }
+        report(
+            .warning, nil,
+            "keyspaces or shards that were not restored, and do not serve: \(Words.whole(count))",
+            action: "`spinectl settings list` names them. Restore each, or open it empty.",
+            .recovery)
+    }
+}

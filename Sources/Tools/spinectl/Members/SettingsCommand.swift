@@ -1,0 +1,103 @@
+import ArgumentParser
+import SpineClient
+import WireProtocol
+
+/// The settings that decide what stored data means: docs/reference/settings.md.
+struct SettingsCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "settings",
+        abstract: "Show and change the settings that backups carry.",
+        examples: ["spinectl settings list"],
+        subcommands: [SettingsListCommand.self, SettingsSetCommand.self],
+        defaultSubcommand: SettingsListCommand.self)
+
+    private struct Report: Encodable {
+        struct Disagreement: Encodable { var member, value: String }
+
+        struct Setting: Encodable {
+            var name, value: String
+            var stored: Bool
+            var disagreements: [Disagreement]
+        }
+
+        var settings: [Setting]
+        var notRestored: [String]
+    }
+
+    static func print(_ response: Spine_V1_SettingsResponse, _ output: OutputOptions) throws {
+        guard !response.settings.isEmpty else {
+            throw SpineError(
+                code: .refused,
+                message: "no reachable endpoint has stored settings: upgrade the cluster")
+        }
+        if !response.supported {
+            complain("these are one member's values; they are stored from cluster level 4")
+        }
+        let settings: [Report.Setting] = response.settings.map {
+            Report.Setting(
+                name: $0.name, value: $0.value, stored: $0.stored,
+                disagreements: $0.disagreements.map {
+                    Report.Disagreement(member: $0.member, value: $0.value)
+                })
+        }
+        var rows: [[String]] = settings.map {
+            [
+                $0.name, $0.value,
+                $0.disagreements.map { "\($0.member) (\($0.value))" }.joined(separator: ", "),
+            ]
+        }
+        if !response.notRestored.isEmpty {
+            rows.append(["not restored: \(response.notRestored.joined(separator: ", "))"])
+        }
+        try output.print(
+            columns: ["SETTING", "VALUE", "MEMBERS THAT DISAGREE"], rows: rows,
+            json: Report(settings: settings, notRestored: response.notRestored), inSnakeCase: true)
+    }
+}
+
+/// RPC: `spine.v1.Settings/Get`.
+struct SettingsListCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "list",
+        abstract: "Show the settings, and the members whose flags override them.",
+        examples: ["spinectl settings list"])
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    func run() async throws {
+        try await connection.runOnCluster {
+            try SettingsCommand.print(try await $0.clusterSettings(), output)
+        }
+    }
+}
+
+/// RPC: `spine.v1.Settings/Set`.
+struct SettingsSetCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "set",
+        abstract: "Change a setting on every member that has no flag for it.",
+        examples: ["spinectl settings set eps-base fhir-eps"])
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    @Argument(help: "A name that `spinectl settings list` shows.")
+    var name: String
+
+    @Argument(help: "As for the flag of spined with that name; on or off for encryption.")
+    var value: String
+
+    func run() async throws {
+        try await connection.runOnCluster { client in
+            let before = try await client.clusterSettings().settings.first { $0.name == name }?
+                .value
+            try SettingsCommand.print(try await client.setClusterSetting(name, to: value), output)
+            if name.hasSuffix("-base"), let before, before != value {
+                complain(
+                    "warning: no records were moved. The service no longer sees or protects those in \(before), opt-outs included. To go back: spinectl settings set \(name) \(before)"
+                )
+            }
+        }
+    }
+}
