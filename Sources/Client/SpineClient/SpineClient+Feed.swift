@@ -9,6 +9,20 @@ public struct SpineChange: Hashable, Sendable {
     public var actor: String?
     /// The version is a deletion that erased the key's earlier versions. Erase your copies of them too.
     public var isExpunge = false
+    /// Set if a recovery has replayed the version from the archive.
+    public var original: Original?
+
+    /// The write that a replayed version repeats.
+    public struct Original: Hashable, Sendable {
+        public var revision: Int64
+        /// Since 1970.
+        public var microseconds: UInt64
+
+        init?(_ wire: Spine_V1_OriginalWrite) {
+            guard wire.revision != 0 else { return nil }
+            (revision, microseconds) = (wire.revision, wire.timestampUs)
+        }
+    }
 }
 
 /// Changes of whole revisions, in order. None while nothing changes: then only `throughRevision` rises.
@@ -133,6 +147,7 @@ extension SpineChange {
     fileprivate init(_ wire: Spine_V1_Change) throws(SpineError) {
         key = [UInt8](wire.key)
         actor = wire.actor.isEmpty ? nil : wire.actor
+        original = Original(wire.original)
         switch wire.change {
         case .record(let record): version = .put(try SpineRecord(record, asked: wire.key))
         case .deletion(let deletion):

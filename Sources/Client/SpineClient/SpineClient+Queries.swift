@@ -66,15 +66,17 @@ extension SpineClient {
             var changes: [SpineChange] = []
             for version in response.versions {
                 let actor = version.actor.isEmpty ? nil : version.actor
+                let original = SpineChange.Original(version.original)
                 switch version.version {
                 case .record(let record):
                     let put = try SpineRecord(record, asked: asked)
-                    changes.append(SpineChange(key: key, version: .put(put), actor: actor))
+                    changes.append(
+                        SpineChange(key: key, version: .put(put), actor: actor, original: original))
                 case .deletion(let deletion):
                     changes.append(
                         SpineChange(
                             key: key, version: .deletion(modRevision: deletion.modRevision),
-                            actor: actor, isExpunge: deletion.expunged))
+                            actor: actor, isExpunge: deletion.expunged, original: original))
                 case nil:
                     throw SpineError(
                         code: .protocolViolation,

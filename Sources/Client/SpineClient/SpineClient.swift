@@ -25,6 +25,8 @@ public final class SpineClient: Sendable {
         public var security: Security?
         /// For a cluster with authentication. Use TLS with them, or the password travels in clear text.
         public var credentials: Credentials?
+        /// Marks the client's writes as those of a revert, so that a replay knows which writes they undo.
+        package var isReverting = false
         public init() {}
     }
 
@@ -135,7 +137,7 @@ public final class SpineClient: Sendable {
             let login = Login(settings.credentials)
             return Connection(
                 endpoint: endpoint, rpc: rpc,
-                pipeline: RecordPipeline(metadata: Self.metadata(keyspace), login: login),
+                pipeline: RecordPipeline(metadata: Self.metadata(keyspace, settings), login: login),
                 login: login)
         }
         self.keyspace = keyspace
@@ -202,9 +204,15 @@ public final class SpineClient: Sendable {
         case nearest
     }
 
-    var metadata: RPCMetadata { Self.metadata(keyspace) }
+    var metadata: RPCMetadata { Self.metadata(keyspace, settings) }
 
-    private static func metadata(_ keyspace: String) -> RPCMetadata {
+    private static func metadata(_ keyspace: String, _ settings: Settings) -> RPCMetadata {
+        var metadata = metadata(naming: keyspace)
+        if settings.isReverting { metadata.add("spine-revert", "true") }
+        return metadata
+    }
+
+    private static func metadata(naming keyspace: String) -> RPCMetadata {
         if let dot = keyspace.firstIndex(of: "."), KeyspaceID(nameOrShard: keyspace)?.isFHIR == true
         {
             return [

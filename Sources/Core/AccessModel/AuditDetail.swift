@@ -14,6 +14,8 @@ package struct AuditDetail: Hashable, Sendable {
         case overrides
         /// The stated reason.
         case emergency
+        /// Of the archived write that the actor has replayed.
+        case author
     }
 
     /// Longer values are cut. With all fields, the text still fits in an entry.

@@ -35,7 +35,10 @@ package struct RowView {
         microseconds = try reader.readVarint("timestamp")
         _ = try reader.readVarint("timestamp.logical")
         if RecordVersion.holdsActor(fields: fields) {
-            actor = try reader.readLengthPrefixed("actor")
+            let author = try reader.readLengthPrefixed("actor").prefix {
+                $0 != Authorship.separator
+            }
+            actor = author.isEmpty ? nil : author
         }
         if isDeletion { return }
         _ = try reader.readVarint("createRevision")

@@ -37,7 +37,9 @@ extension Spine_V1_FeedResponse {
         self.changes = changes.map { version in
             var change = Spine_V1_Change()
             change.key = Data(version.key)
-            change.actor = version.actor ?? ""
+            let authorship = version.authorship
+            change.actor = authorship.author ?? ""
+            if let first = authorship.first { change.original = Spine_V1_OriginalWrite(first) }
             switch version.kind {
             case .put(let record): change.record = Spine_V1_Record(record)
             case .deletion: change.deletion = Spine_V1_Deletion(version)

@@ -113,10 +113,19 @@ package struct PageSize: Hashable, Sendable {
     }
 }
 
+extension Spine_V1_OriginalWrite {
+    init(_ origin: Authorship.Origin) {
+        self.init()
+        (revision, timestampUs) = (origin.revision.rawValue, origin.time.microseconds)
+    }
+}
+
 extension Spine_V1_Version {
     package init(_ version: RecordVersion) {
         self.init()
-        actor = version.actor ?? ""
+        let authorship = version.authorship
+        actor = authorship.author ?? ""
+        if let first = authorship.first { original = Spine_V1_OriginalWrite(first) }
         switch version.kind {
         case .put(let record): self.record = Spine_V1_Record(record)
         case .deletion: deletion = Spine_V1_Deletion(version)

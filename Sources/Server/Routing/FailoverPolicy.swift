@@ -53,6 +53,7 @@ package enum FailoverPolicy: Sendable {
         MethodPath.Records.history, MethodPath.Records.feed, MethodPath.Records.retention,
         MethodPath.Records.keepSession, MethodPath.trusted(MethodPath.Records.keepSession),
         MethodPath.Transfer.read, MethodPath.Backup.status, MethodPath.Recovery.status,
+        MethodPath.Reconcile.replay,
     ]
 }
 

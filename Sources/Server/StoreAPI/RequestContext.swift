@@ -33,6 +33,7 @@ package struct RequestContext: Sendable {
     package var requestID: String? { origin.requestID }
     package var ticket: (any AnyObject & Sendable)? { origin.ticket }
     package var trace: RequestTrace? { origin.trace }
+    package var isRevert: Bool { origin.isRevert }
     /// A gRPC call, which includes the JSON gateway's. False for FHIR, probes and background work.
     package var isRPC: Bool { type(of: origin) != HTTPRequestOrigin.self }
 
@@ -72,10 +73,13 @@ package protocol RequestOrigin: AnyObject, Sendable {
     var trace: RequestTrace? { get }
     /// The shard that a member has chosen for the request. A client cannot set it.
     var shard: UInt32? { get }
+    /// The client says that its writes undo earlier ones (`Authorship.Kind.revert`).
+    var isRevert: Bool { get }
 }
 
 extension RequestOrigin {
     package var shard: UInt32? { nil }
+    package var isRevert: Bool { false }
 }
 
 /// The origin of an HTTP request. HTTP has no deadline.

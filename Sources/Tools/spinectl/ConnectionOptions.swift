@@ -44,6 +44,15 @@ struct ConnectionOptions: ParsableArguments {
     /// Later clients of this process log in with these.
     static func use(_ credentials: SpineClient.Credentials) { loaded.withLock { $0 = credentials } }
 
+    private var isReverting = false
+
+    /// For the clients of a revert.
+    var reverting: ConnectionOptions {
+        var options = self
+        options.isReverting = true
+        return options
+    }
+
     func validate() throws {
         guard (cert ?? "").isEmpty == (key ?? "").isEmpty else {
             throw ValidationError("--cert and --key must be given together")
@@ -73,6 +82,7 @@ struct ConnectionOptions: ParsableArguments {
         }
         var settings = SpineClient.Settings()
         settings.timeout = .milliseconds(Int64(timeout * 1000))
+        settings.isReverting = isReverting
         settings.credentials = try loadCredentials(selection)
         let security = SpineClient.Security(
             authorities: path(cacert, .cacert), certificate: path(cert, .cert), key: path(key, .key)

@@ -22,8 +22,10 @@ struct Commit: Sendable {
             (validating.validationBudget, validating.impliedRulesBudget) = (nil, nil)
         }
         try await subscriptions.check(sent, base: base, db)
-        let findings = try await Validation(validating).validate(
-            sent, base: base, wantsWarnings: wantsWarnings)
+        let findings: [Findings] =
+            try await writes.wasValidated
+            ? sent.map { _ in [] }
+            : Validation(validating).validate(sent, base: base, wantsWarnings: wantsWarnings)
         let unique = UniquenessRule(db: db.unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
@@ -42,7 +44,7 @@ struct Commit: Sendable {
             let uniqueness = try await unique.check(checked)
             var result = Committed(
                 applied: .unsent, resources: allowed.resources, findings: findings,
-                warning: uniqueness.warning)
+                warning: uniqueness.warning, warnings: allowed.warnings)
             if uniqueness.outdatesCriteria { return result }
             uniqueness.protect(&checked)
             if db.settings.checksReferences {
@@ -85,6 +87,12 @@ struct Commit: Sendable {
         }
         writes = try await ScopeCheck(db: db.unscreened).authorized(writes)
         let broken = try await db.policy?.check(&writes, in: db) ?? []
+        writes.warnings = try await LinkRule(db: db).check(writes, stored: stored)
+        for resource in sent {
+            guard let failure = resource.mistypedLabel else { continue }
+            guard db.access.policy.mode != .enforced else { throw resource.located(failure) }
+            writes.warnings[resource.key] = failure.diagnostics
+        }
         for resource in writes.resources { try resource.checkNoMask() }
         writes.compares += try await SubscriptionQuota(db: db, rules: subscriptions).check(writes)
         return (sent, writes, broken)
@@ -95,7 +103,9 @@ struct Commit: Sendable {
     private func replacedVersions(of resources: [KeptResource]) async throws(FHIRFailure)
         -> [Bytes: (version: Revision, tree: JSONObject?)]
     {
-        let keys = resources.filter(\.needsStoredVersion).map {
+        let keys = resources.filter {
+            $0.needsStoredVersion || $0.type == "Patient" && !$0.hasNewID
+        }.map {
             ($0.key, $0.isEdit, $0.keepsLabels)
         }
         guard !keys.isEmpty else { return [:] }
@@ -112,9 +122,10 @@ struct Commit: Sendable {
                 }
                 // A record that is damaged or is no resource can still be replaced.
                 let json = record.matchesChecksum ? try? JSONParser.parse(record.value) : nil
-                // An update inherits from two elements only, and may replace a much larger resource.
+                // An update needs only these elements, and may replace a much larger resource.
                 let members = json?.object?.members.filter {
-                    isEdit || $0.name == "meta" || $0.name == "channel"
+                    isEdit || $0.name == "meta" || $0.name == "channel" || $0.name == "link"
+                        || $0.name.hasPrefix("deceased")
                 }
                 versions[key] = (record.modRevision, members.map { JSONObject($0) })
             }
@@ -122,7 +133,7 @@ struct Commit: Sendable {
         }
     }
 
-    private func applyAudited(_ writes: WriteSet) async throws(FHIRFailure)
+    func applyAudited(_ writes: WriteSet) async throws(FHIRFailure)
         -> AppliedTxn
     {
         guard let audit = db.audit, audit.admission.auditsWrites else {

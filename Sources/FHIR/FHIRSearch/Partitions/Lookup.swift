@@ -14,6 +14,8 @@ package enum Lookup: Hashable, Sendable {
     /// The last version, which may be a deletion.
     case version(Bytes, before: Revision?)
     case markers(name: String)
+    /// The present recovery holds on a key. Needs cluster level 4.
+    case holds(Bytes)
     /// At least the resources that have a term in one range of each clause.
     case candidates(type: String, clauses: [[TermRange]], limit: Int)
     /// At least the resources that link to a key. With types, only the keys of those types.
@@ -53,6 +55,11 @@ package enum Lookup: Hashable, Sendable {
             reply.versions =
                 found.map { [RecordVersion($0.record, subRevision: $0.position.subRevision)] } ?? []
             if found == nil { reply.elsewhere[""] = try Self.holders(of: key, reader, layout) }
+            reply.restoreTime = reader.restoreTime
+        case .holds(let key):
+            reply.versions = try reader.holdRecords(on: key).map {
+                RecordVersion($0, subRevision: 0)
+            }
         case .recordAndBundle(let key):
             reply = try Lookup.record(key).reply(from: reader, at: revision, layout, view: view)
             if let bundle = reply.versions.first?.content.flatMap(Self.firstBundle) {
@@ -61,7 +68,7 @@ package enum Lookup: Hashable, Sendable {
                 ).versions
             }
         case .version(let key, let before):
-            reply.versions = try reader.history(of: key, limit: 1, before: before)
+            reply.versions = try reader.lastVersion(of: key, before: before).map { [$0] } ?? []
             if reply.versions.isEmpty {
                 reply.elsewhere[""] = try Self.holders(of: key, reader, layout)
             }
@@ -110,7 +117,7 @@ package enum Lookup: Hashable, Sendable {
     }
 
     /// For a key that was not found: the other partitions that may have it.
-    private static func holders(of key: Bytes, _ reader: RecordReader, _ layout: PartitionLayout)
+    package static func holders(of key: Bytes, _ reader: RecordReader, _ layout: PartitionLayout)
         throws -> [Int]
     {
         guard !layout.directory(of: key).isFixed else { return [] }

@@ -14,7 +14,7 @@ extension SearchView {
 
     /// The key's newest version, or its newest before a revision. It may be a deletion.
     package func lastVersion(of key: Bytes, before: Revision? = nil) throws -> RecordVersion? {
-        if let own = try ownReader?.history(of: key, limit: 1, before: before).first { return own }
+        if let own = try ownReader?.lastVersion(of: key, before: before) { return own }
         return try locate(key, .version(key, before: before))?.version
     }
 
@@ -49,7 +49,11 @@ extension SearchView {
     /// The resource as one revision wrote it; nil if that is missing or hidden.
     package func resource(_ key: Bytes, version: Revision) throws -> Resource? {
         guard version > .none, version.rawValue < .max else { return nil }
-        if let ownReader, version <= revision,
+        if let replayed = try ownReader?.replayedVersion(of: key, at: version) {
+            guard let record = replayed.content, try shows(replayed) else { return nil }
+            return try parse(record, at: replayed.position).flatMap { try screened($0) }
+        }
+        if let ownReader, version <= revision, !ownReader.hasSkipped(version),
             let found = try resource(key, at: max(version, ownReader.historyFloor))
         {
             return found.record.modRevision == version ? found : nil

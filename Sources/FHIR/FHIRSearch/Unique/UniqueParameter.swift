@@ -24,6 +24,11 @@ package struct UniqueParameter: Sendable {
     package var type: String { parameter.type }
     package var code: String { parameter.code }
 
+    /// Two resources that share a value share one of these.
+    package func terms(in resource: JSONObject) throws -> [Bytes] {
+        try values(in: resource).map(\.term)
+    }
+
     private init?(_ spec: ParameterSpec, source: String) {
         self.source = source
         // As for searches, a stored definition that cannot be used defines nothing.

@@ -19,6 +19,7 @@ extension FHIRService {
             type, id, query: request.query, count: shape.isCountOnly ? 0 : paging.count,
             token: paging.token)
         var answer = FHIRAnswer(status: 200)
+        if page.hasWithheld { answer.warning = HoldScreen.notice }
         var entries: [JSONValue] = []
         for version in page.versions {
             guard let key = ResourceKey(version.key) else { continue }
@@ -76,6 +77,13 @@ extension FHIRService {
             "lastModified": .string(
                 Moment.instant(microseconds: version.timestamp.microseconds)),
         ])
+        if let first = version.authorship.first {
+            let time = Moment.instant(microseconds: first.time.microseconds)
+            response["extension"] = [
+                ["url": "urn:spine:replay:version", "valueId": .string("\(first.revision)")],
+                ["url": "urn:spine:replay:time", "valueInstant": .string(time)],
+            ]
+        }
         if let outcome { response["outcome"] = outcome }
         entry["response"] = .object(response)
         return .object(entry)

@@ -8,8 +8,7 @@ import RecordStore
 
 /// The blocks of NHS numbers in one state of the store, in the order in which they were assigned.
 struct NumberBlocks: Sendable {
-    /// Every create reads them all.
-    static let countMax = 1_000
+    static let countMax = NumberBlock.countMax
     private static let prefix = Bytes("$nhs-numbers/".utf8)
     /// Numbers that one attempt examines. It saves its progress, so a block that is mostly in use is worked through.
     private static let skippedMax = 5_000

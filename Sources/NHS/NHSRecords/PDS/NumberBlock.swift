@@ -9,6 +9,9 @@ package struct NumberBlock: Equatable, Sendable {
         case restored
     }
 
+    /// Of one base. Every create reads them all.
+    package static let countMax = 1_000
+
     package let range: ClosedRange<Int>
     /// No lower number will be issued.
     package private(set) var next: Int
@@ -77,6 +80,30 @@ package struct NumberBlock: Equatable, Sendable {
         let number = nextValid
         next = (number ?? range.upperBound) + 1
         return number.map(Self.text)
+    }
+
+    /// The blocks in which none of the numbers that the archived ones have issued is free. An untrusted block only
+    /// reserves its numbers.
+    package static func merging(
+        _ archived: [(block: NumberBlock, isTrusted: Bool)], into stored: [NumberBlock]
+    ) -> [NumberBlock] {
+        var all = stored
+        for (var block, isTrusted) in archived {
+            let issued = block.range.lowerBound..<block.next
+            for index in all.indices where all[index].range.overlaps(issued) {
+                let end = min(block.next, all[index].range.upperBound + 1)
+                all[index].next = max(all[index].next, end)
+            }
+            if let same = all.firstIndex(where: { $0.range == block.range }) {
+                if block.isRetired { all[same].isRetired = true }
+            } else if all.count < countMax {
+                if !isTrusted || all.contains(where: { $0.range.overlaps(block.range) }) {
+                    block.isRetired = true
+                }
+                all.append(block)
+            }
+        }
+        return all
     }
 
     private var nextValid: Int? {

@@ -475,6 +475,16 @@ package nonisolated struct Spine_V1_Version: Sendable {
   /// Who wrote the version; empty if no authenticated user did.
   package var actor: String = String()
 
+  /// Set if `spinectl backup replay` wrote the version.
+  package var original: Spine_V1_OriginalWrite {
+    get {_original ?? Spine_V1_OriginalWrite()}
+    set {_original = newValue}
+  }
+  /// Returns true if `original` has been explicitly set.
+  package var hasOriginal: Bool {self._original != nil}
+  /// Clears the value of `original`. Subsequent reads from it will return its default value.
+  package mutating func clearOriginal() {self._original = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Version: Equatable, Sendable {
@@ -482,6 +492,23 @@ package nonisolated struct Spine_V1_Version: Sendable {
     case deletion(Spine_V1_Deletion)
 
   }
+
+  package init() {}
+
+  fileprivate var _original: Spine_V1_OriginalWrite? = nil
+}
+
+package nonisolated struct Spine_V1_OriginalWrite: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var revision: Int64 = 0
+
+  /// Microseconds since 1970.
+  package var timestampUs: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 }
@@ -594,6 +621,15 @@ package nonisolated struct Spine_V1_Change: Sendable {
   /// As in Version.
   package var actor: String = String()
 
+  package var original: Spine_V1_OriginalWrite {
+    get {_original ?? Spine_V1_OriginalWrite()}
+    set {_original = newValue}
+  }
+  /// Returns true if `original` has been explicitly set.
+  package var hasOriginal: Bool {self._original != nil}
+  /// Clears the value of `original`. Subsequent reads from it will return its default value.
+  package mutating func clearOriginal() {self._original = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Change: Equatable, Sendable {
@@ -603,6 +639,8 @@ package nonisolated struct Spine_V1_Change: Sendable {
   }
 
   package init() {}
+
+  fileprivate var _original: Spine_V1_OriginalWrite? = nil
 }
 
 /// What must be true of the keyspace before the request.
@@ -1962,7 +2000,7 @@ nonisolated extension Spine_V1_HistoryResponse: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Spine_V1_Version: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Version"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}record\0\u{1}deletion\0\u{1}actor\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}record\0\u{1}deletion\0\u{1}actor\0\u{1}original\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1997,6 +2035,7 @@ nonisolated extension Spine_V1_Version: SwiftProtobuf.Message, SwiftProtobuf._Me
         }
       }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.actor) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._original) }()
       default: break
       }
     }
@@ -2021,12 +2060,51 @@ nonisolated extension Spine_V1_Version: SwiftProtobuf.Message, SwiftProtobuf._Me
     if !self.actor.isEmpty {
       try visitor.visitSingularStringField(value: self.actor, fieldNumber: 3)
     }
+    try { if let v = self._original {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_Version, rhs: Spine_V1_Version) -> Bool {
     if lhs.version != rhs.version {return false}
     if lhs.actor != rhs.actor {return false}
+    if lhs._original != rhs._original {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_OriginalWrite: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".OriginalWrite"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{3}timestamp_us\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.timestampUs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.revision != 0 {
+      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 1)
+    }
+    if self.timestampUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.timestampUs, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_OriginalWrite, rhs: Spine_V1_OriginalWrite) -> Bool {
+    if lhs.revision != rhs.revision {return false}
+    if lhs.timestampUs != rhs.timestampUs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2178,7 +2256,7 @@ nonisolated extension Spine_V1_FeedResponse: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Spine_V1_Change: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Change"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}record\0\u{1}deletion\0\u{1}actor\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}record\0\u{1}deletion\0\u{1}actor\0\u{1}original\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2214,6 +2292,7 @@ nonisolated extension Spine_V1_Change: SwiftProtobuf.Message, SwiftProtobuf._Mes
         }
       }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.actor) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._original) }()
       default: break
       }
     }
@@ -2241,6 +2320,9 @@ nonisolated extension Spine_V1_Change: SwiftProtobuf.Message, SwiftProtobuf._Mes
     if !self.actor.isEmpty {
       try visitor.visitSingularStringField(value: self.actor, fieldNumber: 4)
     }
+    try { if let v = self._original {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2248,6 +2330,7 @@ nonisolated extension Spine_V1_Change: SwiftProtobuf.Message, SwiftProtobuf._Mes
     if lhs.key != rhs.key {return false}
     if lhs.change != rhs.change {return false}
     if lhs.actor != rhs.actor {return false}
+    if lhs._original != rhs._original {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -70,6 +70,9 @@ package final class NodeStore: Store {
 
     /// nil below cluster level 2: a member of release 0.1.0 stops at an entry with an actor.
     private func actor(of context: RequestContext) -> String? {
+        if context.isRevert, context.keyspace != .system, clusterLevel >= .four {
+            return Authorship(author: context.actor, .revert).stored
+        }
         guard let actor = context.actor, !actor.isEmpty, clusterLevel >= .two else { return nil }
         return actor
     }

@@ -14,6 +14,8 @@ extension RPCCallContext: RequestOrigin {
 
     package var ticket: (any AnyObject & Sendable)? { observer }
 
+    package var isRevert: Bool { metadata.value(for: RPCMetadata.revertName) == "true" }
+
     package var shard: UInt32? { instruction(.shard).flatMap { UInt32($0) } }
 
     /// nil unless the call comes from a member.
@@ -79,6 +81,7 @@ extension HTTP1Request {
 
 extension RPCMetadata {
     fileprivate static let requestIDName = "x-request-id"
+    fileprivate static let revertName = "spine-revert"
     fileprivate static let tokenName = "token"
     /// These three are ignored unless the call comes from within the process.
     fileprivate static let callerName = "spine-caller"
@@ -111,6 +114,7 @@ extension RPCMetadata {
         case .forwarded(let identity): add(Self.identityName, identity)
         }
         if let keyspace { add("spine-keyspace", keyspace) }
+        if origin.isRevert { add(Self.revertName, "true") }
         if let address = origin.caller.address { addIfSendable(Self.callerName, address) }
         if let id = origin.requestID, id.utf8.count <= Self.forwardedBytesMax {
             addIfSendable(Self.requestIDName, id)

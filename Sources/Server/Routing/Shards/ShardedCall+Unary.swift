@@ -54,6 +54,8 @@ extension ShardedCall {
             return try await write(try decode(message, .command(.writeRequest)), message)
         case MethodPath.Records.query:
             return try await query(try decode(message, .command(.queryRequest))).buffer()
+        case MethodPath.Reconcile.replay:
+            return try await replay(try decode(message, .command())).buffer()
         case MethodPath.Cluster.memberList: return try await members(message)
         default: return try await respondFromAll(to: path, message)
         }

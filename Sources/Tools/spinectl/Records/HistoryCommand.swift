@@ -1,4 +1,5 @@
 import ArgumentParser
+import Primitives
 import SpineClient
 
 /// RPC: `spine.v1.Records/History`. Prints the versions of a record, the newest first.
@@ -36,7 +37,7 @@ struct HistoryCommand: AsyncParsableCommand {
                 page = next
             } while page?.continuation != nil && changes.count < limit
             // The table of a cluster without authentication keeps its three columns.
-            let showsActors = changes.contains { $0.actor != nil }
+            let showsActors = changes.contains { $0.actor != nil || $0.original != nil }
             try output.print(
                 columns: ["MODIFIED", "VERSION"] + (showsActors ? ["ACTOR"] : []) + ["VALUE"],
                 rows: changes.map { Self.row($0, showsActor: showsActors) },
@@ -52,7 +53,10 @@ struct HistoryCommand: AsyncParsableCommand {
             case .deletion(let revision):
                 ["\(revision)", "-", change.isExpunge ? "(expunged)" : "(deleted)"]
             }
-        if showsActor { cells.insert(printable(change.actor ?? "-"), at: 2) }
+        let original: String? = change.original.map {
+            " (replayed from revision \($0.revision) of \(UTCTime(microseconds: $0.microseconds)))"
+        }
+        if showsActor { cells.insert(printable(change.actor ?? "-") + (original ?? ""), at: 2) }
         return cells
     }
 }
@@ -62,6 +66,8 @@ private struct VersionOutput: Encodable {
     var deletedAt: Int64?
     var actor: String?
     var expunged: Bool?
+    var originalRevision: Int64?
+    var originalTime: String?
 
     init(_ change: SpineChange) {
         switch change.version {
@@ -69,6 +75,8 @@ private struct VersionOutput: Encodable {
         case .deletion(let revision): deletedAt = revision
         }
         actor = change.actor
+        originalRevision = change.original?.revision
+        originalTime = change.original.map { UTCTime(microseconds: $0.microseconds).description }
         expunged = change.isExpunge ? true : nil
     }
 }

@@ -1,0 +1,230 @@
+import BackupRepository
+import Cryptography
+import FHIRSearch
+import Primitives
+import RecordModel
+import SpineClient
+
+/// Applies the archived transactions after a restore point to a live cluster (docs/reference/later-writes.md).
+///
+/// The plan depends on the archive alone, so it can be approved before the cluster exists. The cluster decides for each
+/// transaction whether it still fits, and recognises those that it has applied.
+package final class Replay {
+    package struct Summary: Codable, Sendable {
+        /// Covers the period, the exclusions, and the content and trust of each selected transaction.
+        package var plan = ""
+        package var after: UTCTime
+        package var until: UTCTime
+        /// The sum of the next five.
+        package var transactions = 0
+        package var excluded = 0
+        /// They changed only records that the server writes again by itself.
+        package var bookkeeping = 0
+        /// They changed only keys that belonged to leases.
+        package var leased = 0
+        /// They changed only records that were expunged later.
+        package var erased = 0
+        /// After `apply`, the sum of the next three.
+        package var selected = 0
+        /// By this run or an earlier one.
+        package var replayed = 0
+        /// Nothing had undone them.
+        package var present = 0
+        package var review = 0
+        /// Those of `selected` that were stored after the trusted time.
+        package var untrusted = 0
+        /// The authors of the selected transactions. Beyond `authorsMax`, they are counted together.
+        package var authors: [Author] = []
+        package var keyspaces: [String] = []
+        /// The excluded actors who have no excluded transaction.
+        package var unmatched: [String] = []
+        package var gaps: [LaterTransactions.Gap]
+    }
+
+    package struct Author: Codable, Sendable {
+        package var actor: String
+        package var transactions: Int
+    }
+
+    private enum Choice {
+        case excluded, bookkeeping, leased, erased
+        case selected(ArchivedTransaction)
+    }
+
+    private static let authorsMax = 1_000
+
+    package private(set) var summary: Summary
+    /// The whole keyspaces that the plan writes to.
+    package private(set) var keyspaces: [KeyspaceID] = []
+    private let later: LaterTransactions
+    private let exclusions: Exclusions
+    private let workspace: Workspace
+    /// The last honest expunge of each key, also after `until`: erased content must never come back.
+    private var erasures: [KeyspaceID: [Bytes: UTCTime]] = [:]
+
+    /// - Parameter until: nil for the last archived transaction.
+    package init(
+        _ later: LaterTransactions, until: UTCTime?, excluding exclusions: Exclusions,
+        workspace: Workspace
+    ) async throws {
+        (self.later, self.exclusions, self.workspace) = (later, exclusions, workspace)
+        summary = Summary(
+            after: later.start, until: until ?? later.start,
+            gaps: later.gaps.filter { gap in until.map { gap.from < $0 } ?? true })
+        try await later.forEach { transaction in
+            summary.until = until ?? max(summary.until, transaction.time)
+            guard transaction.isTrusted, !isExcluded(transaction) else { return }
+            for change in transaction.changes where change.after.isExpunge {
+                erasures[transaction.keyspace.whole, default: [:]][change.after.key] =
+                    transaction.time
+            }
+        }
+        if let until, later.end < until {
+            workspace.warn("the archive ends at \(later.end), before \(until)")
+        }
+        for keyspace in later.recreated {
+            workspace.warn(
+                "keyspace \(keyspace) was deleted and created again; the writes to both are replayed into one"
+            )
+        }
+        try await plan()
+    }
+
+    private func plan() async throws {
+        let hasher = try RunningSHA256()
+        let rules: [String] = exclusions.rules.map {
+            "\(($0.actor ?? "").debugDescription) \($0.from?.description ?? "") \($0.to?.description ?? "")\n"
+        }
+        try hasher.update(
+            Bytes(
+                "spine replay plan 1 \(summary.after) \(summary.until)\n\(rules.sorted().joined())"
+                    .utf8))
+        var (written, authors) = (Set<KeyspaceID>(), [String: Int]())
+        var unused = Set(exclusions.rules.compactMap(\.actor))
+        try await forEach { archived, choice in
+            summary.transactions += 1
+            switch choice {
+            case .excluded:
+                summary.excluded += 1
+                unused.remove(archived.actor ?? "")
+            case .bookkeeping: summary.bookkeeping += 1
+            case .leased: summary.leased += 1
+            case .erased: summary.erased += 1
+            case .selected(let transaction):
+                summary.selected += 1
+                if !transaction.isTrusted { summary.untrusted += 1 }
+                written.insert(transaction.keyspace.whole)
+                let name = transaction.actor ?? "(none)"
+                authors[
+                    authors[name] != nil || authors.count < Self.authorsMax ? name : "(others)",
+                    default: 0] += 1
+                try hasher.update(Self.hashed(transaction))
+            }
+            workspace.progress("planning the replay", summary.transactions, of: later.count)
+        }
+        summary.unmatched = unused.sorted()
+        for name in summary.unmatched {
+            workspace.warn(
+                "no transaction of \(name.debugDescription) is excluded; check the name and the period"
+            )
+        }
+        summary.plan = Hex.encode(try hasher.finish())
+        summary.authors = authors.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
+            .map { Author(actor: $0, transactions: $1) }
+        keyspaces = written.sorted { $0.name < $1.name }
+        summary.keyspaces = keyspaces.map(\.name)
+    }
+
+    /// Adds the selected transactions, for the plan's review.
+    package func describe(in report: ImpactReport) async throws {
+        try await forEach { _, choice in
+            if case .selected(let transaction) = choice { try report.add(transaction) }
+        }
+        try await report.lookUp(in: later, excluding: exclusions)
+    }
+
+    /// It may be called again after any failure.
+    ///
+    /// - Parameters:
+    ///   - clients: one for each of `keyspaces`.
+    ///   - review: receives the transactions that are set aside, each with its reason.
+    package func apply(clients: [KeyspaceID: SpineClient], review: ImpactReport) async throws {
+        let sender = try await ReplaySender(
+            clients, excluding: exclusions, after: summary.after, until: summary.until,
+            review: review, workspace: workspace)
+        do {
+            try await forEach { archived, choice in
+                switch choice {
+                case .selected(let transaction): try await sender.add(transaction)
+                case .excluded: sender.leaveOut(archived)
+                case .bookkeeping, .leased, .erased: return
+                }
+                workspace.progress(
+                    "replaying transactions", sender.replayed + sender.present + sender.setAside,
+                    of: summary.selected)
+            }
+            try await sender.finish()
+        } catch {
+            await sender.cancel()
+            workspace.note("the replay is not finished: run this command again")
+            throw error
+        }
+        (summary.replayed, summary.present, summary.review) = (
+            sender.replayed, sender.present, sender.setAside
+        )
+        if summary.review > 0 { try await review.lookUp(in: later, excluding: exclusions) }
+    }
+
+    private func forEach(_ body: (ArchivedTransaction, Choice) async throws -> Void) async throws {
+        try await later.forEach { transaction in
+            if transaction.time <= summary.until {
+                try await body(transaction, choice(for: transaction))
+            }
+        }
+    }
+
+    private func isExcluded(_ transaction: ArchivedTransaction) -> Bool {
+        exclusions.excludes(actor: transaction.actor, at: transaction.time)
+    }
+
+    private func choice(for transaction: ArchivedTransaction) -> Choice {
+        guard !isExcluded(transaction) else { return .excluded }
+        let keyspace = transaction.keyspace.whole
+        guard keyspace != .system,
+            !keyspace.isFHIR
+                || !transaction.changes.allSatisfy({ ReplayedRecords.isDerived($0.after.key) })
+        else { return .bookkeeping }
+        guard !transaction.changes.allSatisfy(\.isLeased) else { return .leased }
+        var rest = transaction
+        // A leased key ends with its lease, whether or not its deletion is replayed.
+        rest.changes.removeAll { change in
+            change.isLeased && change.after.content == nil
+                || erasures[keyspace]?[change.after.key].map { transaction.time < $0 } == true
+                    && !change.after.isExpunge
+        }
+        return rest.changes.isEmpty ? .erased : .selected(rest)
+    }
+
+    private static func hashed(_ transaction: ArchivedTransaction) -> Bytes {
+        var writer = ByteWriter()
+        writer.writeLengthPrefixed(
+            Bytes(
+                "\(transaction.keyspace) \(transaction.isTrusted) \(transaction.changes.count)".utf8
+            ))
+        for change in transaction.changes {
+            // Whether an earlier deletion is known depends on the recovery point that was read.
+            let before: RecordVersion? = change.before?.content == nil ? nil : change.before
+            writer.writeLengthPrefixed(before.map { VersionRow.encode($0) } ?? [])
+            writer.writeLengthPrefixed(VersionRow.encode(change.after))
+        }
+        return writer.bytes
+    }
+}
+
+extension ArchivedTransaction.Change {
+    /// The record belonged to a lease, both before and after.
+    fileprivate var isLeased: Bool {
+        let records: [Record] = [before?.content, after.content].compactMap(\.self)
+        return !records.isEmpty && records.allSatisfy { $0.lease != 0 }
+    }
+}

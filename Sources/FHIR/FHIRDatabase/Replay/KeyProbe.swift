@@ -1,0 +1,109 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Asks what has become of some archived changes of one key.
+package struct KeyProbe: Sendable {
+    package struct State: Sendable {
+        enum Match: Int, WireValue {
+            case differs
+            case content
+            /// It is that version, or a replay or revert has brought it back.
+            case version
+        }
+
+        /// The modRevision of the live record; `none` if there is no record.
+        package var revision = Revision.none
+        var hasVersions = false
+        /// How the newest version compares with `replaced`.
+        var match = Match.differs
+        /// The probed changes that nothing has undone: as they were first written, and as replays.
+        var present: [Authorship.Origin] = []
+        var replayed: [Authorship.Origin] = []
+        // These three concern the time after the first probed change.
+        var hasLaterReplay = false
+        var hasLaterWrite = false
+        var isErased = false
+        /// The first probed change would be in the part of the history that is compacted.
+        var isCompacted = false
+        /// For a key without versions here: the partitions that may have it.
+        var elsewhere: [Int] = []
+        var partition = PartitionLayout.first
+        var historyFloor = Revision.none
+    }
+
+    var key: Bytes
+    /// Ascending; at least one.
+    var origins: [Authorship.Origin]
+    /// The version that the first change replaced, and whether a revert made that change.
+    var replaced: RecordVersion?
+    var isRevert: Bool
+    /// A resource's terms follow from its value, and from the method that wrote it.
+    var ignoresTerms: Bool
+
+    /// Walks the key's history back to the first probed change.
+    package func state(in reader: RecordReader, _ attacks: [ReplayOptions.Attack])
+        throws(RecordReadFailure) -> State
+    {
+        let (first, wanted) = (origins[0], Set(origins))
+        let (isSkipped, previous) = (
+            reader.hasSkipped(first.revision), replaced.map(Authorship.Origin.init)
+        )
+        var next = try reader.history(of: key, limit: 1).first
+        var state = State(
+            revision: next?.content?.modRevision ?? .none, hasVersions: next != nil,
+            match: match(next))
+        state.historyFloor = reader.historyFloor
+        state.isCompacted = !isSkipped && first.revision <= reader.historyFloor
+        // While it is set, versions have been undone until one has its content.
+        var undoing: RecordVersion?
+        while let version = next {
+            let (own, authorship) = (Authorship.Origin(version), version.authorship)
+            if own.revision < first.revision, own < first { break }
+            if version.isExpunge, authorship.origin ?? own > first { state.isErased = true }
+            if let later = undoing, isSame(later, version) { undoing = nil }
+            if undoing == nil {
+                if wanted.contains(own) { state.present.append(own) }
+                switch authorship.kind {
+                case .replay(let origin, _):
+                    if wanted.contains(origin) { state.replayed.append(origin) }
+                    if origin > first { state.hasLaterReplay = true }
+                    // A key's changes are replayed in order, so the older versions have nothing to add.
+                    if origin < first, isSkipped || origin == previous && !isRevert { return state }
+                case .revert: undoing = version
+                case .direct where attacks.contains { $0.includes(authorship.author, own.time) }:
+                    undoing = version
+                case .direct: if own > first { state.hasLaterWrite = true }
+                }
+            }
+            next = try reader.history(of: key, limit: 1, before: version.modRevision).first
+        }
+        return state
+    }
+
+    private func match(_ newest: RecordVersion?) -> State.Match {
+        let origin = replaced.map(Authorship.Origin.init)
+        // A record ends with its lease, whose keys are not replayed.
+        guard isSame(newest, replaced) || newest?.content == nil && replaced?.content?.lease != 0
+        else { return .differs }
+        guard let newest else { return .content }
+        let isKnown: Bool =
+            newest.authorship.kind == .revert
+            || origin != nil
+                && [Authorship.Origin(newest), newest.authorship.origin].contains(origin)
+        return isKnown ? .version : .content
+    }
+
+    private func isSame(_ a: RecordVersion?, _ b: RecordVersion?) -> Bool {
+        let (a, b) = (a?.content, b?.content)
+        return a?.value == b?.value && a?.contentType == b?.contentType
+            && (ignoresTerms || a?.terms == b?.terms)
+    }
+}
+
+extension ReplayOptions.Attack {
+    fileprivate func includes(_ writer: String?, _ time: UTCTime) -> Bool {
+        (author == nil || author == writer) && from <= time && time <= to
+    }
+}

@@ -1,0 +1,82 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+
+/// One archived transaction, as a replay receives it.
+package struct ReplayedTransaction: Sendable {
+    package struct Change: Sendable {
+        /// nil if the key had no version.
+        package var before: RecordVersion?
+        package var after: RecordVersion
+
+        package init(before: RecordVersion?, after: RecordVersion) {
+            (self.before, self.after) = (before, after)
+        }
+
+        package var key: Bytes { after.key }
+        package var name: String { String(decoding: key, as: UTF8.self) }
+    }
+
+    package internal(set) var changes: [Change]
+    package let isTrusted: Bool
+    package let origin: Authorship.Origin
+    /// Of the versions that repeat it.
+    package let authorship: Authorship
+    let isRevert: Bool
+    /// Their targets may have been left out.
+    var doubtfulReferences: Set<ReplayedRecords.Reference>
+    /// The URL under which a Subscription was switched on.
+    var subscriptionBase: String?
+
+    /// nil unless the changes are those of one revision, each of another key.
+    package init?(
+        _ changes: [Change], isTrusted: Bool,
+        doubtfulReferences: Set<ReplayedRecords.Reference> = []
+    ) {
+        guard let first = changes.first?.after, first.modRevision.rawValue < .max,
+            Set(changes.map(\.key)).count == changes.count,
+            changes.allSatisfy({
+                $0.after.modRevision == first.modRevision && $0.before?.key ?? $0.key == $0.key
+                    && (!$0.after.isExpunge || changes.count == 1)
+            })
+        else { return nil }
+        let archived = first.authorship
+        (self.changes, self.isTrusted) = (changes, isTrusted)
+        self.doubtfulReferences = doubtfulReferences
+        origin = Authorship.Origin(first)
+        isRevert = archived.kind == .revert
+        authorship = Authorship(
+            author: archived.author, .replay(origin, first: archived.first ?? origin))
+    }
+}
+
+package enum ReplayOutcome: Equatable, Sendable {
+    /// By this call or an earlier one.
+    case replayed
+    /// Nothing has undone it.
+    case present
+    /// The reason may quote a record.
+    case setAside(String)
+}
+
+package struct ReplayOptions: Sendable {
+    /// Writes that the operator attributes to an attack.
+    package struct Attack: Sendable {
+        /// nil for all.
+        var author: String?
+        var from, to: UTCTime
+
+        package init(author: String?, from: UTCTime, to: UTCTime) {
+            (self.author, self.from, self.to) = (author, from, to)
+        }
+    }
+
+    /// A revert leaves a record that the attack has put back to its earlier content, and so has undone honest writes.
+    package var attacks: [Attack] = []
+    /// A compaction may have removed the versions that show the replay of transactions up to this time.
+    package var forgottenThrough: UTCTime?
+    /// The operator has the role expunge.
+    package var mayExpunge = true
+
+    package init() {}
+}
