@@ -4,7 +4,8 @@ import json
 from pathlib import Path
 
 INSTRUMENTED = ("Primitives", "RecordModel", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository")
-HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift")
+HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift",
+           "Sources/Backup/RecoveryTools/Later/Exclusions.swift", "Sources/Backup/RecoveryTools/Later/Exclusions+Parsing.swift")
 
 TIME = "2024-02-29T23:30:00.25+01:00"
 PACK = {"sha256": "0" * 64, "bytes": 9, "uncompressedBytes": 9, "rowCount": 1}
@@ -41,5 +42,6 @@ def write_seeds(corpus: Path) -> None:
         b"s3://bucket/a?endpoint=http://h:1&region=r", bolt_file(),
         bytes.fromhex("0101000000000000008080808001000000"), bytes.fromhex("01050100000001000001080000000001020304"),
         b"1_9_2:3:" + b"ab" * 32 + b":1:7:2"]
+    (corpus / "seed-exclusion").write_bytes(f"\3ann@{TIME}..{TIME}".encode())
     for selector, seed in enumerate(seeds):
         (corpus / f"seed-{selector}").write_bytes(bytes([selector]) + seed)

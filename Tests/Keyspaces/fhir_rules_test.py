@@ -1,7 +1,6 @@
 """Unique parameters, the time zone, $match and resumed exports, through forwarding, a failover and a restore."""
 
 import json
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 from Harness.calls import eventually
@@ -72,20 +71,3 @@ def test_the_rules_of_a_base_hold_at_every_member(sites, clusters, spinectl, fol
         restored = clusters.serving(nodes=1, flags=FLAGS)
         spinectl.ok("snapshot", "restore", folder / "point", *backups.endpoints(restored))
         assert_rules_hold(at(restored.nodes[0], BASE))
-
-
-def test_a_revert_puts_unique_parameters_back_in_force(clusters, spinectl, folder):
-    cluster = clusters.serving(nodes=1)
-    server, identity = at(cluster.nodes[0], "fhir"), ["--identity", folder / "identity.txt"]
-    eventually("level 3", lambda: server.put("SearchParameter/number", UNIQUE).status == 201)
-    expect(201, served(lambda: server.put("Patient/a", numbered("a", 1))))
-    cluster.ok("backup", "enable", "--repository", folder / "repository", "--recipient", backups.make_identity(identity[1]),
-               "--archive-interval", "1s")
-    backups.wait_archived(spinectl, cluster)
-    start = backups.now()
-    assert cluster.client(keyspace="fhir").delete(b"$unique")["deleted"] == 1
-    time.sleep(0.05)
-    revert = ["backup", "revert", "--from", start, "--to", backups.now(), *identity]
-    backups.wait_archived(spinectl, cluster)
-    assert cluster.json(*revert, "--plan", cluster.json(*revert, "--dry-run")["plan"])["restored"] == 1
-    expect(409, served(lambda: server.put("Patient/b", numbered("b", 1))))

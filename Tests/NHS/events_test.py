@@ -309,15 +309,14 @@ def test_a_revert_gives_events_and_a_restore_resumes_them(clusters, receiver, sp
         assert subscriber.request("DELETE", dropped) == (204, None)
         end = backups.now()
         backups.wait_archived(spinectl, cluster)
-        cluster.ok("backup", "revert", "--repository", repository, "--signer", signer, "--identity", identity, "--from", start, "--to", end)
+        cluster.ok("backup", "revert", "--repository", repository, "--signer", signer, "--identity", identity, "--from", start, "--to", end,
+                   "--no-holds")
         found = catch_up(fhir, receiver)
         assert_complete(fhir, found, [number])
         assert [kind for _, kind in of_patient(found, number)] == [CHANGE, GP, CHANGE, DEATH, CHANGE, DEATH]
-    with check("a subscription that a revert brings back is off until its subscriber writes it"):
-        shown = subscriber.read(dropped)
-        assert shown["status"] == "off"
-        assert subscriber.request("PUT", dropped, shown | {"status": "requested"}) == (204, None)
-        assert not of_patient(catch_up(fhir, receiver, "/dropped"), number)[4:]
+    with check("a subscription that a revert brings back gets the revert's events"):
+        assert [kind for _, kind in of_patient(catch_up(fhir, receiver, "/dropped"), number)][-2:] == [CHANGE, DEATH]
+        assert subscriber.read(dropped)["status"] == "active"
         assert subscriber.request("DELETE", dropped) == (204, None)
     with check("a restored cluster sends the pending events once it is released, with the same IDs"):
         # Events go out in order, so an earlier one that is refused would hold this one back.

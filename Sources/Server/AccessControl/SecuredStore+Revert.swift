@@ -1,4 +1,5 @@
 import AccessModel
+import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
@@ -31,6 +32,18 @@ extension SecuredStore {
         controller.audit.append(entry)
         guard await controller.audit.mayRespond() else { throw .outcomeUnknown }
         return try Self.succeeded(result)
+    }
+
+    /// The same check for a step that `FHIRDatabase` applies.
+    package func requireWritePermission(on key: Bytes, _ context: RequestContext) throws(NodeError)
+    {
+        guard let principal = (context.ticket as? Admission)?.principal else { return }
+        let access = KeyAccess(
+            RecordModel.Operation.deleteRange(
+                DeleteRangeRequest(range: .key(key), wantsPrevious: true)))
+        if let denial = principal.privileges.denial(of: access, in: context.keyspace) {
+            throw denied(denial, access.writes, context)
+        }
     }
 
     private static func succeeded(_ result: Result<CommandOutcome, NodeError>) throws(NodeError)

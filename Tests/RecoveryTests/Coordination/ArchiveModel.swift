@@ -182,7 +182,13 @@ final class ArchiveModel {
                 store, for: target.period, trust: Trust(), workspace: quiet)
             if window.entries.count < chain.entries.count { reached.insert("part of the chain") }
             try await check(target, at: time, from: nil, in: window)
+            try await checkLater(
+                than: try await RestorePlan(target, in: window, identities: identities), in: window)
         }
+        let point = chain.spans[chain.spans.count / 2].point.sequence
+        try await checkLater(
+            than: try await RestorePlan(.only, in: chain, base: point, identities: identities),
+            in: chain)
         try await check(.latest, at: cluster.now, from: chain.spans[0].point.sequence, in: chain)
         let timeline = try await Timeline(of: chain, identities: identities, workspace: quiet)
         try require(timeline.gaps.isEmpty, "the timeline has gaps: \(timeline.gaps)")
@@ -190,6 +196,49 @@ final class ArchiveModel {
         try require(
             deletions <= cluster.histories.values.count { $0.deleted != nil },
             "the timeline takes a split or merge for a deletion")
+    }
+
+    /// A restore and its later transactions together give the final state, each change building on the one before.
+    private func checkLater(than plan: RestorePlan, in chain: Chain) async throws {
+        // It reads the archive several times, so only some runs have it.
+        guard claims.count % 3 == 0 else { return }
+        reached.insert("later transactions")
+        let source = try await ChainSource(
+            plan, in: chain, identities: identities, workspace: quiet)
+        var versions: [String: [Bytes: RecordVersion]] = [:]
+        for id in source.keyspaces.map(\.id) {
+            let cursor = try RowCursor(source, id)
+            while let row = try await cursor.next() {
+                versions[id.whole.name, default: [:]][Bytes(row.key)] = try row.decoded()
+            }
+        }
+        let later = try await LaterTransactions(
+            after: plan, in: chain, identities: identities, workspace: quiet)
+        try require(later.gaps.isEmpty, "after \(plan.time): \(later.gaps)")
+        try await later.forEach { transaction in
+            for change in transaction.changes {
+                let old = versions[transaction.keyspace.name, default: [:]].updateValue(
+                    change.after, forKey: change.after.key)
+                try require(
+                    old?.timestamp ?? .zero < change.after.timestamp
+                        && (change.before == nil || change.before?.timestamp == old?.timestamp),
+                    "after \(plan.time), a change at \(transaction.time) is repeated or skips a version"
+                )
+            }
+        }
+        for (identity, history) in cluster.histories where history.deleted == nil {
+            let found = versions[String(identity.prefix { $0 != "#" })] ?? [:]
+            for (key, write) in Dictionary(
+                history.writes.map { ($0.key, $0) }, uniquingKeysWith: { $1 })
+            {
+                guard let value = write.value else { continue }
+                let last: Bytes? =
+                    if case .put(let record)? = found[key]?.kind { record.value } else { nil }
+                try require(
+                    last == value,
+                    "after \(plan.time), \(identity) lacks the write of \(write.time)")
+            }
+        }
     }
 
     private func check(

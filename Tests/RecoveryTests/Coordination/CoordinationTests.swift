@@ -21,7 +21,7 @@ import Transfers
         let expected: Set = [
             "split", "merge", "created again", "later point", "deposed", "stalled",
             "several ancestors", "behind", "differential", "differential of a new shard",
-            "catalogue", "part of the chain",
+            "catalogue", "part of the chain", "later transactions",
         ]
         if chosen == nil { #expect(expected.subtracting(reached).sorted() == []) }
     }

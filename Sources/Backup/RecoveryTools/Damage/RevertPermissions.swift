@@ -16,6 +16,8 @@ struct RevertPermissions {
         user = policy.users.first.map { ($0.key, Privileges(roles: $0.value.roles, in: policy)) }
     }
 
+    func allows(_ step: RevertPlan.Step) -> Bool { (try? check(step)) != nil }
+
     func check(_ step: RevertPlan.Step) throws(BackupProblem) {
         guard let (name, privileges) = user else { return }
         let keyspace = step.keyspace.whole
@@ -23,9 +25,9 @@ struct RevertPermissions {
         if !privileges.writable(in: keyspace).covers(.key(step.key)) {
             let key = String(decoding: step.key, as: UTF8.self).debugDescription
             lacking = "write permission on \(key) in keyspace \(keyspace)"
-        } else if step.isOfResource, !privileges.duties.contains(.recover) {
+        } else if step.isOfResource || step.isOfReceipt, !privileges.duties.contains(.recover) {
             lacking = "the role recovery to revert FHIR resources"
-        } else if !step.isOfResource,
+        } else if !step.isOfResource, !step.isOfReceipt,
             let right = privileges.recordRight(writing: [.key(step.key)], in: keyspace),
             privileges.denial(needing: right) != nil
         {

@@ -1,5 +1,6 @@
 import FHIRCore
 import JSON
+import NHSRecords
 import Primitives
 import RecordModel
 
@@ -8,8 +9,35 @@ import RecordModel
 ///
 /// A revert undoes a key's last unbroken run of selected versions. It therefore returns to another author's version
 /// that precedes the run, and keeps one that follows it. If the run has put the key under a lease, the deletion that
-/// ends it belongs to the run, whenever it comes and whoever revokes the lease.
-struct RevertScan {
+/// ends it belongs to the run, whenever it comes and whoever revokes the lease. The server's changes to a
+/// Subscription's status neither start nor end a run.
+final class RevertScan {
+    /// Beyond this, the summary of a revert counts a key's further versions as one.
+    private static let runBytesMax = 4 << 20
+
+    /// What the versions of one key have shown so far.
+    private struct History {
+        var previous: RowView?
+        /// The version before the run, and the run's last.
+        var before, last: RowView?
+        var isInRun = false
+        var leasedPut: Revision?
+        var run: [Bytes] = []
+        var runBytes = 0
+        var revisions: [Int64] = []
+        var forged: [Bytes] = []
+        var cancellations: Set<String> = []
+        var hasForgedOrder = false
+        /// Of a Subscription: its first suspect version, and the one before.
+        var suspect: (row: RowView, clean: RowView?)?
+    }
+
+    /// Also give the steps of keys that were created and deleted within the run.
+    var includesVanished = false
+    /// Otherwise this receives their revisions, whose receipts are to go.
+    var vanished: (([Int64]) throws -> Void)?
+    /// By the Subscription's id, the base URL in its cursor. Cursors precede resources in key order.
+    private var bases: [Bytes: String] = [:]
     private let cursor: RowCursor
     private let keyspace: KeyspaceID
     private let period: ClosedRange<UTCTime>
@@ -31,57 +59,156 @@ struct RevertScan {
     /// nil after the last step.
     func next() async throws -> RevertPlan.Step? {
         while true {
-            var (previous, before, last): (RowView?, RowView?, RowView?)
-            var isInRun = false
-            var leasedPut: Revision?
-            let newest = try await cursor.nextKey { row in
-                let endsLease =
-                    isInRun && row.isDeletion && !row.isExpunge && previous?.lease != LeaseID.none
-                let isSelected =
-                    period.contains(UTCTime(microseconds: row.microseconds))
-                    && selection.actors.includes(row.actor)
-                    && row.modRevision > restoredThrough(row.key)
-                if isSelected, !isInRun { before = previous }
-                if isSelected || endsLease {
-                    last = row
-                    let put = endsLease ? previous : row
-                    leasedPut = put?.lease == LeaseID.none ? nil : put?.modRevision
-                }
-                (previous, isInRun) = (row, isSelected || endsLease)
+            var history = History()
+            guard try await cursor.nextKey({ try take($0, into: &history) }) != nil else {
+                return nil
             }
-            guard let newest else { return nil }
-            // Keys that start with `$` are the FHIR layer's own: delivery positions and export jobs.
-            // Unique parameters are in force only while `$unique` exists.
-            guard let last, last.key.starts(with: selection.prefix),
-                !keyspace.isFHIR || last.key.first != UInt8(ascii: "$")
-                    || last.isDeletion && last.key.elementsEqual("$unique".utf8)
-            else { continue }
-            guard var step = try step(from: last, to: before, newest: newest) else { continue }
-            step.leasedPut = leasedPut?.rawValue
-            return step
+            if let step = try step(history) ?? suspect(history) { return step }
         }
     }
 
-    /// - Parameters:
-    ///   - last: the run's last version.
-    ///   - before: the version before the run.
-    private func step(from last: RowView, to before: RowView?, newest: RowView) throws -> RevertPlan
-        .Step?
+    /// The step of a later key, as if it had no versions after a revision.
+    func step(of key: ArraySlice<UInt8>, through end: Revision) async throws -> RevertPlan.Step? {
+        while true {
+            var history = History()
+            let newest = try await cursor.nextKey {
+                if $0.key != key || $0.modRevision <= end { try take($0, into: &history) }
+            }
+            if newest == nil || newest?.key == key { return try step(history) }
+        }
+    }
+
+    private func has(_ prefix: String, _ row: RowView) -> Bool {
+        keyspace.isFHIR && row.key.starts(with: prefix.utf8)
+    }
+
+    private func take(_ row: RowView, into history: inout History) throws {
+        let (previous, time) = (history.previous, UTCTime(microseconds: row.microseconds))
+        history.previous = row
+        if has("$subscription/", row) {
+            // A cursor keeps its base until it is deleted.
+            guard previous?.isDeletion != false, let value = try row.record()?.value else { return }
+            let id = Bytes(row.key.dropFirst("$subscription/".utf8.count))
+            if time < period.lowerBound || bases[id] == nil {
+                bases[id] = (try? JSONParser.parse(value))?["base"]?.string
+            }
+            return
+        }
+        let isByActor =
+            time >= period.lowerBound && selection.actors.includes(row.actor)
+            && row.modRevision > restoredThrough(row.key)
+        let isSelected = isByActor && time <= period.upperBound
+        if has("Subscription/", row) {
+            if row.actor == nil,
+                try SubscriptionVersion(row.record()?.value)?
+                    .isStatusChange(of: SubscriptionVersion(previous?.record()?.value)) == true
+            {
+                return
+            }
+            if history.suspect == nil, isSelected || isByActor && !selection.actors.selectsAll {
+                history.suspect = (row, previous)
+            }
+        }
+        let endsLease =
+            history.isInRun && row.isDeletion && !row.isExpunge && previous?.lease != LeaseID.none
+        if isSelected, !history.isInRun {
+            (history.before, history.run, history.revisions) = (previous, [], [])
+            history.runBytes = 0
+        }
+        history.isInRun = isSelected || endsLease
+        guard history.isInRun else { return }
+        history.last = row
+        let put = endsLease ? previous : row
+        history.leasedPut = put?.lease == LeaseID.none ? nil : put?.modRevision
+        if keyspace.isFHIR { history.revisions.append(row.modRevision.rawValue) }
+
+        var replaced = previous?.encoded ?? []
+        if history.runBytes > Self.runBytesMax, let pair = history.run.popLast() {
+            replaced = pair[...]
+            _ = try RowView(taking: &replaced)
+        }
+        history.run.append(Bytes(row.encoded) + replaced)
+        history.runBytes += row.encoded.count + replaced.count
+        if has("Task/eps-", row) { try noteSteps(of: row, after: previous, in: &history) }
+    }
+
+    private func noteSteps(of row: RowView, after previous: RowView?, in history: inout History)
+        throws
     {
-        let earlier = try before?.record().map {
+        func steps(_ row: RowView?) throws -> [Prescription.Step]? {
+            try row?.record().flatMap { try? JSONParser.parse($0.value) }
+                .flatMap(Prescription.init(task:))?.steps
+        }
+        let (old, new) = (try steps(previous), try steps(row) ?? [])
+        // A Task that is written back after its deletion adds no step of its own.
+        let isOrder = old == nil && new.count == 1
+        let known = Set((old ?? new).compactMap(\.request?.key))
+        let added = Set(new.filter { $0.kind == .cancel }.compactMap(\.request?.key)).subtracting(
+            known)
+        guard isOrder || !added.isEmpty else { return }
+        history.hasForgedOrder = history.hasForgedOrder || isOrder
+        history.cancellations.formUnion(added)
+        history.forged.append(Bytes(row.encoded) + (previous?.encoded ?? []))
+    }
+
+    private func step(_ history: History) throws -> RevertPlan.Step? {
+        guard let last = history.last, let newest = history.previous else { return nil }
+        let isOutside = !last.key.starts(with: selection.prefix)
+        // Other keys that start with `$` are the FHIR layer's own, such as delivery positions and export jobs.
+        // Unique parameters are in force only while `$unique` exists.
+        let isRecord = !has("$", last) || last.isDeletion && last.key.elementsEqual("$unique".utf8)
+        guard isRecord && !isOutside || has("$request/", last) else { return nil }
+        let earlier = try history.before?.record().map {
             keyspace.isFHIR ? Self.asNewFHIRVersion($0) : $0
         }
         var action: RevertPlan.Action = earlier == nil ? .delete : .restore
-        if newest.modRevision != last.modRevision { action = .keepChangedLater }
-        if (earlier == nil ? last.lease : before?.lease) != LeaseID.none { action = .keepLeased }
+        if !history.isInRun { action = .keepChangedLater }
+        if (earlier == nil ? last.lease : history.before?.lease) != LeaseID.none {
+            action = .keepLeased
+        }
         if last.isExpunge { action = .keepExpunged }
         // Created and deleted within the run, and not seen since.
-        if last.isDeletion, action == .delete { return nil }
-        return RevertPlan.Step(
+        if last.isDeletion, action == .delete, !includesVanished {
+            try vanished?(history.revisions)
+            return nil
+        }
+        var step = RevertPlan.Step(
             keyspace: keyspace, key: Bytes(last.key), action: action,
             expected: last.isDeletion ? 0 : last.modRevision.rawValue, earlier: earlier,
             deletion: last.isDeletion ? last.modRevision.rawValue : nil,
-            undone: try last.record()?.value)
+            undone: try last.record()?.value, leasedPut: history.leasedPut?.rawValue,
+            revisions: history.revisions,
+            cancellations: history.hasForgedOrder ? [] : history.cancellations,
+            isOutside: isOutside, run: history.run, forged: history.forged,
+            archived: last.modRevision.rawValue...max(last.modRevision, newest.modRevision).rawValue
+        )
+        // An honest step may lie between two forged ones.
+        if let earlier, let amended = try step.withoutCancellations(earlier) {
+            step.earlier = amended
+        }
+        if step.isOfSubscription {
+            step.base = bases[Bytes(last.key.dropFirst("Subscription/".utf8.count))] ?? ""
+            if let version = SubscriptionVersion(earlier?.value) {
+                // Another user's version between two of the intruder's may have the intruder's endpoint.
+                if try version.exceeds(SubscriptionVersion(history.suspect?.clean?.record()?.value))
+                {
+                    step.earlier?.value = version.value(withStatus: "off")
+                } else if version.isFailing {
+                    step.earlier?.value = version.value(withStatus: "requested")
+                }
+            }
+        }
+        return step
+    }
+
+    /// A Subscription outside the prefix, or one that a named actor wrote after the period, would get the reverted records too.
+    private func suspect(_ history: History) throws -> RevertPlan.Step? {
+        guard let (row, clean) = history.suspect, history.previous?.isDeletion == false else {
+            return nil
+        }
+        return RevertPlan.Step(
+            keyspace: keyspace, key: Bytes(row.key), action: .keepChangedLater,
+            expected: row.modRevision.rawValue, earlier: try clean?.record(), isOutside: true)
     }
 
     /// A reference to a version from the same transaction is stored relative to the record's own revision

@@ -237,7 +237,7 @@ extension PatientRecords {
     /// The resources that link to a key; nil if they are too many.
     ///
     /// - Parameter anyBase: absolute links to other servers count too.
-    func referrers(of key: Bytes, anyBase: Bool = false) throws -> [Resource]? {
+    package func referrers(of key: Bytes, anyBase: Bool = false) throws -> [Resource]? {
         var found: [Resource] = []
         let isComplete = try forEachReferrer(of: key, anyBase: anyBase) {
             found.append($0)

@@ -9,12 +9,15 @@ import RecordModel
 /// A stored Subscription, for a facade that lets its callers manage their own.
 package struct FacadeSubscription: Sendable {
     package let resource: Resource
-    /// False if it has no cursor: it is off, or a revert has brought it back.
+    /// False if it has no cursor: it is off, or a revert below cluster level 4 has brought it back.
     package let isDelivered: Bool
 
     /// nil if there is none, or the caller is not its creator. With authentication off, every caller counts as that.
     package init?(id: String, of caller: FacadeRequest, in view: SearchView) throws {
-        guard let resource = try view.resource(KeptResource.key("Subscription", id)) else {
+        let key = KeptResource.key("Subscription", id)
+        let held = try view.holds(on: key).reasons
+        guard held.isEmpty else { throw FHIRFailure.held(key, for: held) }
+        guard let resource = try view.resource(key) else {
             return nil
         }
         try self.init(resource, of: caller, in: view)

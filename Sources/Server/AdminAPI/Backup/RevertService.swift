@@ -9,7 +9,7 @@ import StoreAPI
 import SwiftProtobuf
 import WireProtocol
 
-/// `spine.v1.Backup/Reinstate`, through which `backup revert` writes and deletes FHIR resources.
+/// `spine.v1.Backup/Reinstate`, through which `backup revert` writes and deletes FHIR resources below cluster level 4.
 package struct RevertService: StoreService {
     /// The patients of a resource's new value and of its stored one; nil if the key is not a resource's.
     package typealias Patients =

@@ -2,8 +2,10 @@ import AccessModel
 import ArgumentParser
 import Foundation
 import Primitives
+import RecoveryTools
 import SpineClient
 import SwiftProtobuf
+import Synchronization
 import WireProtocol
 
 /// What the verbs of `auth`, `user`, `role`, `audit` and `approval` share.
@@ -71,12 +73,17 @@ struct PasswordOptions: ParsableArguments {
         return password
     }
 
+    /// A pipe can be read only once, and `recover` shares the file with the verbs that it runs.
+    private static let loaded = Mutex<[String: String]>([:])
+
     static func read(_ path: String, of user: String = Policy.rootUser, option: String) throws
         -> String
     {
         let line: String
         do {
-            line = try SpineClient.Credentials.secretLine(in: path == "-" ? "/dev/stdin" : path)
+            line =
+                try loaded.withLock { $0[path] }
+                ?? SpineClient.Credentials.secretLine(in: path == "-" ? "/dev/stdin" : path)
         } catch {
             throw refusal("\(option): \(error)")
         }
@@ -85,15 +92,10 @@ struct PasswordOptions: ParsableArguments {
                 "\(option): \(path) starts with the user's name and a colon, like a credentials file; it must hold only the password"
             )
         }
+        loaded.withLock { $0[path] = line }
         return line
     }
 }
 
 /// A client's text in a table. Control and formatting characters are escaped, so that it cannot forge a line.
-func escaped(_ text: String) -> String {
-    text.unicodeScalars.map { scalar in
-        let category = scalar.properties.generalCategory
-        return [.control, .format, .lineSeparator, .paragraphSeparator].contains(category)
-            ? scalar.escaped(asASCII: true) : String(scalar)
-    }.joined()
-}
+func escaped(_ text: String) -> String { CSV.escaped(text) }

@@ -25,6 +25,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
     @OptionGroup var trust: TrustOptions
     @OptionGroup var selection: SelectionOptions
     @OptionGroup var actors: ActorOptions
+    @OptionGroup var holding: HoldOptions
     @OptionGroup var output: OutputOptions
 
     @Option(
@@ -57,6 +58,12 @@ struct BackupRevertCommand: AsyncParsableCommand {
         var action: String
     }
 
+    private struct Orphan: Encodable {
+        var keyspace: String
+        var key: String
+        var refersTo: String
+    }
+
     private struct Result: Encodable {
         var dryRun: Bool
         var plan: String
@@ -64,7 +71,12 @@ struct BackupRevertCommand: AsyncParsableCommand {
         var deleted: Int
         var kept: Int
         var unchanged: Int
+        var holds: Int
         var records: [Listed]
+        var amended: Int
+        var receipts: Int
+        var orphaned: Int
+        var orphans: [Orphan]
     }
 
     private var expectedHash: String? { plan?.lowercased().filter { !$0.isWhitespace } }
@@ -88,7 +100,9 @@ struct BackupRevertCommand: AsyncParsableCommand {
                 at: try await repository.location(), for: Chain.Period(from: from, to: nil)
             )
             .focused(on: selected.keyspace.map { [$0] })
-            let archive = try RestorePlan(covering: from...to, in: chain)
+            let archive = try await RestorePlan.avoidingDamage(in: chain) {
+                try RestorePlan(covering: from...to, in: $0)
+            }
             let source = try await ChainSource(
                 archive, in: chain, identities: identities, workspace: trust.workspace)
             try await repository.connection.run(keyspace: "default") { records in
@@ -97,13 +111,17 @@ struct BackupRevertCommand: AsyncParsableCommand {
                     undoing: from...to, selection: selected, plan: archive, source: source,
                     in: chain, identities: identities, client: records,
                     isRestored: cluster != source.cluster?.rawValue, workspace: trust.workspace)
-                try await repository.connection.run(keyspaces: selected.keyspaces(of: source)[...])
-                { clients in
+                try await repository.connection.reverting.run(
+                    keyspaces: RevertPlan.keyspaces(of: source, in: selected)[...]
+                ) { clients in
                     try await carryOut(
                         try await RevertPlan(
                             undoing: from...to, of: source, selection: selected, cluster: cluster,
-                            keyspaces: keyspaces, clients: clients,
-                            workspace: trust.workspace))
+                            isRestored: restoredCluster, keyspaces: keyspaces, clients: clients,
+                            workspace: trust.workspace),
+                        holding: {
+                            try await placeHolds(before: $0, in: Array(clients.keys), chain)
+                        })
                 }
             }
         }
@@ -121,7 +139,9 @@ struct BackupRevertCommand: AsyncParsableCommand {
         return id
     }
 
-    private func carryOut(_ plan: RevertPlan) async throws {
+    private func carryOut(_ plan: RevertPlan, holding hold: (RevertPlan) async throws -> Int)
+        async throws
+    {
         guard expectedHash ?? plan.hash == plan.hash else {
             throw BackupProblem(
                 .refused,
@@ -133,12 +153,20 @@ struct BackupRevertCommand: AsyncParsableCommand {
                 "no selected record was written in this period; check --from, --to, --prefix and --actor"
             )
         }
+        try await plan.announce()
         var listed: [RevertPlan.Action: [Listed]] = [:]
         var hasSubscriptions = false
         func note(_ step: RevertPlan.Step) {
             let changes = step.action == .restore || step.action == .delete
-            if changes, step.keyspace.isFHIR, step.key.starts(with: "Subscription/".utf8) {
+            if step.action == .restore, step.keyspace.isFHIR,
+                step.key.starts(with: "Subscription/".utf8)
+            {
                 hasSubscriptions = true
+            }
+            if step.needsNewPrescription {
+                trust.workspace.warn(
+                    "\(display(step.key)) was completed without an item that was wrongly cancelled; have it prescribed again"
+                )
             }
             guard step.action != .none, dryRun || !changes, listed[step.action]?.count ?? 0 < limit
             else { return }
@@ -147,30 +175,47 @@ struct BackupRevertCommand: AsyncParsableCommand {
                     keyspace: step.keyspace.name, key: display(step.key), action: step.action.words)
             )
         }
+        let holds = try await hold(plan)
         if dryRun { try await plan.forEach(note) } else { try await plan.apply(note) }
         if hasSubscriptions {
             trust.workspace.warn(
-                "write each reverted Subscription again through FHIR, so that its deliveries follow it"
+                "a restored Subscription is not sent the changes that it missed; tell its subscriber"
             )
+        }
+        var (orphans, orphaned) = ([Orphan](), 0)
+        try await plan.forEachOrphan { keyspace, key, target in
+            orphaned += 1
+            guard orphans.count < limit else { return }
+            orphans.append(Orphan(keyspace: keyspace, key: display(key), refersTo: display(target)))
         }
         func count(_ actions: RevertPlan.Action...) -> Int {
             actions.reduce(0) { $0 + plan.counts[$1, default: 0] }
         }
         let result = Result(
             dryRun: dryRun, plan: plan.hash, restored: count(.restore), deleted: count(.delete),
-            kept: count(.keepChangedLater, .keepLeased, .keepExpunged),
-            unchanged: count(.none),
-            records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] })
-        let omitted =
-            result.kept + (dryRun ? result.restored + result.deleted : 0) - result.records.count
-        let notes = [
+            kept: count(.keepChangedLater, .keepLeased, .keepExpunged, .keepDuplicate),
+            unchanged: count(.none), holds: holds,
+            records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] },
+            amended: count(.switchOff, .uncancel), receipts: plan.revertedReceipts,
+            orphaned: orphaned, orphans: orphans)
+        let rows: [[String]] =
+            result.records.map { [$0.action, $0.keyspace, $0.key] }
+            + orphans.map { ["orphan of \($0.refersTo)", $0.keyspace, $0.key] }
+        let writes: Int = dryRun ? result.restored + result.deleted : 0
+        let omitted: Int = result.kept + result.amended + orphaned + writes - rows.count
+        let notes: [String?] = [
             omitted > 0 ? "and \(omitted) more; raise --limit" : nil,
-            "\(dryRun ? "plan" : "done"): \(result.restored) restored, \(result.deleted) deleted, \(result.kept) kept, \(result.unchanged) already as before",
+            HoldOptions.note(holds),
+            "\(dryRun ? "plan" : "done"): \(result.restored) restored, \(result.deleted) deleted, \(result.kept) kept, \(result.unchanged) already as before"
+                + (result.amended > 0 ? ", \(result.amended) amended" : ""),
+            count(.keepDuplicate) > 0
+                ? "other resources have the unique values of the duplicates; correct them, and run this command again"
+                : nil,
             dryRun ? "to apply exactly this plan, replace --dry-run with --plan \(plan.hash)" : nil,
         ]
         try output.print(
-            columns: result.records.isEmpty ? [] : ["ACTION", "KEYSPACE", "KEY"],
-            rows: result.records.map { [$0.action, $0.keyspace, $0.key] }
+            columns: rows.isEmpty ? [] : ["ACTION", "KEYSPACE", "KEY"],
+            rows: rows
                 + notes.compactMap { $0.map { [$0] } }, json: result, inSnakeCase: true)
     }
 }
@@ -183,6 +228,9 @@ extension RevertPlan.Action {
         case .keepChangedLater: "keep: changed later"
         case .keepLeased: "keep: leased"
         case .keepExpunged: "keep: expunged"
+        case .keepDuplicate: "keep: duplicate"
+        case .switchOff: "switch off"
+        case .uncancel: "remove cancellation"
         case .none: "none"
         }
     }

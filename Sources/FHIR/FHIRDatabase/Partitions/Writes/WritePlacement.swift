@@ -63,7 +63,8 @@ struct WritePlacement: Sendable {
             {
                 try Self.checkPatient(
                     of: resource, names,
-                    replacing: stored?.content.flatMap { try? JSONParser.parse($0.value) }?.object)
+                    replacing: writes.isRevert
+                        ? nil : stored?.content.flatMap { try? JSONParser.parse($0.value) }?.object)
                 demands[partition, default: []].append(
                     resource.label
                         + (stored?.content == nil ? ", whose id an earlier request has bound," : "")

@@ -1,0 +1,170 @@
+import Primitives
+import RecordModel
+import SpineClient
+import WireProtocol
+
+extension RevertPlan {
+    /// Restores that wait for unique values to become free. Further ones are kept, and the next run tries them again.
+    private static let blockedMax = 1_000
+
+    /// - Parameter each: receives every step with what became of it.
+    package func apply(_ each: (Step) -> Void) async throws {
+        var sessions: [KeyspaceID: SpineSession] = [:]
+        for (keyspace, client) in writer.clients
+        where written.contains(keyspace) && !keyspace.isShard {
+            sessions[keyspace] = try await client.openSession()
+        }
+        var failure: (any Error)?
+        do { try await apply(sessions, each) } catch {
+            workspace.note("the revert is not finished: run this command again")
+            failure = error
+        }
+        for session in sessions.values { await session.close() }
+        if let failure { throw failure }
+    }
+
+    private func apply(_ sessions: [KeyspaceID: SpineSession], _ each: (Step) -> Void) async throws
+    {
+        var (done, blocked) = ([Action: Int](), [Step]())
+        let results = ExternalSorter(scratch: workspace.scratch)
+        func finish(_ step: Step) throws {
+            done[step.action, default: 0] += 1
+            if step.isOfResource {
+                try results.add(key: step.sortKey[...], value: step.encoded[...])
+            }
+            if step.isOfResource, [.restore, .delete, .none].contains(step.action) {
+                for revision in step.revisions {
+                    try receipts.add(key: Self.receiptKey(step.keyspace, revision, rank: 0))
+                }
+            }
+            each(step)
+            workspace.progress("reverting records", done.values.reduce(0, +), of: steps.count)
+        }
+        for phase in Phase.allCases where phases.contains(phase) {
+            let cursor = try steps.cursor()
+            try await Self.process {
+                try cursor.nextStep { $0.phase == phase }
+            } with: { [writer] in
+                try await writer.write($0, sessions[$0.keyspace])
+            } then: { planned, step in
+                guard step.action == .keepDuplicate, planned.action == .restore,
+                    blocked.count < Self.blockedMax
+                else { return try finish(step) }
+                blocked.append(planned)
+            }
+        }
+        for (_, own) in Dictionary(grouping: blocked, by: \.keyspace.whole) {
+            try await unblock(own).forEach(finish)
+        }
+        try await revertReceipts()
+        (counts, applied) = (done, results)
+    }
+
+    /// Resources whose unique values were swapped block each other. This restores those that only such resources block.
+    private func unblock(_ blocked: [Step]) async throws -> [Step] {
+        var (free, done, count) = (blocked, [Step](), 0)
+        while count != free.count {
+            let keys = free.map(\.key)
+            var rest = free[...]
+            (count, free) = (free.count, [])
+            try await Self.process {
+                rest.popFirst()
+            } with: { [writer] in
+                try await writer.call($0, vacating: keys, checkOnly: true)?.duplicate == true
+            } then: { step, isDuplicate in
+                guard isDuplicate else { return free.append(step) }
+                done.append(step)
+                done[done.count - 1].action = .keepDuplicate
+            }
+        }
+        while let step = free.popLast() {
+            done.append(try await writer.write(step, nil, vacating: free.map(\.key)))
+        }
+        return done
+    }
+
+    /// A receipt answers a request's retry with success, so it goes when a resource of its transaction is reverted.
+    /// One that was overwritten or deleted returns.
+    private func revertReceipts() async throws {
+        let cursor = try receipts.cursor()
+        var (undone, denied) = (ArraySlice<UInt8>(), 0)
+        try await Self.process {
+            while let (key, value) = try cursor.next() {
+                guard !value.isEmpty else {
+                    undone = key.dropLast()
+                    continue
+                }
+                let step = try Step(decoding: value)
+                guard key.dropLast() == undone || step.earlier != nil && !step.isOutside else {
+                    continue
+                }
+                if permissions.allows(step) { return step }
+                denied += 1
+            }
+            return nil
+        } with: { [writer] in
+            try await writer.call($0)?.written == true
+        } then: { _, isWritten in
+            if isWritten { revertedReceipts += 1 }
+        }
+        guard denied > 0 else { return }
+        workspace.warn(
+            "\(denied) receipts were kept, so a retry of their requests would write nothing; run this command again with write permission on $request/"
+        )
+    }
+
+    /// Finds the resources that stay, and refer to one that the revert deletes.
+    ///
+    /// Before `apply`, a resource that the plan writes is taken to lose its reference.
+    package func forEachOrphan(_ body: (_ keyspace: String, _ key: Bytes, _ target: Bytes) -> Void)
+        async throws
+    {
+        guard phases.contains(.deletions) else { return }
+        let sorted = ExternalSorter(scratch: workspace.scratch)
+        func name(_ step: Step, _ key: Bytes, rank: UInt8) -> ArraySlice<UInt8> {
+            ArraySlice(step.keyspace.whole.name.utf8) + [0] + key + [0, rank]
+        }
+        let cursor = try (applied ?? steps).cursor()
+        do {
+            try await Self.process {
+                try cursor.nextStep { step in
+                    guard step.isOfResource else { return false }
+                    if applied == nil, step.isWrite {
+                        try sorted.add(key: name(step, step.key, rank: 0))
+                    }
+                    return step.earlier == nil && [.delete, .none].contains(step.action)
+                        && permissions.allows(step)
+                }
+            } with: { [writer] in
+                try await writer.call($0, checkOnly: true)?.referrers.map { Bytes($0) } ?? []
+            } then: { step, referrers in
+                for key in referrers {
+                    try sorted.add(key: name(step, key, rank: 1), value: step.key[...])
+                }
+            }
+        } catch let error as SpineError {
+            // A recovery cannot wait for the search index.
+            workspace.warn("the list of orphans is incomplete: \(error.message)")
+        }
+        let found = try sorted.cursor()
+        var replaced = ArraySlice<UInt8>()
+        while let (key, target) = try found.next() {
+            if target.isEmpty { replaced = key.dropLast() }
+            guard key.dropLast() != replaced else { continue }
+            let parts = key.split(separator: 0)
+            body(String(decoding: parts[0], as: UTF8.self), Bytes(parts[1]), Bytes(target))
+        }
+    }
+}
+
+extension ExternalSorter.Cursor {
+    func nextStep(where isWanted: (RevertPlan.Step) throws -> Bool = { _ in true }) throws
+        -> RevertPlan.Step?
+    {
+        while let (_, value) = try next() {
+            let step = try RevertPlan.Step(decoding: value)
+            if try isWanted(step) { return step }
+        }
+        return nil
+    }
+}

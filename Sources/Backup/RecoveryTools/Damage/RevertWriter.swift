@@ -1,0 +1,229 @@
+import BackupRepository
+import FHIRCore
+import FHIRSearch
+import Foundation
+import Primitives
+import RecordModel
+import SpineClient
+import Synchronization
+import WireProtocol
+
+/// Compares single steps of a revert with the cluster, and applies them.
+final class RevertWriter: Sendable {
+    typealias Step = RevertPlan.Step
+
+    /// For a record that is read and then written, while others write it too.
+    private static let attemptsMax = 20
+
+    let clients: [KeyspaceID: SpineClient]
+    private let workspace: Workspace
+    private let isBelowLevelFour = Atomic(false)
+
+    init(_ clients: [KeyspaceID: SpineClient], _ workspace: Workspace) {
+        (self.clients, self.workspace) = (clients, workspace)
+    }
+
+    private func client(_ keyspace: KeyspaceID) -> SpineClient {
+        guard let client = clients[keyspace] else {
+            preconditionFailure("no client for \(keyspace)")
+        }
+        return client
+    }
+
+    private func live(_ step: Step) async throws -> Record? {
+        try await client(step.keyspace).record(step.key).map { found in
+            Record(
+                key: found.key, value: found.value, createRevision: Revision(found.modRevision),
+                modRevision: Revision(found.modRevision), version: 1, timestamp: .zero,
+                terms: found.terms.map { IndexTerm(name: $0.name, value: $0.value) },
+                contentType: Bytes(found.contentType.utf8))
+        }
+    }
+
+    /// The key's last archived revision that a restored cluster has. Its own revisions are above all archived ones.
+    func lastRestoredRevision(of step: Step) async throws -> Int64 {
+        var continuation: SpineContinuation?
+        repeat {
+            let page = try await client(step.keyspace).history(
+                of: step.key, parts: .keys, after: continuation)
+            for version in page.versions {
+                let revision: Int64 =
+                    switch version {
+                    case .put(let record): record.modRevision
+                    case .deletion(let revision): revision
+                    }
+                if revision <= step.archived.upperBound { return revision }
+            }
+            continuation = page.continuation
+        } while continuation != nil
+        // Compaction may have removed a deletion. `checked` compares the rest.
+        return step.archived.lowerBound
+    }
+
+    /// The archive is a few seconds behind the cluster.
+    func checked(_ step: Step) async throws -> Step {
+        guard step.isOfSubscription || step.action != .keepLeased && step.action != .keepExpunged
+        else { return step }
+        return try await checked(step, against: try await live(step))
+    }
+
+    private func checked(_ step: Step, against live: Record?) async throws -> Step {
+        var step = step
+        let client = client(step.keyspace)
+        let subscription = step.isOfSubscription ? SubscriptionVersion(live?.value) : nil
+        let hasUndoneLease = live != nil && live?.modRevision.rawValue == step.leasedPut
+        // Another history, such as that of a re-created keyspace, can have the same revision.
+        let isExpected =
+            live?.modRevision.rawValue ?? 0 == step.expected
+            && step.undone.map { $0 == live?.value } != false
+            || subscription?.isStatusChange(of: SubscriptionVersion(step.undone)) == true
+        var settled = live
+        if live?.modRevision.rawValue != step.expected, let earlier = step.earlier,
+            subscription?.isStatusChange(of: SubscriptionVersion(earlier.value)) == true
+        {
+            settled?.value = earlier.value
+        }
+        if step.action == .keepLeased || step.action == .keepExpunged {
+            // Only a Subscription gets here, which may still have to be switched off.
+        } else if haveSameContents(settled, step.earlier), !hasUndoneLease {
+            step.action = .none
+        } else if live == nil, step.action == .restore, step.expected == step.leasedPut {
+            // The lease has ended since. Compaction may have removed the versions that show it.
+            let newest = try await client.history(of: step.key, parts: .keys, limit: 2).changes
+            if newest.contains(where: \.isExpunge) {
+                step.action = .keepExpunged
+            } else if newest.count == 2, case .put(let put) = newest[1].version,
+                put.modRevision != step.leasedPut
+            {
+                step.action = .keepChangedLater
+            }
+            step.expected = 0
+        } else if !isExpected {
+            step.action = .keepChangedLater
+        } else if step.action == .restore, let deletion = step.deletion,
+            let newest = try await client.history(of: step.key, parts: .keys, limit: 1).changes
+                .first,
+            case .deletion(let revision) = newest.version, revision > deletion
+        {
+            // A missing record has no revision that the write could be conditional on.
+            step.action = newest.isExpunge ? .keepExpunged : .keepChangedLater
+        }
+        if !step.isWrite, step.action != .none, try step.amendment(of: live) != nil {
+            step.action = step.isOfSubscription ? .switchOff : .uncancel
+        }
+        return step
+    }
+
+    /// - Parameter vacating: as in `RevertRequest`.
+    /// - Returns: the step with what became of it.
+    func write(_ step: Step, _ session: SpineSession?, vacating: [Bytes] = []) async throws -> Step
+    {
+        guard step.isWrite else { return step }
+        if step.isOfResource, let done = try await writeResource(step, vacating: vacating) {
+            return done
+        }
+        guard let session else {
+            throw BackupProblem(
+                .refused,
+                "partition \(step.keyspace) takes only FHIR resources; leave the other keys out with --prefix"
+            )
+        }
+        let condition = [SpineCondition.modRevision(step.expected)]
+        let write =
+            step.earlier.map {
+                SpineWrite.put(
+                    step.key, $0.value,
+                    contentType: String(decoding: $0.contentType, as: UTF8.self),
+                    terms: $0.terms.map { SpineTerm(name: $0.name, value: $0.value) }, if: condition
+                )
+            } ?? .delete(step.key, if: condition)
+        var step = step
+        guard case .conflict = try await session.write([write]) else { return step }
+        if step.expected == step.leasedPut {
+            let again = try await checked(step)
+            if again.expected == 0 { return try await self.write(again, session) }
+        }
+        step.action = .keepChangedLater
+        guard step.isOfSubscription else { return step }
+        return try await self.write(try await checked(step), session)
+    }
+
+    /// nil if the key-value API has to do it.
+    private func writeResource(_ planned: Step, vacating: [Bytes]) async throws -> Step? {
+        var start = planned
+        let isAmendment = planned.action == .switchOff || planned.action == .uncancel
+        if isAmendment { start.action = .keepChangedLater }
+        for attempt in 0..<Self.attemptsMax {
+            var (step, sent) = (start, start)
+            if attempt > 0 || isAmendment {
+                let live = try await live(start)
+                step = try await checked(start, against: live)
+                // The call may have been repeated after it took effect.
+                guard step.isWrite else {
+                    return step.action == .none || isAmendment ? planned : step
+                }
+                sent.expected = live?.modRevision.rawValue ?? 0
+                if step.action != start.action { sent.earlier = try step.amendment(of: live) }
+            }
+            guard let response = try await send(sent, vacating: vacating) else { return nil }
+            if response.duplicate {
+                guard !step.isOfSubscription else {
+                    start.action = .keepChangedLater
+                    continue
+                }
+                step.action = .keepDuplicate
+            }
+            if response.written || response.duplicate { return step }
+        }
+        throw BackupProblem(
+            .refused,
+            "\(String(decoding: planned.key, as: UTF8.self)) in \(planned.keyspace.whole) keeps changing; stop its writer first"
+        )
+    }
+
+    /// nil for a deletion that a member of release 0.2.0 has rejected. The key-value API can delete the resource too,
+    /// but its audit entry names no patient.
+    private func send(_ step: Step, vacating: [Bytes]) async throws -> Spine_V1_RevertResponse? {
+        // Release 0.1.0 let the key-value APIs put anything under a resource's key.
+        let isResource = step.earlier.map { record in
+            ResourceKey(step.key).flatMap { Resource.parse(record.value, as: $0, revision: .none) }
+                != nil
+        }
+        if isResource != false, let response = try await call(step, vacating: vacating) {
+            return response
+        }
+        var response = Spine_V1_RevertResponse()
+        do throws(SpineError) {
+            response.written = try await client(step.keyspace).reinstate(
+                row: step.row, over: step.expected)
+        } catch {
+            guard step.earlier == nil, error.code == .invalidArgument else { throw error }
+            return nil
+        }
+        return response
+    }
+
+    /// `Reconcile/Revert`; nil below cluster level 4.
+    func call(_ step: Step, vacating: [Bytes] = [], checkOnly: Bool = false) async throws
+        -> Spine_V1_RevertResponse?
+    {
+        guard !isBelowLevelFour.load(ordering: .relaxed) else { return nil }
+        var request = Spine_V1_RevertRequest()
+        (request.row, request.expectedModRevision) = (Data(step.row), step.expected)
+        (request.base, request.checkOnly) = (step.base, checkOnly)
+        request.vacating = vacating.map { Data($0) }
+        do throws(SpineError) {
+            return try await client(step.keyspace.whole).reconcile(
+                MethodPath.Reconcile.revert, request, Spine_V1_RevertResponse.self)
+        } catch {
+            guard error.message.contains("needs cluster level 4") else { throw error }
+        }
+        if !isBelowLevelFour.exchange(true, ordering: .relaxed) {
+            workspace.warn(
+                "below cluster level 4, a revert checks no unique parameters, names no orphans and keeps the receipts "
+                    + "of requests; write each restored Subscription again, so that its deliveries resume"
+            )
+        }
+        return nil
+    }
+}

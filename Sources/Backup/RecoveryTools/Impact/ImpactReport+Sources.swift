@@ -1,0 +1,106 @@
+import Primitives
+import RecordModel
+
+extension ImpactReport {
+    private static let announcedKindsMax = 8
+
+    /// Adds what a restore undoes, other than the attack.
+    package func add(
+        _ later: LaterTransactions, excluding exclusions: Exclusions, prefix: Bytes = []
+    )
+        async throws
+    {
+        summary.gaps += later.gaps
+        var done = 0
+        try await later.forEach { whole in
+            done += 1
+            workspace.progress("describing later transactions", done, of: later.count)
+            var transaction = whole
+            transaction.changes.removeAll { !$0.after.key.starts(with: prefix) }
+            if !exclusions.excludes(actor: whole.actor, at: whole.time) {
+                try add(transaction)
+            } else if !transaction.changes.isEmpty {
+                summary.excluded += 1
+            }
+        }
+    }
+
+    /// Adds what a revert undoes, as far as the archive shows, and looks up its facts.
+    package func add(
+        undoing period: ClosedRange<UTCTime>, of source: any RestoreSource, selection: RecordScope
+    ) async throws {
+        try selection.check(source)
+        let undone = TransactionSorter(scratch: workspace.scratch)
+        for keyspace in selection.keyspaces(of: source) {
+            let scan = try RevertScan(source, keyspace, undoing: period, selection)
+            while let step = try await scan.next() { try step.addUndoneVersions(to: undone) }
+        }
+        try await undone.forEach { try add($0) }
+        try await lookUp(in: source) {
+            period.contains(UTCTime(microseconds: $0.microseconds))
+                && selection.actors.includes($0.actor)
+        }
+    }
+
+    /// Finds the medicines and registered practices. Call it after the last `add`.
+    ///
+    /// A practice receives patients' data, so one that an excluded or untrusted write has set does not count.
+    package func lookUp(in later: LaterTransactions, excluding exclusions: Exclusions) async throws
+    {
+        guard !wanted.isEmpty else { return }
+        var plan = later.origin.plan
+        let bases = plan.keyspaces.map(\.name).filter {
+            KeyspaceID(nameOrShard: $0)?.isFHIR == true
+        }
+        plan.keepsErased = true
+        let restored = try await ChainSource(
+            plan, in: later.origin.chain, share: Set(bases), identities: later.origin.identities,
+            workspace: workspace)
+        try await lookUp(in: restored) { _ in false }
+        try await later.forEach { each in
+            let isHonest = each.isTrusted && !exclusions.excludes(actor: each.actor, at: each.time)
+            for change in each.changes where each.keyspace.isFHIR {
+                try learn(change.after, in: each.keyspace, practices: isHonest)
+            }
+        }
+    }
+
+    private func lookUp(in source: any RestoreSource, isSuspect: (RowView) -> Bool) async throws {
+        for id in source.keyspaces.map(\.id) where id.isFHIR && !wanted.isEmpty {
+            let cursor = try RowCursor(source, id)
+            var done = 0
+            while let row = try await cursor.next() {
+                done += 1
+                if done % 4_096 == 0 {
+                    workspace.progress("looking up medicines and practices in \(id)", done, of: 0)
+                }
+                if wants(row.key) {
+                    try learn(try row.decoded(), in: id, practices: !isSuspect(row))
+                }
+            }
+        }
+    }
+
+    /// Prints the summary of a restore, unless it undoes nothing.
+    package static func announce(
+        _ later: LaterTransactions, excluding exclusions: Exclusions, workspace: Workspace
+    ) async throws {
+        let report = ImpactReport(workspace: workspace, keepsLines: false)
+        try await report.add(later, excluding: exclusions)
+        report.announce("restore")
+    }
+
+    /// It names no patient, since it may end up in a log.
+    func announce(_ verb: String) {
+        guard summary.changes > 0 else { return }
+        let kinds = summary.kinds.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
+        let others = kinds.dropFirst(Self.announcedKindsMax).reduce(0) { $0 + $1.value }
+        let counts: [String] =
+            kinds.prefix(Self.announcedKindsMax).map { "\($0): \($1)" }
+            + (others > 0 ? ["other: \(others)"] : [])
+        let besides = summary.excluded > 0 ? ", besides the excluded ones" : ""
+        workspace.note(
+            "this \(verb) undoes \(summary.changes) \(summary.changes == 1 ? "change" : "changes")\(besides) "
+                + "(\(counts.joined(separator: ", "))); see `spinectl backup impact`")
+    }
+}

@@ -1,0 +1,210 @@
+import AccessModel
+import FHIRCore
+import Foundation
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+
+/// Archived changes in clinical terms, by patient and organisation (docs/reference/later-writes.md).
+///
+/// A change does not say which medicines a prescription has, nor which practice a patient has. The report is therefore
+/// made in two rounds: `add` the transactions, then `lookUp` those facts. Both meet in sorted scratch files.
+package final class ImpactReport {
+    package struct Line: Codable, Sendable {
+        /// A Patient's id or an NHS number.
+        package var patient: String?
+        package var time: UTCTime
+        package var kind: String
+        package var description: String
+        /// The ODS codes in whose files it is.
+        package var organisations: [String] = []
+        package var keyspace: String
+        package var key: String
+        package var revision: Int64
+        package var actor: String?
+        package var trusted: Bool
+        package var note: String?
+    }
+
+    package struct Summary: Codable, Sendable {
+        package var transactions = 0
+        /// Those of `transactions` that were stored after the trusted time.
+        package var untrusted = 0
+        /// Further transactions, which the operator attributes to the attack.
+        package var excluded = 0
+        /// The number of lines.
+        package var changes = 0
+        package var kinds: [String: Int] = [:]
+        package var gaps: [LaterTransactions.Gap] = []
+    }
+
+    /// In both sorters, a fact precedes the lines that need it.
+    private enum Entry: Codable {
+        case line(Line, ClinicalChange?)
+        case medicines([String: String])
+        case practice(String?, keyspace: String)
+    }
+
+    package internal(set) var summary = Summary()
+    let workspace: Workspace
+    private let keepsLines: Bool
+    private var byOrder: ExternalSorter
+    private let byPatient: ExternalSorter
+    /// The hashes of the keys to look up, in few enough bits to bound the memory. A false hit only costs time.
+    private(set) var wanted: Set<UInt32> = []
+    private let encoder = JSONEncoder()
+    private let decoder = JSONDecoder()
+
+    /// - Parameter keepsLines: false if only `summary` is needed.
+    package init(workspace: Workspace, keepsLines: Bool = true) {
+        (self.workspace, self.keepsLines) = (workspace, keepsLines)
+        byOrder = ExternalSorter(scratch: workspace.scratch)
+        byPatient = ExternalSorter(scratch: workspace.scratch)
+    }
+
+    /// The FHIR layer's own records have no lines.
+    ///
+    /// - Parameter note: for the operator. Organisations do not get it.
+    package func add(_ transaction: ArchivedTransaction, note: String? = nil) throws {
+        let lines = Self.lines(of: transaction, note: note)
+        guard !lines.isEmpty else { return }
+        summary.transactions += 1
+        summary.changes += lines.count
+        if !transaction.isTrusted { summary.untrusted += 1 }
+        for (line, change) in lines {
+            summary.kinds[line.kind, default: 0] += 1
+            guard keepsLines else { continue }
+            if let order = change?.order {
+                wanted.insert(Self.hash("Bundle/\(order)".utf8))
+                try store(.line(line, change), in: byOrder, "\(line.keyspace) \(order)", line.time)
+                continue
+            }
+            if let patient = line.patient { wanted.insert(Self.hash("Patient/\(patient)".utf8)) }
+            try store(.line(line, change), in: byPatient, line.patient, line.time)
+        }
+    }
+
+    func wants(_ key: ArraySlice<UInt8>) -> Bool { wanted.contains(Self.hash(key)) }
+
+    /// Takes a version of a FHIR base that the attacker has not written.
+    func learn(_ version: RecordVersion, in keyspace: KeyspaceID, practices: Bool = true) throws {
+        guard wants(version.key[...]), let key = ResourceKey(version.key),
+            let tree = Self.tree(version)
+        else { return }
+        let base = keyspace.whole.name
+        if key.type == "Patient", practices {
+            try store(
+                .practice(ClinicalChange.practice(of: tree), keyspace: base), in: byPatient, key.id,
+                UTCTime(microseconds: version.timestamp.microseconds))
+        } else if key.type == "Bundle" {
+            try store(
+                .medicines(ClinicalChange.medicines(inOrder: .object(tree))), in: byOrder,
+                "\(base) \(key.id)", UTCTime(microseconds: 0))
+        }
+    }
+
+    /// By patient and time. Lines without a patient come last.
+    package func forEach(_ body: (Line) throws -> Void) throws {
+        try nameMedicines()
+        var practices: [String: String?] = [:]
+        try read(byPatient) { entry, isFirst in
+            if isFirst { practices = [:] }
+            if case .practice(let code, let keyspace) = entry {
+                practices.updateValue(code, forKey: keyspace)
+            }
+            guard case .line(var line, let change) = entry else { return }
+            if change?.concernsPractice == true, let code = Self.practice(for: line, practices) {
+                line.organisations.append(code)
+            }
+            // A code becomes a file's name.
+            line.organisations = line.organisations.filter { ServiceGrant.isOrganisation($0) }
+            try body(line)
+        }
+    }
+
+    /// The SCR may be in another base than PDS. A tenant's Patient must not attract its lines, so the bases must agree.
+    private static func practice(for line: Line, _ practices: [String: String?]) -> String? {
+        if let own = practices[line.keyspace] { return own }
+        guard line.key.hasSuffix("/scr-\(line.patient ?? "")"), Set(practices.values).count == 1
+        else { return nil }
+        return practices.first?.value
+    }
+
+    private func nameMedicines() throws {
+        var medicines: [String: String] = [:]
+        try read(byOrder) { entry, isFirst in
+            if isFirst { medicines = [:] }
+            if case .medicines(let names) = entry { medicines.merge(names) { first, _ in first } }
+            guard case .line(var line, let change?) = entry else { return }
+            line.description = change.text(medicines: medicines)
+            try store(.line(line, nil), in: byPatient, line.patient, line.time)
+        }
+        byOrder = ExternalSorter(scratch: workspace.scratch)
+    }
+
+    private func store(_ entry: Entry, in sorter: ExternalSorter, _ group: String?, _ time: UTCTime)
+        throws
+    {
+        let rank: UInt8 = if case .line = entry { 1 } else { 0 }
+        let name: Bytes = group.map { Bytes($0.utf8) } ?? [0xFF]
+        let key: Bytes = name + [0] + TransactionSorter.ordered(time.microseconds) + [rank]
+        try sorter.add(key: key[...], value: Bytes(try encoder.encode(entry))[...])
+    }
+
+    private func read(_ sorter: ExternalSorter, _ body: (Entry, _ startsGroup: Bool) throws -> Void)
+        throws
+    {
+        let cursor = try sorter.cursor()
+        var group: ArraySlice<UInt8>?
+        while let (key, value) = try cursor.next() {
+            try body(try decoder.decode(Entry.self, from: Data(value)), key.dropLast(9) != group)
+            group = key.dropLast(9)
+        }
+    }
+
+    private static func hash(_ key: some Sequence<UInt8>) -> UInt32 {
+        CRC32C.checksum(Bytes(key)) >> 8
+    }
+
+    private static func tree(_ version: RecordVersion?) -> JSONObject? {
+        guard case .put(let record)? = version?.kind else { return nil }
+        return (try? JSONParser.parse(record.value))?.object ?? JSONObject()
+    }
+
+    private static func lines(of transaction: ArchivedTransaction, note: String?) -> [(
+        Line, ClinicalChange?
+    )] {
+        var lines: [(Line, ClinicalChange?)] = []
+        for change in transaction.changes {
+            let (after, isFHIR) = (change.after, transaction.keyspace.isFHIR)
+            if isFHIR, after.key.first == UInt8(ascii: "$") { continue }
+            let verb = after.isExpunge ? "erased" : after.kind == .deletion ? "deleted" : "written"
+            var line = Line(
+                time: transaction.time, kind: "record \(verb)", description: "record \(verb)",
+                keyspace: transaction.keyspace.whole.name,
+                key: String(validating: after.key, as: UTF8.self) ?? "0x" + Hex.encode(after.key),
+                revision: transaction.revision.rawValue, actor: transaction.actor,
+                trusted: transaction.isTrusted, note: note)
+            guard isFHIR, let key = ResourceKey(after.key) else {
+                lines.append((line, nil))
+                continue
+            }
+            for clinical in ClinicalChange.all(
+                type: key.type, id: key.id, before: tree(change.before), after: tree(after),
+                isExpunge: after.isExpunge)
+            {
+                (line.kind, line.description) = (clinical.kind, clinical.text())
+                line.organisations = clinical.organisations
+                let patients: [String?] = clinical.patients
+                for patient in patients.isEmpty ? [nil] : patients {
+                    line.patient = patient
+                    lines.append((line, clinical))
+                }
+            }
+        }
+        // A prescription's step stands for its message.
+        let messages = Set(lines.compactMap { $0.1?.message.map { "Bundle/\($0)" } })
+        return lines.filter { !messages.contains($0.0.key) }
+    }
+}

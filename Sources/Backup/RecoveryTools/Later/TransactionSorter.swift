@@ -1,0 +1,95 @@
+import Primitives
+import RecordModel
+
+/// Turns versions, which a backup has in key order, back into transactions in timestamp order.
+///
+/// The sort key is the transaction (timestamp, keyspace, revision, author) and then the record's key. A version that
+/// is added twice counts once.
+final class TransactionSorter {
+    private let sorter: ExternalSorter
+    /// A larger transaction is given out in pieces. Only range deletions and the ends of leases get so large.
+    private let pieceBytes: Int
+
+    init(scratch: String, pieceBytes: Int = 64 << 20) {
+        sorter = ExternalSorter(scratch: scratch)
+        self.pieceBytes = pieceBytes
+    }
+
+    func add(_ row: RowView, after previous: RowView?, in keyspace: KeyspaceID, isTrusted: Bool)
+        throws
+    {
+        var key = ByteWriter()
+        key.writeRaw(Self.ordered(row.microseconds))
+        key.writeRaw(Self.ordered(UInt64(try row.decoded().timestamp.logical)))
+        key.writeLengthPrefixed(Bytes(keyspace.name.utf8))
+        key.writeRaw(Self.ordered(UInt64(row.modRevision.rawValue)))
+        key.writeLengthPrefixed(row.actor ?? [])
+        key.writeRaw(row.key)
+        let value: Bytes = [isTrusted ? 1 : 0] + row.encoded + (previous?.encoded ?? [])
+        try sorter.add(key: key.bytes[...], value: value[...])
+    }
+
+    /// At most the end of the year 9999, so that a forged timestamp can be printed and read again.
+    static func time(of row: RowView) -> UTCTime {
+        UTCTime(microseconds: min(row.microseconds, 253_402_300_799_999_999))
+    }
+
+    static func ordered(_ number: UInt64) -> Bytes {
+        withUnsafeBytes(of: number.bigEndian) { Bytes($0) }
+    }
+
+    func counts() throws -> (all: Int, untrusted: Int) {
+        var (all, untrusted, last) = (0, 0, ArraySlice<UInt8>())
+        let cursor = try sorter.cursor()
+        while let (key, value) = try cursor.next() {
+            var rows = value.dropFirst()
+            let transaction = key.dropLast(try RowView(taking: &rows).key.count)
+            guard transaction != last else { continue }
+            last = transaction
+            all += 1
+            if value.first == 0 { untrusted += 1 }
+        }
+        return (all, untrusted)
+    }
+
+    func forEach(_ body: (ArchivedTransaction) async throws -> Void) async throws {
+        var current: ArchivedTransaction?
+        var (lastKey, lastTransaction, bytes) = (ArraySlice<UInt8>(), ArraySlice<UInt8>(), 0)
+        func flush() async throws {
+            current?.changes.sort { $0.after.subRevision < $1.after.subRevision }
+            if let current { try await body(current) }
+            current?.changes = []
+            bytes = 0
+        }
+        let cursor = try sorter.cursor()
+        while let (key, value) = try cursor.next() {
+            guard key != lastKey else { continue }
+            var rows = value.dropFirst()
+            let row = try RowView(taking: &rows)
+            let after = try row.decoded()
+            let transaction = key.dropLast(row.key.count)
+            if transaction != lastTransaction {
+                try await flush()
+                var reader = ByteReader(key.dropFirst(16))
+                let name = String(
+                    decoding: try reader.readLengthPrefixed("keyspace"), as: UTF8.self)
+                guard let keyspace = KeyspaceID(nameOrShard: name) else {
+                    preconditionFailure("\(name) was added as a keyspace")
+                }
+                current = ArchivedTransaction(
+                    keyspace: keyspace, revision: row.modRevision,
+                    time: Self.time(of: row), actor: after.authorship.author,
+                    isTrusted: true, changes: [])
+            } else if bytes >= pieceBytes {
+                current?.isPartial = true
+                try await flush()
+            }
+            if value.first == 0 { current?.isTrusted = false }
+            let before = rows.isEmpty ? nil : try RowView(taking: &rows).decoded()
+            current?.changes.append(.init(before: before, after: after))
+            bytes += value.count + MemoryLayout<ArchivedTransaction.Change>.stride
+            (lastKey, lastTransaction) = (key, transaction)
+        }
+        try await flush()
+    }
+}

@@ -1,0 +1,99 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// One step of `backup revert`: a resource or a receipt returns to an earlier version.
+package struct Reversion: Sendable {
+    package enum Outcome: Sendable {
+        case written
+        /// The record is not at the expected revision.
+        case changed
+        case duplicate
+    }
+
+    fileprivate var writes: WriteSet
+    /// Resources whose unique values do not count, because the same revert is about to replace them.
+    package var vacating: [Bytes] = []
+    /// The URL at which a Subscription was written.
+    package var base = ""
+
+    /// - Parameters:
+    ///   - earlier: nil deletes the record.
+    ///   - expected: nil if the record must be absent.
+    package init(_ key: Bytes, to earlier: Record?, over expected: Revision?) throws(FHIRFailure) {
+        let name = ResourceKey(key)
+        guard name != nil || key.starts(with: "$request/".utf8) else {
+            throw FHIRFailure(400, .value, "Only a resource or a receipt can be reverted")
+        }
+        writes = WriteSet(compares: (expected.map(Precondition.version) ?? .absent).compares(key))
+        writes.isRevert = true
+        guard let earlier else {
+            writes.deletions = [key]
+            return
+        }
+        guard let name else {
+            writes.records = [PutRequest(key: key, value: earlier.value)]
+            return
+        }
+        guard let tree = (try? JSONParser.parse(earlier.value))?.object,
+            tree["id"]?.string == name.id
+        else {
+            throw FHIRFailure(400, .structure, "The version is not the resource that its key names")
+        }
+        var resource = try KeptResource(.object(tree), type: name.type, id: name.id, method: .put)
+        resource.tree = tree
+        // They include a Subscription's grants.
+        if !earlier.terms.isEmpty { resource.terms = earlier.terms.sortedWithoutDuplicates() }
+        writes.resources = [resource]
+    }
+}
+
+extension Database {
+    package static let revertReferrersMax = 1_000
+
+    /// Keeps unique parameters, the index, the directory of partitions and Subscriptions' cursors right.
+    ///
+    /// It skips validation and the checks of references. The base accepted the version once, the intruder may have
+    /// changed the profiles since, and related resources return one by one.
+    package func revert(_ step: Reversion) async throws(FHIRFailure) -> Reversion.Outcome {
+        let commit = Commit(
+            db: self, base: step.base, wantsWarnings: false,
+            subscriptions: SubscriptionRules(countMax: .max, countPerCallerMax: .max) { _, _ in })
+        return try await transact(retries: limits.rereadsMax) { () -> Reversion.Outcome? in
+            guard let uniqueness = try await uniqueness(of: step) else { return .duplicate }
+            var writes = step.writes
+            uniqueness.protect(&writes)
+            let result = try await commit.applyAudited(writes).result
+            if result.succeeded { return .written }
+            let isOutdated = try await UniquenessRule(db: unscreened).isOutdated(
+                uniqueness, after: result, of: step.writes)
+            return isOutdated ? nil : .changed
+        }
+    }
+
+    package func wouldDuplicate(_ step: Reversion) async throws(FHIRFailure) -> Bool {
+        try await uniqueness(of: step) == nil
+    }
+
+    /// The resources that refer to a key, or have it as an attachment.
+    package func referrers(of key: Bytes) async throws(FHIRFailure) -> [Bytes] {
+        try await unscreened.withView { view in
+            let keys: [Bytes] =
+                try view.patientRecords.referrers(of: key, anyBase: true)?.map(\.record.key)
+                ?? view.referrers(of: key, limit: Self.revertReferrersMax).map(\.key)
+            return Array(keys.prefix(Self.revertReferrersMax))
+        }
+    }
+
+    /// nil for a duplicate.
+    private func uniqueness(of step: Reversion) async throws(FHIRFailure) -> Uniqueness? {
+        var checked = step.writes
+        checked.deletions += step.vacating
+        do { return try await UniquenessRule(db: unscreened).check(checked) } catch {
+            guard error.code == .duplicate else { throw error }
+            return nil
+        }
+    }
+}

@@ -1,0 +1,150 @@
+import ArgumentParser
+import BackupRepository
+import Primitives
+import RecordModel
+import RecoveryTools
+
+struct BackupImpactCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "impact",
+        abstract: "List what a restore or revert would undo, by patient and organisation.",
+        discussion:
+            "Give the target of a restore, or the --from and --to of a revert. It reads only the repository.",
+        examples: [
+            #"""
+            spinectl backup impact --to-time 2026-03-01T09:30:00Z --out impact \
+            --exclude-actor intruder --repository s3://backups/prod \
+            --identity identity.txt --signer signer.txt
+            """#
+        ])
+
+    @OptionGroup var repository: RepositoryOptions
+    @OptionGroup var trust: TrustOptions
+    @OptionGroup var target: TargetOptions
+    @OptionGroup var exclusions: ExclusionOptions
+    @OptionGroup var selection: SelectionOptions
+    @OptionGroup var actors: ActorOptions
+    @OptionGroup var output: OutputOptions
+
+    @Option(
+        help: ArgumentHelp("The first moment whose writes a revert undoes.", valueName: "time"),
+        transform: UTCTime.argument)
+    var from: UTCTime?
+
+    @Option(
+        help: ArgumentHelp("The last moment whose writes a revert undoes.", valueName: "time"),
+        transform: UTCTime.argument)
+    var to: UTCTime?
+
+    @Option(
+        help: ArgumentHelp(
+            "Also write all.csv, all.json and one CSV file for each organisation here.",
+            valueName: "dir"))
+    var out: String?
+
+    @Flag(help: "Print every change as CSV for a spreadsheet.") var csv = false
+
+    @Option(help: "The most changes to print as a table or JSON. (default: 1000)")
+    var limit: UInt?
+
+    func validate() throws {
+        _ = try repository.connection.backedUpKeyspace()
+        guard (from == nil) == (to == nil), target.isGiven == (from == nil) else {
+            throw ValidationError(
+                "give either a restore's --to-time, --to-revision, --point or --latest, or a revert's --from and --to"
+            )
+        }
+        if let from, let to, to < from { throw ValidationError("--from is after --to") }
+        guard target.isGiven ? actors.names.isEmpty : exclusions.isEmpty else {
+            throw ValidationError(
+                "--actor is for a revert, and --exclude and --exclude-actor are for a restore")
+        }
+        guard !csv || output.output == .table && limit == nil else {
+            throw ValidationError("--csv prints every change: omit --output and --limit")
+        }
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            if let out { try ImpactReport.create(out) }
+            let report = try await report()
+            if let out { try report.write(into: out) }
+            let limit = Int(clamping: limit ?? 1_000)
+            if csv {
+                try report.writeCSV { print($0, terminator: "") }
+            } else if output.output == .json {
+                try report.writeJSON(limit: limit) { print($0, terminator: "") }
+            } else {
+                try printTable(report, limit: limit)
+            }
+        }
+    }
+
+    func report() async throws -> ImpactReport {
+        var scope = try selection.selection(repository.connection)
+        scope.actors = actors.filter
+        let (identities, workspace) = (try trust.identities(), trust.workspace)
+        let keyspaces = scope.keyspace.map { [$0] }
+        let start = from ?? (target.point == nil ? target.toTime : nil)
+        let chain = try await trust.chain(
+            at: try await repository.location(), for: start.map { Chain.Period(from: $0, to: nil) }
+        ).focused(on: keyspaces)
+        let report = ImpactReport(workspace: workspace)
+        if let from, let to {
+            let plan = try await RestorePlan.avoidingDamage(in: chain) {
+                try RestorePlan(covering: from...to, in: $0)
+            }
+            let source = try await ChainSource(
+                plan, in: chain, identities: identities, workspace: workspace)
+            try await report.add(undoing: from...to, of: source, selection: scope)
+            return report
+        }
+        if let name = scope.keyspace?.name,
+            !chain.entries.contains(where: {
+                $0.parts.contains { $0.name.prefix { $0 != "." } == name }
+            })
+        {
+            throw BackupProblem(.missing, "the backup holds no keyspace \(name)")
+        }
+        let plan = try await RestorePlan(
+            target.target, in: chain, base: target.point, identities: identities)
+        let later = try await LaterTransactions(
+            after: plan, in: chain, only: keyspaces, identities: identities, workspace: workspace)
+        for keyspace in later.deleted + later.recreated {
+            workspace.note("the restore also undoes the deletion of keyspace \(keyspace)")
+        }
+        try await report.add(later, excluding: exclusions.exclusions, prefix: scope.prefix)
+        try await report.lookUp(in: later, excluding: exclusions.exclusions)
+        return report
+    }
+
+    private func printTable(_ report: ImpactReport, limit: Int) throws {
+        var rows: [[String]] = []
+        try report.forEach { line in
+            guard rows.count < limit else { return }
+            let cells: [String] = [
+                line.patient ?? "", "\(line.time)", line.organisations.joined(separator: " "),
+                line.actor ?? "", line.keyspace, line.key,
+                line.description + (line.trusted ? "" : " [untrusted]"),
+            ]
+            rows.append(cells.map(escaped))
+        }
+        let (summary, totals) = (report.summary, try report.totals())
+        let notes: [String?] = [
+            summary.changes > rows.count
+                ? "and \(summary.changes - rows.count) more; raise --limit, or use --csv or --out"
+                : nil,
+            "\(summary.changes.counting("change")) would be undone, for \(totals.patients.counting("patient")) and \(totals.organisations.count.counting("organisation"))",
+            summary.excluded > 0
+                ? "not listed: \(summary.excluded.counting("excluded transaction"))" : nil,
+            totals.unassigned > 0
+                ? "no organisation is known for \(totals.unassigned.counting("change")) to patients' records"
+                : nil,
+            summary.gaps.isEmpty ? nil : "the list is incomplete, because the archive has gaps",
+        ]
+        try output.print(
+            columns: rows.isEmpty
+                ? [] : ["PATIENT", "TIME", "ORGANISATIONS", "ACTOR", "KEYSPACE", "KEY", "CHANGE"],
+            rows: rows + notes.compactMap { $0.map { [$0] } }, json: summary)
+    }
+}

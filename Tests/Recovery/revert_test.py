@@ -1,0 +1,186 @@
+"""Reverts in FHIR bases, and the impact report (docs/reference/recovery.md, later-writes.md)."""
+
+import csv
+import json
+from datetime import datetime, timedelta
+
+import pytest
+from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery, wait_for_status, write
+from Harness.calls import eventually
+from Harness.cluster import LONG_BASES
+from Keyspaces.fhir_bases_test import at, expect, served
+from Keyspaces.fhir_rules_test import UNIQUE, numbered
+from lib import backups, summaries
+from lib.spinectl import Spinectl
+from NHS import eps_client, people
+from NHS.clients import new_id
+from NHS.scr_client import SCR
+
+
+class Site:
+    def __init__(self, clusters, base):
+        self.base, self.honest, self.intruder = base, Receiver(), Receiver()
+        flags = ["--eps-base", base, "--scr-base", base, "--fhir-subscription-hosts", f"{self.honest.address},{self.intruder.address}"]
+        self.cluster = eps_client.ready(clusters.serving(nodes=1, flags=flags).use_base(base))
+        eventually("level 4", lambda: self.cluster.json("upgrade", "status")["level"] >= 4)
+        self.node, self.ctl = self.cluster.nodes[0], Spinectl(clusters.binaries)
+        self.server, identity = at(self.node, base), clusters.folder / f"{base}.txt"
+        self.archive = ["--repository", clusters.folder / f"{base}-repository", "--identity", identity]
+        self.cluster.ok("backup", "enable", *self.archive[:2], "--recipient", backups.make_identity(identity), "--archive-interval", "1s")
+        self.wait()
+
+    def wait(self):
+        backups.wait_archived(self.ctl, self.cluster)
+
+    def reverting(self, start, end=None):
+        """Without authentication there is no --actor, so the attacker's writes would make holds."""
+        words = ["backup", "revert", *self.archive, "--from", start, "--to", end or backups.now(), "--no-holds"]
+        self.wait()
+        return words
+
+    def put(self, resource):
+        assert served(lambda: self.server.put(f"{resource['resourceType']}/{resource['id']}", resource)).status in (200, 201)
+
+
+@pytest.fixture(scope="module", params=LONG_BASES)
+def site(request, module_clusters):
+    made = Site(module_clusters, request.param)
+    yield made
+    for receiver in (made.honest, made.intruder):
+        receiver.shutdown()
+        receiver.server_close()
+
+
+def actions(result):
+    return {record["key"]: record["action"] for record in result["records"]}
+
+
+def test_subscriptions_are_reverted_before_any_record(site):
+    server = site.server
+    assert write(server, "victim", "Elm")
+    expect(201, subscribe(server, "honest", site.honest, "Elm"))
+    wait_for_status(server, "honest", "active")
+    start = backups.now()
+    for name in ("Subscription/honest", "Patient/victim"):
+        expect(204, server.request("DELETE", name))
+    expect(201, subscribe(server, "edited", site.intruder, "Oak"))
+    created = expect(201, subscribe(server, "planted", site.intruder, "Elm"))["meta"]["lastUpdated"]
+    wait_for_status(server, "planted", "active")
+    expect(200, subscribe(server, "edited", site.intruder, "Elm"))
+    revert = site.reverting(start, (datetime.fromisoformat(created) + timedelta(milliseconds=1)).isoformat())
+    assert actions(site.cluster.json(*revert, "--dry-run", "--prefix", "Patient/")) == {
+        "Patient/victim": "restore", "Subscription/edited": "switch off", "Subscription/planted": "switch off"}
+    done = site.cluster.json(*revert)
+    wait_for_delivery(site.honest, "victim")
+    assert not site.intruder.requests
+    expect(410, server.get("Subscription/planted"))
+    assert wait_for_status(server, "edited", "off") and actions(done) == {"Subscription/edited": "switch off"}
+    if site.base == "fhir":
+        entries = expect(200, server.get("_history?_count=20"))["entry"]
+        names = [entry["request"]["url"] for entry in entries]
+        assert names.index("Patient/victim") < min(names.index("Subscription/edited"), names.index("Subscription/planted"))
+    site.wait()
+    again = site.cluster.json(*revert, "--plan", done["plan"])
+    assert (again["restored"], again["deleted"], again["amended"]) == (0, 0, 0)
+
+
+def test_unique_values_stay_unique_and_orphans_are_named(site):
+    def observation(name):
+        return {"resourceType": "Observation", "id": name, "status": "final", "code": {"text": "x"}, "subject": {"reference": "Patient/z"}}
+
+    for resource in (UNIQUE, *(numbered(name, name) for name in "abcd")):
+        site.put(resource)
+    start = backups.now()
+    for name, number in ("ax", "ba", "ab", "cy", "dw", "zd"):
+        site.put(numbered(name, number))
+    site.put(observation("forged"))
+    if site.base == "fhir":
+        assert site.cluster.client(keyspace="fhir").delete(b"$unique")["deleted"] == 1
+    end = backups.now()
+    site.put(numbered("later", "c"))
+    site.put(observation("honest"))
+    revert = site.reverting(start, end)
+    plan = site.cluster.json(*revert, "--dry-run")
+    done = site.cluster.json(*revert, "--plan", plan["plan"])
+    assert [expect(200, site.server.get(f"Patient/{name}"))["identifier"][0]["value"] for name in "abcd"] == list("abyd")
+    assert actions(done) == {"Patient/c": "keep: duplicate"}
+    assert plan["orphans"] == done["orphans"] == [{"keyspace": site.base, "key": "Observation/honest", "refers_to": "Patient/z"}]
+    expect(409, served(lambda: site.server.put("Patient/copy", numbered("copy", "a"))))
+
+
+def test_a_forged_cancellation_goes_and_later_steps_stay(site):
+    eps, pharmacy = eps_client.EPS(site.node), eps_client.pharmacy()
+    held, both, finished = (eps_client.new(items=2) for _ in range(3))
+    repeat = eps_client.new(repeats=1)
+    eps.ok(held.order(), both.order(), finished.order(), repeat.order(), repeat.release(pharmacy))
+    start = backups.now()
+    eps.ok(held.cancel(1), both.cancel(1), finished.cancel(1))
+    assert eps_client.outcome(eps.send(repeat.cancel()))[1] == "R-0002"
+    end = backups.now()
+    eps.ok(held.release(pharmacy), both.cancel(0), finished.release(pharmacy), finished.dispense(pharmacy, ["0001"]))
+    assert eps.send(repeat.dispense(pharmacy)).status == 200
+    said = site.ctl.ok(*site.reverting(start, end), *backups.endpoints(site.cluster))
+    assert [eps.statuses(each.id) for each in (held, both, finished, repeat)] == ["0002", "0001", "0006", "0006 0001"]
+    eps.ok(held.dispense(pharmacy))
+    assert eps_client.item_codes(eps_client.orders(eps.send(both.release(pharmacy)))[0]) == ["0005", "0008"]
+    assert "prescription item cancelled: 4" in said.stderr and "orphan" not in said.stdout
+    assert [finished.id[:-1] in line for line in said.stderr.splitlines() if "prescribed again" in line] == [True]
+
+
+def test_the_impact_is_reported_and_undone_requests_can_be_repeated(site, folder):
+    eps, scr, pharmacy = eps_client.EPS(site.node), SCR(site.node), eps_client.pharmacy()
+    prescription, other = eps_client.new(), people.number()
+    number = prescription.patient
+    registered = {"resourceType": "Patient", "id": number, "generalPractitioner": [{"identifier": {"value": "A12345"}}]}
+    expect(201, at(site.node, "fhir").put(f"Patient/{number}", registered))
+    eps.ok(prescription.order())
+    start = backups.now()
+    undone, kept = ((summaries.upload(each), {"X-Request-ID": new_id()}) for each in (number, other))
+    for request in (undone, kept):
+        scr.upload(*request).ok(201)
+    scr.permit(number, "No").ok(201)
+    eps.ok(prescription.release(pharmacy), prescription.dispense(pharmacy))
+    end = backups.now()
+    latest = scr.add(other, summaries.id_of(kept[0]))
+    scr.permit(other, "Ask").ok(201)
+    site.cluster.ok(*site.reverting(start, end), "--prefix", "Consent/")
+    site.cluster.ok(*site.reverting(start, end), "--prefix", "DocumentReference/")
+    for request in (undone, kept):
+        scr.upload(*request).ok(201)
+    assert (scr.latest_id(number), scr.latest_id(other)) == (summaries.id_of(undone[0]), latest)
+
+    impact = ["backup", "impact", *site.archive]
+    report = site.ctl.json(*impact, "--to-time", start, "--exclude", f"{end}..", "--out", folder / "impact")
+    assert report == json.loads((folder / "impact/all.json").read_text())
+    assert report["totals"] == {"patients": 2, "organisations": {"A12345": 3, "Y99999": 2, pharmacy: 2}, "unassigned": 2}
+    sent = {path.stem: [row["description"] for row in csv.DictReader(path.read_text("utf-8-sig").splitlines())]
+            for path in (folder / "impact/organisations").iterdir()}
+    dispensed = f"prescription dispensed: {prescription.id}: Amoxicillin 250mg capsules (Item fully dispensed)"
+    assert (sent[pharmacy][-1], sent["A12345"][-1]) == (dispensed, "SCR opt-out")
+    table = site.ctl.ok(*impact, "--from", start, "--to", end).stdout
+    assert dispensed in table and other not in table
+
+
+@pytest.mark.full
+def test_a_restored_cluster_lacks_the_later_changes(site, clusters):
+    def store(value, *names):
+        for name in names:
+            site.cluster.ok("put", name, value)
+            assert write(site.server, name, value)
+
+    store("good", "k1", "k2", "k3")
+    start = backups.now()
+    store("bad", "k1", "k2", "k3", "k4")
+    restored_to = backups.now()
+    store("worse", "k2")
+    site.cluster.ok("del", "k4")
+    end = backups.now()
+    store("lost", "k1", "k2")
+    revert, target = [*site.reverting(start, end), "--restored-cluster"], clusters.serving(nodes=1)
+    said = site.ctl.ok("snapshot", "restore", *site.archive[1:], *backups.endpoints(target), "--to-time", restored_to).stderr
+    target.ok("put", "k3", "newer")
+    done = target.json(*revert)
+    assert (done["restored"], done["deleted"], actions(done)) == (5, 2, {"k3": "keep: changed later"})
+    assert [each["value"] for key in (b"k1", b"k2") for each in target.client().get(key)["kvs"]] == [b"good"] * 2
+    assert target.json(*revert, "--plan", done["plan"])["unchanged"] == 7
+    assert "this restore undoes 7 changes" in said
