@@ -17,6 +17,8 @@ live-restore              -       apart  Tests/Recovery/live_restore_test.py
 backup-coordination       -       apart  Tests/Recovery/coordination_test.py
 differential-points       -       apart  Tests/Recovery/increments_test.py
 damage                    -       apart  Tests/Recovery/damage_test.py
+revert                    -       apart  Tests/Recovery/revert_test.py
+replay                    -       apart  Tests/Recovery/replay_test.py
 backup-health             -       apart  Tests/Recovery/health_test.py
 restore-kills             -       apart  Tests/Recovery/interrupted_test.py
 keyspace-backups          -       apart  Tests/Recovery/keyspaces_test.py

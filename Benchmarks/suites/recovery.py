@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from lib import backups, etcd, processes
@@ -15,7 +16,7 @@ from lib.backups import endpoints, wait_archived
 from lib.cluster import ClusterError
 from lib.spinectl import Spinectl
 
-from . import load, stores
+from . import fhir, fhir_data, load, stores
 from .results import Results, print_bars, table
 
 SHARED = ("quick", "seconds")
@@ -192,6 +193,34 @@ def measure_archive(options: argparse.Namespace, folder: Path, recipient: str) -
     return {"p99_off_ms": sum(p99[False]) / 2, "p99_on_ms": sum(p99[True]) / 2, "lost_seconds": lost}
 
 
+def measure_replay(options: argparse.Namespace, folder: Path, recipient: str, resources: int) -> dict[str, float]:
+    """Resources per second of an import into one node, and of its replay into a restore from before it."""
+    data = fhir_data.write(folder / "resources", fhir_data.templates(fhir.SYNTHEA if fhir.SYNTHEA.is_dir() else None), resources)
+    source, spinectl = stores.Store(folder / "imported", options.bin / "spined", 1), Spinectl(options.bin)
+    repository, identity = folder / "archive-import", ["--identity", folder / "identity.txt"]
+    source.start()
+    spinectl.ok("backup", "enable", *endpoints(source.cluster), "--repository", repository, "--recipient", recipient,
+                "--archive-interval", f"{ARCHIVE_SECONDS}s")
+    wait_archived(spinectl, source.cluster)
+    clean = backups.now()
+    wait_archived(spinectl, source.cluster)
+    break_in = backups.now()
+    rates = {"import": float(fhir.import_all(options, source, data)["rate"])}
+    wait_archived(spinectl, source.cluster)
+    source.stop()
+    for name, trust in (("trusted", []), ("untrusted", ["--trusted-before", break_in])):
+        target = stores.Store(folder / name, options.bin / "spined", 1)
+        spinectl.ok("snapshot", "restore", repository, *identity, "--to-time", clean, "--data-dir", target.nodes[0].data)
+        target.start()
+        fhir.wait_indexed(target)
+        replay = ["backup", "replay", "--repository", repository, *identity, "--after", clean, *trust]
+        replay += ["--plan", spinectl.json(*replay, "--dry-run")["plan"], "--out", folder / "review", *endpoints(target.cluster)]
+        rates[name] = data.resources / timed(partial(execute, options.bin / "spinectl", *replay))
+        fhir.expect_count(fhir.base_url(target), *next(iter(data.searches["code"].items())))
+        target.stop()
+    return rates
+
+
 def run(options: argparse.Namespace, results: Results) -> None:
     folder = options.dir.resolve() / "recovery"
     shutil.rmtree(folder, ignore_errors=True)
@@ -208,6 +237,9 @@ def run(options: argparse.Namespace, results: Results) -> None:
         print("The archive under load", flush=True)
         archive = measure_archive(options, folder, recipient)
         results.add("archive", **archive)
+        print("A replay", flush=True)
+        rates = measure_replay(options, folder, recipient, 2_000 if options.quick else 100_000)
+        results.add("replay", **rates)
     finally:
         processes.end_all()
         shutil.rmtree(folder, ignore_errors=True)
@@ -216,7 +248,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
           [[title.replace("|", "→"), *(figures[name] for figures in measured.values())] for name, title in FIGURES.items()])
     print(f"Put p99 of 16 clients on three nodes: {archive['p99_off_ms']:.1f} ms without the archive, "
           f"{archive['p99_on_ms']:.1f} ms with a segment every {ARCHIVE_SECONDS} s.\n")
-    print_bars(bars(measured, archive))
+    print_bars([*bars(measured, archive),
+                *((f"rate of a replay over an import's, {name}", rates[name] / rates["import"], ">=", 1) for name in ("trusted", "untrusted"))])
 
 
 def bars(measured: dict[int, Figures], archive: dict[str, float]) -> list[tuple[str, float | None, str, float]]:

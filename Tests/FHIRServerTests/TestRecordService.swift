@@ -25,6 +25,7 @@ final class TestRecordService: RecordService {
         var queryLimits = QueryLimits()
         /// The operations that each command applied, for `expunge`.
         var journal: [[Operation]] = []
+        var entries: [LogEntry] = []
         var ticketless = 0
         var level = ClusterLevel.latest
     }
@@ -55,7 +56,7 @@ final class TestRecordService: RecordService {
         guard let empty = try? Self.emptyStore() else { throw .unavailable(reason: "no store") }
         current.withLock { $0 = empty }
         let journal = state.withLock { state in
-            defer { (state.journal, state.index) = ([], .zero) }
+            defer { (state.journal, state.entries, state.index) = ([], [], .zero) }
             return state.journal
         }
         let other = Bytes("$erased/\(journal.count)".utf8)
@@ -71,6 +72,26 @@ final class TestRecordService: RecordService {
             try apply(TxnRequest(success: renamed))
         }
         return count
+    }
+
+    /// Drops the commands after an index. As in a restore, their revisions and times are not used again.
+    func rewind(to index: LogIndex, keeping kept: [Record]) throws {
+        let (end, empty) = (store.appliedIndex, try Self.emptyStore())
+        let entries = state.withLock { state in
+            state.entries.removeAll { $0.index > index }
+            (state.journal, state.index) = (Array(state.journal.prefix(state.entries.count)), index)
+            return state.entries
+        }
+        _ = try empty.apply(entries)
+        current.withLock { $0 = empty }
+        for record in kept {
+            try apply(TxnRequest(success: [.put(PutRequest(key: record.key, value: record.value))]))
+        }
+        while store.appliedIndex < end {
+            try apply(
+                TxnRequest(success: [.put(PutRequest(key: Bytes("$fence/skipped".utf8), value: []))]
+                ))
+        }
     }
 
     /// Reads that would have needed a round to the leader.
@@ -156,7 +177,7 @@ final class TestRecordService: RecordService {
             state.lastTxn = txn
             let id = ProposalID(
                 node: NodeID(1), incarnation: 1, sequence: state.index.rawValue)
-            let command = Command(id: id, body: body)
+            let command = Command(id: id, body: body, actor: FHIRCaller.current?.admission?.actor)
             let entry = LogEntry(
                 term: Term(1), index: state.index,
                 timestamp: HybridTimestamp(
@@ -169,6 +190,7 @@ final class TestRecordService: RecordService {
                 operations = (result.succeeded ? txn?.success : txn?.failure) ?? []
             }
             state.journal.append(operations)
+            state.entries.append(entry)
             return applied.first?.outcome
         }
         guard let outcome else { throw .unavailable(reason: "the store failed") }

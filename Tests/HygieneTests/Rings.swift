@@ -30,7 +30,7 @@ enum Rings {
             "RecordModel", "RecordStore",
         ],
         "NHSRecords": [
-            "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation", "JSON",
+            "RecordModel", "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation", "JSON",
             "Primitives",
         ],
     ]
@@ -69,7 +69,7 @@ enum Rings {
         "Routing": [], "EtcdAPI": ["Routing"], "RecordsAPI": ["Routing"],
         "AccessControl": ["Routing", "AuditTrail", "BackupRepository"],
         "AdminAPI": ["Routing", "BackupRepository", "AccessControl", "AuditTrail"],
-        "FHIRAPI": ["FHIRDatabase", "FHIRServer", "AccessControl"],
+        "FHIRAPI": ["FHIRDatabase", "FHIRServer", "AccessControl", "Routing"],
         "NHSAPI": ["FHIRDatabase", "FHIRServer"],
         "WebConsole": [
             "Routing", "AccessControl", "AdminAPI", "BackupRepository", "FHIRAPI", "FHIRDatabase",

@@ -19,8 +19,18 @@ package struct WriteSet: Sendable {
     package var guards: [WriteGuard] = []
     /// The readers of these resources do not know the FHIR base, so they need absolute URLs.
     var keepsAttachmentURLs = false
+    /// `$merge` and `$unmerge` make their own checks of links.
+    var isMerge = false
+    /// For a trusted replay: the source has accepted the resources, under the profiles of that time.
+    var wasValidated = false
+    /// A revert passes recovery holds, and may return a resource to its earlier patient.
+    var isRevert = false
+    /// For the writer, by key.
+    var warnings: [Bytes: String] = [:]
     /// For unique values in a partitioned base.
     var exclusions: [Exclusion] = []
+    /// For a replay: the original revision. The writes pass all recovery holds, and lift those of that revision.
+    package var liftsHoldsOf: Revision?
     /// Set within `Database.withNewIDs`.
     package var ids: NewIDs?
 
@@ -46,14 +56,15 @@ package struct WriteSet: Sendable {
         let guards = self.guards.flatMap(\.derived)
         // A failed derived guard runs neither branch, so a result tells it from a failed compare.
         let probe = RangeRequest(range: .key(UniqueParameters.markerKey), countOnly: true)
-        let txn = TxnRequest(
-            compares: allCompares,
+        var txn = TxnRequest(
+            compares: allCompares + holdCompares,
             success: deletions.map { .deleteRange($0) }
                 + resources.map { .put($0.put) }
                 + cursorOperations(base: base, starts: subscriptionStarts)
                 + records.map { .put($0) },
             failure: guards.isEmpty ? [] : [.range(probe)],
             guards: self.guards.compactMap(\.query))
+        txn.success += holdOperations
         return WriteCall(
             txn: txn, guards: guards,
             trees: Dictionary(resources.map { ($0.key, $0.tree) }) { $1 })
@@ -94,6 +105,8 @@ package struct Committed: Sendable {
     /// For each resource, the validation findings that did not stop the write.
     package var findings: [Findings]
     package var warning: String?
+    /// Those that concern one write, by its key.
+    package var warnings: [Bytes: String] = [:]
 
     package var succeeded: Bool { applied.result.succeeded }
 }
