@@ -18,9 +18,12 @@ struct BackupCommand: AsyncParsableCommand {
             BackupEnableCommand.self, BackupStatusCommand.self, BackupNowCommand.self,
             BackupDisableCommand.self,
             BackupListCommand.self, BackupAuditCommand.self, BackupPruneCommand.self,
-            BackupCopyCommand.self,
+            BackupPinCommand.self, BackupUnpinCommand.self, BackupCopyCommand.self,
+            BackupRepairCommand.self,
             BackupTimelineCommand.self,
-            BackupDiffCommand.self, BackupRevertCommand.self,
+            BackupDiffCommand.self, BackupImpactCommand.self, BackupRevertCommand.self,
+            BackupReplayCommand.self,
+            BackupHoldsCommand.self,
         ])
 
     static let releasePath = MethodPath.Backup.release
