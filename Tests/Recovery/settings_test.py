@@ -121,7 +121,7 @@ def test_pollers_are_told(restored, backup, name):
 
 
 def test_feeds_and_subscribers_are_told(restored, backup):
-    assert "compacted" in failure(lambda: list(restored.client().feed(PATIENCE, from_revision=backup.revision + 1)))[1]
+    assert "COMPACTED" in failure(lambda: list(restored.client().feed(PATIENCE, from_revision=backup.revision + 1)))[1]
 
     def marked():
         return {path for _, path, headers, *_ in list(backup.receiver.requests) if headers["Spine-Restored-To"]}
