@@ -136,7 +136,7 @@ resource "aws_s3_bucket_policy" "backup" {
   depends_on = [aws_s3_bucket_public_access_block.backup]
 }
 
-# For the recovery team to attach to its own roles.
+# For the recovery team to attach to its own roles. `recovery` encrypts the pins that it adds.
 resource "aws_iam_policy" "backup" {
   provider = aws.backup
   for_each = toset(["recovery", "prune"])
@@ -144,6 +144,6 @@ resource "aws_iam_policy" "backup" {
   name = "${var.name}-${each.key}"
   policy = jsonencode({
     Version   = "2012-10-17"
-    Statement = concat(local.backup_policies[each.key].Statement, local.backup_key_use.read)
+    Statement = concat(local.backup_policies[each.key].Statement, local.backup_key_use[each.key == "recovery" ? "write" : "read"])
   })
 }

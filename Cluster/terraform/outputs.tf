@@ -46,7 +46,7 @@ output "backup_key_statements" {
   value = jsonencode(concat(
     [for statement in local.backup_key_use.write : merge(statement, { Principal = local.member_roles, Resource = "*" })],
     [
-      for statement in local.backup_key_use.read :
+      for statement in local.backup_key_use.write :
       merge(statement, { Principal = { AWS = tolist(var.backup_readers) }, Resource = "*" }) if length(var.backup_readers) > 0
     ],
   ))

@@ -9,8 +9,8 @@ locals {
     file("${path.module}/../iam/recovery.json"), "arn:aws:s3:::BUCKET", "${local.arn}:s3:::${source.bucket}"
   ), "PREFIX", source.prefix)).Statement])
 
-  restore_decrypts = flatten([for source in local.restores : jsondecode(replace(replace(
-    file("${path.module}/../iam/kms-read.json"), "KEY_ARN", source.kms_key
+  restore_key_use = flatten([for source in local.restores : jsondecode(replace(replace(
+    file("${path.module}/../iam/kms-write.json"), "KEY_ARN", source.kms_key
   ), "REGION", local.region)).Statement if source.kms_key != null])
 }
 
@@ -35,7 +35,7 @@ resource "aws_iam_role_policy" "recovery" {
   role = aws_iam_role.recovery[each.key].name
   policy = jsonencode({
     Version   = "2012-10-17"
-    Statement = concat(local.restore_reads, local.restore_decrypts, local.instance_statements)
+    Statement = concat(local.restore_reads, local.restore_key_use, local.instance_statements)
   })
 }
 

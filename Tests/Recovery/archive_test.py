@@ -85,10 +85,12 @@ def targets(site, source, repository):
         assert "no time zone" in site.ctl.fails(*restore, repository, "--to-time", middle.rstrip("Z"))
     with check("a gap in the archive is found and named; the time before it still restores"):
         copy = site.copy(repository)
-        lost = next(path for path in manifests(copy) if content(path)["covered"] > middle)
+        lost = next(path for path in manifests(copy) if content(path)["covered"] > middle
+                    and any(part["packs"] for part in content(path)["keyspaces"]))
+        within = content(lost)["covered"]
         lost.unlink()
         for text in (site.ctl.fails("snapshot", "verify", copy), site.ctl.fails(*restore, copy, "--latest"),
-                     site.ctl.fails(*restore, copy, "--to-time", middle)):
+                     site.ctl.fails(*restore, copy, "--to-time", within)):
             assert "gap in the archive" in text and lost.name in text, text
         site.ctl.ok(*restore, copy, "--to-time", re.search(r"nearest reachable: (\S+)", text)[1])
     for name, damage in (("missing", Path.unlink), ("truncated", lambda pack: os.truncate(pack, 10))):

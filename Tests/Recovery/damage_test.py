@@ -127,6 +127,30 @@ def test_damage_is_found_across_splits_and_merges(site, level):
             ("fhir-trial", "shortened retention"), ("fhir-trial", "keyspace deletion"), ("people", "keyspace deletion")}
 
 
+@pytest.mark.parametrize("name", ["notes", *(pytest.param(name, marks=pytest.mark.full) for name in ("sharded", "fhir-trial"))])
+def test_deleting_an_inspection_copy_is_no_damage(site, name):
+    source, copy = Source(site), f"{name}-past"
+    source.create(name, *["--sharded"] * (name == "sharded"))
+
+    def write(keyspace):
+        if not keyspace.startswith("fhir"):
+            return source.put(keyspace, b"penicillin", KEYS[:3])
+        base = fhir.Server(source.cluster.nodes[0].fhir + keyspace.removeprefix("fhir"))
+        assert base.put(f"Patient/{keyspace}", {"resourceType": "Patient", "id": keyspace}).status == 201
+
+    write(name)
+    source.enable()
+    for keyspace in (copy, f"{name}-used"):
+        source.cluster.ok("snapshot", "restore", source.repository, *site.identity, "--latest", "--keyspace", name, "--as", keyspace)
+    write(f"{name}-used")
+    source.archived()
+    for keyspace in (copy, f"{name}-used"):
+        source.cluster.ok("keyspace", "delete", keyspace, "--confirm", keyspace)
+    source.archived()
+    found = source.timeline()
+    assert outliers(found) == {(f"{name}-used", "keyspace deletion")} and f"{copy}, an unchanged" in str(found["notes"]), found
+
+
 def test_verbs_for_all_keyspaces_ignore_a_keyspace(site):
     """The verbs that cover all keyspaces ignore --keyspace, with a warning."""
     source = Source(site)

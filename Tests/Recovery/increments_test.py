@@ -59,11 +59,19 @@ def test_differential_points_outlive_the_archive(site):
         processes.wait_until("a full point", lambda: sum("base" not in point for point in points(site, repository)) == 2, PATIENCE, 0.3)
         cluster.ok("backup", "disable")
         before = points(site, repository)
+        unpruned = site.copy(repository)
         assert site.ctl.json("backup", "prune", "--repository", repository)["manifests"] > 0
         assert points(site, repository) == before
         assert "valid" in site.ctl.ok("snapshot", "verify", repository, *site.identity).stdout
         with site.restored(repository, "--point", small["sequence"]) as restored:
             assert values(restored) == expected
+    with check("a raised --keep-archive saves them, even before the next backup is stored"):
+        stored = len(manifests(unpruned))
+        cluster.ok("backup", "enable", "--repository", unpruned, "--recipient", site.recipient, "--keep-archive", "1d")
+        cluster.ok("backup", "disable")
+        for manifest in manifests(unpruned)[stored:]:
+            manifest.unlink()
+        assert site.ctl.json("backup", "prune", "--repository", unpruned)["manifests"] == 0
     with check("bad settings are refused"):
         words = ["backup", "enable", "--repository", repository, "--recipient", site.recipient]
         cluster.refuses(*words, "--keep", "1d", "--keep-archive", "2d", saying="must not exceed")
@@ -85,6 +93,18 @@ def test_a_copy_in_s3_is_locked_and_restores(site, server):
     reader.ok("backup", "audit", "--repository", copy, *signer)
     with site.restored(copy, "--latest", *signer, ctl=reader) as restored:
         assert values(restored) == values(cluster)
+    with check("each repairs the other"):
+        cluster.ok("backup", "disable")
+        admin, pack = Spinectl(site.binaries, server.administrator), next((repository / "packs").iterdir())
+        pack.write_bytes(b"junk")
+        manifests(repository)[0].unlink()
+        repaired = reader.json("backup", "repair", "--repository", repository, "--from", copy, *signer)
+        assert (repaired["manifests"], repaired["packs"]) == (1, 1)
+        site.ctl.ok("snapshot", "verify", repository, *site.identity, *signer)
+        for key in (f"packs/{pack.name}", f"manifests/{manifests(repository)[0].name}"):
+            server.client().put_object(Bucket=BUCKET, Key=f"ruined/{key}", Body=b"junk")
+        admin.ok("backup", "repair", "--repository", server.url(BUCKET, "ruined"), "--from", repository, *signer)
+        admin.ok("snapshot", "verify", server.url(BUCKET, "ruined"), *site.identity, *signer)
 
 
 @pytest.mark.full

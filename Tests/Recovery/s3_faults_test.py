@@ -96,7 +96,7 @@ def expect_conditional_writes(proxy):
         assert {(method, "?" in path, condition) for method, path, condition in proxy.writes} == {("PUT", False, "*")}
         denied = [statement.get("Condition") for statement in json.loads((s3.ROOT / "Cluster/iam/cluster.json").read_text())["Statement"]
                   if statement["Effect"] == "Deny" and "s3:PutObject" in statement["Action"]]
-        assert denied == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}]
+        assert denied == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}, None]
 
 
 def test_members_write_only_what_their_role_allows(site, server, proxy):

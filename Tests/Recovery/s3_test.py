@@ -107,6 +107,14 @@ def test_only_the_pruning_role_prunes(site, server, admin, create):
     prune = ["backup", "prune", "--repository", url]
     assert "AccessDenied" in Spinectl(site.binaries, server.role("cluster", BUCKET, "short")).fails(*prune)
     pruner = Spinectl(site.binaries, server.role("prune", BUCKET, "short"))
+    with check("the recovery role pins, members do not, and only the pruning role unpins"):
+        team, pin = Spinectl(site.binaries, server.role("recovery", BUCKET, "short")), ["incident", "--repository", url]
+        Spinectl(site.binaries, server.role("cluster", BUCKET, "short")).fails("backup", "pin", *pin, saying="AccessDenied")
+        assert [team.json("backup", "pin", *pin)] == team.json("backup", "list", "--repository", url)["pins"]
+        team.fails("backup", "unpin", *pin, saying="the role that prunes")
+        assert pruner.json(*prune)["manifests"] == 0
+        pruner.ok("backup", "unpin", *pin)
+        pruner.fails("backup", "unpin", *pin, saying="has no pin")
     assert pruner.json(*prune, "--dry-run")["manifests"] == 2 and len(versions(server, "short/")) == 6
     assert pruner.json(*prune)["kept_point"] == 3 and len(versions(server, "short/")) == 2
     assert pruner.json(*prune)["manifests"] == 0

@@ -183,6 +183,16 @@ def test_a_damaged_file_is_found(found, name, change, cause):
     found(name, change, cause)
 
 
+def test_the_files_that_a_drill_leaves_need_a_key(site, chain):
+    log, wrapper, spined = site.path("log"), site.path("spined"), site.binaries / "spined"
+    # The first ten arguments are all but the key.
+    wrapper.write_text(f'#!/bin/bash\ntimeout 20 {spined} "${{@:1:10}}" 2>{log}\nexec {spined} "$@"\n')
+    wrapper.chmod(0o700)
+    site.ctl.ok("drill", "run", "--repository", chain.repository, *site.identity, "--report-dir", site.path("report"),
+                "--spined", wrapper, "--rpo", "1h")
+    assert "give that key" in log.read_text()
+
+
 def test_a_fork_is_found(site, chain, found):
     def fork(copy):
         other = site.copy(chain.repository)

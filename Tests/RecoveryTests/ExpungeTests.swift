@@ -4,6 +4,7 @@ import Foundation
 import Primitives
 import RecordModel
 import RecordStore
+import Synchronization
 import Testing
 
 @testable import RecoveryTools
@@ -76,6 +77,33 @@ import Testing
             let restored = try await load(source)
             #expect(try versions(restored).isEmpty)
             #expect(restored.store.skippedRevisions.gaps.last?.point == Revision(5))
+        }
+    }
+
+    @Test(arguments: [false, true], [false, true])
+    func aVersionThatWasErasedBeforeItWasArchivedIsReported(isArchived: Bool, isAlone: Bool)
+        async throws
+    {
+        let archive = try Archive()
+        try archive.shard.change([put("a", [1])])
+        try await archive.point()
+        try await archive.segment()
+        try archive.shard.change((isAlone ? [] : [put("b", [2])]) + [put("a", [2])])
+        let between = archive.shard.now.adding(microseconds: 5)
+        if isArchived { try await archive.segment() }
+        try archive.shard.run(.expunge(key: [0x61]))
+        try await archive.segment()
+        let (chain, keys) = (try await archive.chain(), [archive.identity])
+        for time in [between, archive.shard.now] {
+            let said = Mutex("")
+            _ = try await ChainSource(
+                try await RestorePlan(.time(time), in: chain, identities: keys), in: chain,
+                identities: keys,
+                workspace: Workspace { line in said.withLock { $0 += line } })
+            let isWarned = said.withLock {
+                $0.contains("1 record may be restored in an older version")
+            }
+            #expect(isWarned == (time == between && !isArchived))
         }
     }
 

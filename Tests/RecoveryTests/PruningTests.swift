@@ -64,6 +64,60 @@ import Testing
         #expect(verifier.problems.map(\.reason) == ["its full point, manifest 4, is missing"])
     }
 
+    @Test(arguments: 3...5 as ClosedRange<Int64>)
+    func aPinKeepsEveryMomentOfItsPeriod(first: Int64) async throws {
+        let archive = try await archive(points: 5)
+        let times = (0...3).map { epoch.adding(seconds: first).adding(microseconds: $0 * 500_000) }
+        let pin = try Pin(name: "incident", from: times.first, to: times.last)
+        for _ in 0..<2 { try await pin.place(in: archive.bucket) }
+        archive.bucket.overlay("pins/incident.json", nil)
+        let pruned = try await prune(archive)
+        #expect(pruned.pins == [pin] && pruned.manifests > 0)
+        _ = try await verified(archive)
+        for time in times {
+            #expect(
+                try await load(try await archive.source(.time(time))).records().count
+                    == Int(time.seconds(since: epoch)))
+        }
+        await #expect(throws: BackupProblem.self) {
+            try await Pin(name: "incident").place(in: archive.bucket)
+        }
+        #expect(try await Pin.remove(named: "incident", from: archive.bucket))
+        try await prune(archive)
+        #expect(try await verified(archive) == [13, 14, 15])
+    }
+
+    @Test func aDamagedPinKeepsEverything() async throws {
+        let archive = try await archive()
+        archive.bucket.overlay("pins/incident.json", Bytes("{".utf8))
+        #expect(try await prune(archive).manifests == 0)
+        let file = Bytes(
+            #"{"name":"a","from":"2026-03-01T09:30:00Z","to":"2026-03-02T09:30:00Z","reason":""}"#
+                .utf8)
+        #expect(Pin(named: "a", file: [0xEF, 0xBB, 0xBF] + file).to != nil)
+        var random = SeededGenerator(seed: 1)
+        for _ in 0..<500 {
+            var changed = file
+            changed[Int.random(in: file.indices, using: &random)] = .random(
+                in: 0...127, using: &random)
+            let pin = Pin(named: "a", file: changed)
+            #expect(try Pin(name: "a", from: pin.from, to: pin.to, reason: pin.reason) == pin)
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aRaisedKeepAppliesToEarlierBackupsUntilItIsLowered(isPointStored: Bool) async throws {
+        let archive = try await archive(longKept: isPointStored ? [10, 11, 12] : [])
+        if !isPointStored {
+            try await KeepNotice(pointSeconds: 1 << 31, segmentSeconds: nil).announce(
+                replacing: nil, in: archive.bucket, now: epoch)
+        }
+        #expect(try await prune(archive).manifests == 0)
+        (archive.keepSeconds, archive.shard.now) = (1, epoch.adding(seconds: 600))
+        try await archive.extend(points: 1)
+        #expect(try await prune(archive).manifests == (isPointStored ? 9 : 12))
+    }
+
     @Test func whatFollowsTheLastFullPointStays() async throws {
         let archive = try await archive(points: 2)
         try await archive.differential(on: 4)
@@ -131,6 +185,8 @@ import Testing
     @Test func theLossOfAnExpiredManifestThatLaterOnesNeedIsAGap() async throws {
         for lost in [10, 11] as [UInt64] {
             let archive = try await archive(longKept: [1, 12])
+            archive.keepSeconds = 1
+            try await archive.segment()
             try await prune(archive)
             archive.bucket.destroy(ChainManifest.key(lost))
             #expect(try await missing(archive) == [lost])
@@ -141,6 +197,8 @@ import Testing
     func everyUnexpiredManifestStillRestores(seed: UInt64) async throws {
         var random = SeededGenerator(seed: seed)
         let longKept = Set((1...18).filter { _ in Int.random(in: 0..<5, using: &random) == 0 })
+            // The last point and segment would extend all the others.
+            .subtracting([16, 18])
         let archive = try await archive(points: 6, longKept: longKept)
         try await prune(archive)
         let needed = longKept.union([18]).flatMap { ($0 - ($0 - 1) % 3)...$0 }

@@ -92,6 +92,7 @@ final class MemoryBucket: ObjectStore {
         guard legalHolds.withLock({ !$0.contains(version.key) }) else {
             throw ObjectStoreError("DELETE \(version.key): AccessDenied")
         }
+        guard version.id != nil else { return overlay(version.key, nil) }
         objects.withLock {
             $0[version.key]?.removeAll { $0.version == version }
             if $0[version.key]?.isEmpty == true { $0[version.key] = nil }

@@ -1,6 +1,8 @@
+import BackupRepository
 import Foundation
 import Primitives
 import RecordModel
+import RecordStore
 import Testing
 
 @testable import RecoveryTools
@@ -63,6 +65,34 @@ import Testing
             timeline.series.first { $0.group == name }?.cells[3]?.compression ?? 0
         }
         #expect(compression[0] < 0.2 && compression[1] > 0.95)
+    }
+
+    @Test(arguments: [false, true])
+    func pruningDoesNotMoveTheLastCleanMoment(isAttacked: Bool) async throws {
+        let archive = try Archive()
+        let shard = archive.shard
+        try shard.change(
+            (0..<12).flatMap { [put("queue/\($0)", note), put("script/\($0)", note)] })
+        archive.position = shard.store.revision
+        var points: [UTCTime] = []
+        for round in 0..<4 {
+            try shard.run(.compact(through: shard.store.revision))
+            archive.keepSeconds = 1 << 32
+            try await archive.point()
+            points.append(shard.now)
+            archive.keepSeconds = 1
+            if isAttacked, round == 2 { try shard.change((0..<12).map { delete("script/\($0)") }) }
+            for number in 12 * round..<12 * round + 12 {
+                try shard.change([delete("queue/\(number)"), put("queue/\(number + 12)", note)])
+            }
+            try await archive.segment()
+        }
+        _ = try await Pruner(
+            try await archive.chain(), identities: [], now: .now, isDryRun: false, workspace: quiet)
+        let timeline = try await archive.timeline(from: points[0].adding(microseconds: 1))
+        #expect(timeline.gaps.map(\.pruned) == [true, true, true])
+        #expect(timeline.outliers.map(\.group) == (isAttacked ? ["script"] : []))
+        #expect(timeline.lastClean == (isAttacked ? points[2] : shard.now))
     }
 
     @Test mutating func theOnsetIsTheFirstDamagingWriteEvenIfTheAttackStartsSlowly() async throws {

@@ -32,7 +32,7 @@ rpo: 15m
 reports:
   size: 1Gi
   className: ""
-# Holds the restored records in clear text, and is deleted with the pod. Use an encrypted storage class.
+# Holds the restored records, encrypted with a key that is never stored, and is deleted with the pod.
 scratch:
   size: 200Gi
   className: ""

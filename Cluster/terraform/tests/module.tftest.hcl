@@ -154,10 +154,10 @@ run "sse_kms" {
     error_message = "Members must be able to write and read with the bucket's key, through S3 only."
   }
   assert {
-    condition = alltrue([for policy in aws_iam_policy.backup : ["kms:Decrypt"] == flatten([
+    condition = alltrue([for name, policy in aws_iam_policy.backup : { prune = ["kms:Decrypt"], recovery = ["kms:GenerateDataKey", "kms:Decrypt"] }[name] == flatten([
       for statement in jsondecode(policy.policy).Statement : statement.Action if contains(statement.Resource, var.backup_kms_key)
     ])])
-    error_message = "Recovery and pruning must be able to decrypt, and nothing more."
+    error_message = "Recovery and pruning must be able to decrypt, recovery to encrypt its pins, and nothing more."
   }
   assert {
     condition     = length(aws_s3_bucket_server_side_encryption_configuration.backup) == 1 && !strcontains(aws_s3_bucket_policy.backup.policy, "kms:")
@@ -179,9 +179,9 @@ run "restore" {
       ] :
       anytrue([for statement in statements : contains(statement.Action, "s3:GetObjectVersion") && contains(statement.Resource, "arn:aws:s3:::old-backups/cluster-1/*")]) &&
       anytrue([for statement in statements : contains(statement.Action, "s3:ListBucketVersions") && contains(statement.Resource, "arn:aws:s3:::old-backups")]) &&
-      alltrue([for statement in statements : can(regex("^(s3:(Get|List)[A-Za-z]+,?)+$", join(",", statement.Action))) if strcontains(join(",", statement.Resource), "old-backups")])
+      alltrue([for statement in statements : can(regex("^(s3:(Get|List)[A-Za-z]+,?)+$", join(",", statement.Action))) || join(",", statement.Action, statement.Resource) == "s3:PutObject,arn:aws:s3:::old-backups/cluster-1/pins/*" if strcontains(join(",", statement.Resource), "old-backups")])
     ])
-    error_message = "The role, the endpoint and the bucket must all allow reading the other deployment's backups, and nothing more."
+    error_message = "The role, the endpoint and the bucket must all allow reading and pinning the other deployment's backups, and nothing more."
   }
   assert {
     condition = anytrue([for statement in jsondecode(aws_iam_role_policy.recovery["recovery"].policy).Statement :

@@ -136,8 +136,36 @@ extension Catalogue {
                     before.map({ version.stored < $0 }) ?? true
                 else { return true }
                 attempts += 1
-                found = try await read(version, from: store, isTrusted)
+                if let catalogue = try await read(version, from: store, isTrusted),
+                    let head = catalogue.head,
+                    try await StoredManifest.find(head.sequence, sha256: head.sha256, in: store)
+                        != nil
+                {
+                    found = catalogue
+                }
                 return found == nil && attempts < attemptsMax
+            })
+        return found
+    }
+
+    /// The newest trusted catalogue whose last manifest is above `last`, and is not in the repository.
+    package static func orphaned(
+        in store: any ObjectStore, above last: UInt64, before: UTCTime?,
+        isTrusted: (Signer, _ head: UInt64) -> Bool
+    ) async throws -> Catalogue? {
+        var found: Catalogue?
+        try await store.list(
+            prefix: prefix, after: nil,
+            while: { versions in
+                guard let head = sequence(ofKey: versions[0].key) else { return true }
+                guard head > last else { return false }
+                // The archive may have grown since the caller listed it.
+                guard let version = versions.originalFirst.first,
+                    before.map({ version.stored < $0 && !version.isMultipart }) ?? true,
+                    try await store.versions(of: ChainManifest.key(head)).originalFirst.isEmpty
+                else { return true }
+                found = try await read(version, from: store, isTrusted)
+                return found == nil
             })
         return found
     }
@@ -146,7 +174,7 @@ extension Catalogue {
         _ version: ObjectVersion, from store: any ObjectStore,
         _ isTrusted: (Signer, _ head: UInt64) -> Bool
     ) async throws -> Catalogue? {
-        // An invalid catalogue only costs time, and `snapshot verify` reads none.
+        // An invalid catalogue only costs time.
         guard
             case .bytes(let file) = try await store.read(
                 version.key, version: version.id, limit: ChainManifest.fileBytesMax),
@@ -159,8 +187,7 @@ extension Catalogue {
             catalogue.points.allSatisfy({
                 1...head.sequence ~= $0.sequence && 0...Int(head.sequence) ~= $0.segments
             }),
-            0...Int(head.sequence) ~= catalogue.leadingSegments,
-            try await StoredManifest.find(head.sequence, sha256: head.sha256, in: store) != nil
+            0...Int(head.sequence) ~= catalogue.leadingSegments
         else { return nil }
         return catalogue
     }

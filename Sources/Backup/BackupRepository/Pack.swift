@@ -68,7 +68,7 @@ package struct Pack: Codable, Hashable, Sendable {
     /// Checks that a version of the right size exists, normally without reading it.
     ///
     /// - Throws: `BackupProblem` if there is none.
-    func checkPresence(in store: any ObjectStore) async throws {
+    package func checkPresence(in store: any ObjectStore) async throws {
         if try await store.size(of: key) != bytes { _ = try await fetch(from: store) }
     }
 

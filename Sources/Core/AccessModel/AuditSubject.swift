@@ -15,6 +15,8 @@ package struct AuditSubject: Sendable {
     /// The lookups that failed, with their causes.
     package var failures: [String] = []
     package var warnings: [String] = []
+    /// When one of the bases was last restored. Earlier requests are in the log of the backup's source.
+    package var restored: UTCTime?
 
     package init(everywhere: Set<String> = []) { self.everywhere = everywhere }
 

@@ -19,6 +19,9 @@ extension AuditReading {
         }
         let status = try await fetch(.with { $0.statusOnly = true })
         system.learn(succession: Bytes(status.succession))
+        if status.restoredMicroseconds > 0 {
+            restored = UTCTime(microseconds: status.restoredMicroseconds)
+        }
         // Before `system` is read, which then has the anchor of every trim that these show.
         var groups: [(group: Spine_V1_AuditGroup, chains: [Spine_V1_AuditChain])] = []
         var silent: Set<UInt32> = []

@@ -32,8 +32,11 @@ package struct AuditCopy {
             opened += 1
             return parts
         } catch let error where !(error is ObjectStoreError || error is CancellationError) {
-            if error as? AgeError == .wrongIdentity { wrongKeys += 1 }
-            verifier.report(.altered, "\(object.version.key) cannot be opened: \(error)")
+            let isWrongKey: Bool = error as? AgeError == .wrongIdentity
+            if isWrongKey { wrongKeys += 1 }
+            verifier.report(
+                isWrongKey ? .unchecked : .altered,
+                "\(object.version.key) cannot be opened: \(error)")
             return []
         }
     }

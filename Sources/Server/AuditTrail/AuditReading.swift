@@ -15,6 +15,8 @@ package struct AuditReading {
     package var system: AuditVerifier
     /// Whether the oldest entries of some chain are not in this copy of the log.
     package internal(set) var isTrimmed = false
+    /// When the cluster was restored, and so began a new log.
+    package internal(set) var restored: UTCTime?
     /// The members' chains that were verified.
     package private(set) var chainCount = 0
     private(set) var isStopped = false

@@ -16,5 +16,8 @@ extension AuditSubject {
         }
         failures += found.failures
         warnings += found.warnings
+        if found.restoredMicroseconds > 0 {
+            restored = UTCTime(microseconds: found.restoredMicroseconds)
+        }
     }
 }

@@ -33,6 +33,14 @@ extension Chain {
         if let to, last.end < to { throw unreachable(to, all) }
         return route
     }
+
+    /// Whether manifests between two points are absent, and pruning explains all of them.
+    fileprivate func isPruned(between earlier: Entry, and later: Entry) -> Bool {
+        let breaks = entries.filter {
+            earlier.sequence < $0.sequence && $0.sequence <= later.sequence && $0.followsBreak
+        }
+        return !breaks.isEmpty && breaks.allSatisfy(\.followsPruning)
+    }
 }
 
 /// Follows each keyspace through a chain's spans, across new recovery points, splits, merges and gaps.
@@ -56,6 +64,19 @@ final class ArchiveWalk {
         var lastSeen: UTCTime
         /// When the first complete manifest without it was made.
         var goneBy: UTCTime?
+
+        /// The revision at which its last restore resumed; `Revision.none` without one.
+        var resumed: Revision {
+            keyspace.shards.map { source.keyspaces[$0.index].point.skippedRevisions.end }.min()
+                ?? .none
+        }
+
+        /// Whether it was restored from a backup of `other`, was only read, and was deleted while `other` remained.
+        func isInspectionCopy(of other: Followed) -> Bool {
+            counter.lastClientWrite <= resumed && other.resumed < resumed
+                && (other.goneBy == nil || lastSeen < other.lastSeen)
+                && counter.sample.isMostly(in: other.counter.sample)
+        }
     }
 
     private let chain: Chain
@@ -89,6 +110,9 @@ final class ArchiveWalk {
         let manifests = plan.manifests
         let gapStart = previous?.end ?? grid.from.adding(microseconds: -1)
         let isSameCluster = span.point.cluster == previous?.point.cluster ?? span.point.cluster
+        let isPruned =
+            isSameCluster && gapStart < span.start
+            && previous.map { chain.isPruned(between: $0.point, and: span.point) } == true
         var unexamined: Set<String> = []
         var present: Set<String> = []
         for keyspace in try WholeKeyspace.all(in: source) where selection.includes(keyspace.id) {
@@ -110,6 +134,7 @@ final class ArchiveWalk {
                 try await counter.count(
                     part.cursor { try source.rows(at: $0) }, of: part.id, after: old,
                     restoredThrough: source.restoredThrough(in: part), comparingWith: beforeGap,
+                    prunedThrough: isPruned && beforeGap != nil ? span.start : nil,
                     workspace)
             }
 
@@ -133,7 +158,10 @@ final class ArchiveWalk {
         if gapStart < span.start || !unexamined.isEmpty {
             let end = gapStart < span.start ? span.start : max(gapStart, span.point.covered)
             if grid.mayInclude(after: gapStart, by: end) {
-                gaps.append(Timeline.Gap(from: gapStart, to: end, unexamined: unexamined.sorted()))
+                gaps.append(
+                    Timeline.Gap(
+                        from: gapStart, to: end, unexamined: unexamined.sorted(),
+                        pruned: isPruned ? true : nil))
             }
         }
         try await retention.read(plan, chain, identities, workspace)
@@ -141,7 +169,7 @@ final class ArchiveWalk {
     }
 
     /// Whether a point has every change of a keyspace since an earlier span's end, or since the keyspace's creation.
-    private static func continues(
+    static func continues(
         _ earlier: WholeKeyspace?, _ keyspace: WholeKeyspace, in source: ChainSource,
         hasGap: Bool
     ) -> Bool {
@@ -175,6 +203,13 @@ final class ArchiveWalk {
             guard let goneBy = one.goneBy, one.counter.hasVersions,
                 grid.mayInclude(after: one.lastSeen, by: goneBy)
             else { continue }
+            if let original = followed.values.filter(one.isInspectionCopy).map(\.keyspace.id).min()
+            {
+                found.notes.append(
+                    "keyspace \(one.keyspace.id), an unchanged restored copy of \(original), was deleted after \(one.lastSeen)"
+                )
+                continue
+            }
             events.append(
                 Outlier(
                     .keyspaceDeletion, of: one.keyspace.id, after: one.lastSeen,

@@ -37,6 +37,11 @@ final class ChangeCounter {
     var liveRecords: Int { liveByPart.values.reduce(0, +) }
     private var liveByPart: [KeyspaceID: Int] = [:]
     private(set) var hasVersions = false
+    private(set) var sample = RecordSample()
+    /// The newest live record, other than those that a FHIR server writes by itself.
+    private(set) var lastClientWrite = Revision.none
+    /// The pruned period before the rows that are being counted, and its changes by group.
+    private var pruned: (undated: UInt64, end: UInt64, groups: [String: PrunedChanges])?
 
     init(_ keyspace: KeyspaceID, _ grid: Timeline.Grid, _ actors: ActorFilter) {
         self.keyspace = keyspace
@@ -66,14 +71,17 @@ final class ChangeCounter {
     ///   - counted: the keyspace as the last call saw it. Shards that replace others keep their revisions.
     ///   - beforeGap: the rows of the last call, if `rows` may lack changes since, and the time at which they end.
     ///     A change whose time is lost is dated just after that.
+    ///   - prunedThrough: the end of that gap, if pruning has made it.
     func count(
         _ rows: RowCursor, of part: KeyspaceID, after counted: WholeKeyspace?,
         restoredThrough: (ArraySlice<UInt8>) -> Revision,
-        comparingWith beforeGap: (rows: RowCursor, time: UTCTime)?, _ workspace: Workspace
+        comparingWith beforeGap: (rows: RowCursor, time: UTCTime)?, prunedThrough: UTCTime?,
+        _ workspace: Workspace
     ) async throws {
         let undated = beforeGap?.time.adding(microseconds: 1).microseconds ?? 0
         var (row, old) = (try await rows.next(), try await beforeGap?.rows.nextKey())
         var (done, live) = (0, 0)
+        pruned = prunedThrough.map { (undated, $0.microseconds, [:]) }
         while let key = Self.lower(row?.key, old?.key) {
             if part.isBookkeeping(key) {
                 if row?.key == key {
@@ -89,6 +97,10 @@ final class ChangeCounter {
                 expected = old?.isDeletion == false ? old : nil
                 old = try await beforeGap?.rows.nextKey()
             }
+            if expected != nil, let group = current?.group {
+                pruned?.groups[group, default: .init()].records += 1
+            }
+            if let row, row.key == key { try sample.add(row) }
             let revision = counted?.revision(of: key) ?? .none
             var past = Past()
             while let known = row, known.key == key, known.modRevision <= revision {
@@ -125,6 +137,10 @@ final class ChangeCounter {
                 row = try await rows.next()
             }
             if past.live != nil { live += 1 }
+            if let newest = past.live, newest.modRevision > lastClientWrite, !isWrittenByServer(key)
+            {
+                lastClientWrite = newest.modRevision
+            }
             done += 1
             if done % 4_096 == 0 {
                 workspace.progress("reading the keys of \(keyspace)", done, of: 0)
@@ -133,6 +149,15 @@ final class ChangeCounter {
         liveByPart[part] = live
         hasVersions = hasVersions || done > 0
         try leaveGroup()
+        for (group, changes) in pruned?.groups ?? [:]
+        where changes.undated.writes + changes.undated.deletes > 0 {
+            groups[group]?.cells[grid.number(of: undated), default: .init()].add(changes.cell)
+        }
+    }
+
+    private func isWrittenByServer(_ key: ArraySlice<UInt8>) -> Bool {
+        keyspace.isFHIR
+            && (key.first == UInt8(ascii: "$") || key.starts(with: "Subscription/".utf8))
     }
 
     private static func lower(_ a: ArraySlice<UInt8>?, _ b: ArraySlice<UInt8>?) -> ArraySlice<
@@ -203,6 +228,13 @@ final class ChangeCounter {
             harms = [.massDeletion]
         }
         for kind in harms { change.add(.init(count: 1, first: time), as: kind) }
+        if let end = pruned?.end, time <= end, let group = current?.group {
+            pruned?.groups[group, default: .init()].creates += change.creates - change.opaqueCreates
+            if time == pruned?.undated {
+                pruned?.groups[group]?.undated.add(change)
+                change = Timeline.Cell()
+            }
+        }
         current?.cells[number, default: .init()].add(change)
         if let actor {
             current?.cells[number]?.actors.add(actor, writes: change.writes, harms: harms)

@@ -56,7 +56,7 @@ package struct Outlier: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    private static func isShare(_ count: Int, of records: Int) -> Bool {
+    static func isShare(_ count: Int, of records: Int) -> Bool {
         count >= countMin && Double(count) >= shareMin * Double(records)
     }
 

@@ -25,11 +25,15 @@ package struct Timeline: Sendable {
         package var actors = ActorTally()
         var harms: [Outlier.Kind: Harm] = [:]
         var opaqueCreates = 0
+        /// Deletes in a pruned period that count as ordinary work.
+        var turnover = 0
         var lastCreate = UInt64.min
         var sampled = (raw: 0, compressed: 0)
 
         /// Without the ordinary ends of leased keys.
-        package var deletes: Int { self[.massDeletion].count + self[.keyspaceDeletion].count }
+        package var deletes: Int {
+            self[.massDeletion].count + self[.keyspaceDeletion].count + turnover
+        }
         /// Overwrites that replaced an ordinary value with one that looks like ciphertext.
         package var turnedOpaque: Int { self[.ciphertext].count }
 
@@ -51,6 +55,7 @@ package struct Timeline: Sendable {
             actors.add(other.actors)
             for (kind, harm) in other.harms { add(harm, as: kind) }
             opaqueCreates += other.opaqueCreates
+            turnover += other.turnover
             lastCreate = max(lastCreate, other.lastCreate)
             sampled = (
                 sampled.raw + other.sampled.raw, sampled.compressed + other.sampled.compressed
@@ -83,12 +88,17 @@ package struct Timeline: Sendable {
         package var to: UTCTime
         /// The keyspaces whose changes in the gap are not all in the recovery point after it.
         package var unexamined: [String]
+        /// True if its segments have expired and were pruned; otherwise nil.
+        package var pruned: Bool?
+
+        /// Whether no later moment counts as clean. Pruning is routine, and is no sign of damage.
+        package var isSuspect: Bool { !unexamined.isEmpty && pruned != true }
 
         package var description: String {
-            "gap in the archive from \(from) to \(to): "
+            "\(pruned == true ? "pruned" : "gap in the") archive from \(from) to \(to): "
                 + (unexamined.isEmpty
                     ? "its changes were read from the next recovery point"
-                    : "not examined in \(unexamined.joined(separator: ", "))")
+                    : "\(pruned == true ? "only its two ends were compared" : "not examined") in \(unexamined.joined(separator: ", "))")
         }
     }
 
@@ -139,7 +149,7 @@ package struct Timeline: Sendable {
     package let gaps: [Gap]
     /// What has erased records or history without being an outlier. They name no key.
     package private(set) var notes: [String]
-    /// The last moment that can be restored, and before which the period has neither an outlier nor an unexamined
+    /// The last moment that can be restored, and before which the period has neither an outlier nor a suspect
     /// gap. nil if there is none.
     package private(set) var lastClean: UTCTime?
 
@@ -170,7 +180,7 @@ package struct Timeline: Sendable {
                 return
             } catch let problem as BackupProblem where [.missing, .altered].contains(problem.kind) {
                 guard lost.count < Self.lostPacksMax, !problem.object.isEmpty,
-                    let rest = try await chain.omitting(pack: problem.object),
+                    let rest = try await chain.widened().omitting(pack: problem.object),
                     rest.entries.contains(where: { $0.kind == .point })
                 else { throw problem }
                 chain = rest
@@ -207,7 +217,7 @@ package struct Timeline: Sendable {
             }
         }
         var clean = outliers.first?.onset.adding(microseconds: -1) ?? grid.to
-        for gap in gaps where gap.from < clean && (clean < gap.to || !gap.unexamined.isEmpty) {
+        for gap in gaps where gap.from < clean && (clean < gap.to || gap.isSuspect) {
             clean = gap.from
         }
         lastClean = clean >= first.start ? clean : nil

@@ -11,7 +11,10 @@ final class DisposableNode {
     let fhirOrigin: String
     let credentials: SpineClient.Credentials
 
-    init(program: String, dataDirectory: String, log: String, credentials: SpineClient.Credentials)
+    init(
+        program: String, dataDirectory: String, key: EphemeralKey, log: String,
+        credentials: SpineClient.Credentials
+    )
         throws
     {
         self.credentials = credentials
@@ -24,6 +27,7 @@ final class DisposableNode {
             program, "--name", "drill", "--data-dir", dataDirectory, "--listen-client-urls",
             urls[0],
             "--listen-peer-urls", urls[1], "--listen-fhir-urls", urls[2],
+            "--encryption-key-file", "/proc/self/fd/0",
         ]
         // Without the caller's variables, which may hold credentials or spined's flags.
         let variables = ProcessInfo.processInfo.environment.filter {
@@ -38,6 +42,7 @@ final class DisposableNode {
         defer { posix_spawn_file_actions_destroy(&actions) }
         posix_spawn_file_actions_addopen(&actions, 1, log, O_WRONLY | O_CREAT, 0o600)
         posix_spawn_file_actions_adddup2(&actions, 1, 2)
+        posix_spawn_file_actions_adddup2(&actions, try key.makePipe(), 0)
         var started: pid_t = 0
         errno = posix_spawnp(
             &started, program, &actions, nil, arguments + [nil], environment + [nil])

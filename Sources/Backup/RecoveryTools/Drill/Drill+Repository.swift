@@ -109,7 +109,7 @@ extension Drill {
         report.intervalSeconds = timeline.intervalSeconds
         report.timeline = DrillReport.Interval.totals(of: timeline)
         report.gaps = timeline.gaps.isEmpty ? nil : timeline.gaps
-        let unexamined = timeline.gaps.first { !$0.unexamined.isEmpty }
+        let unexamined = timeline.gaps.first(where: \.isSuspect)
         guard !timeline.outliers.isEmpty || unexamined != nil else {
             return record(
                 "Timeline", .pass, principle: 5,

@@ -16,7 +16,8 @@ package struct CatalogueListing: Sendable {
     ) async throws {
         let trust = try await trust.followingSuccessions(in: store)
         guard var catalogue = try await trust.catalogue(in: store),
-            try await Self.extend(&catalogue, in: store, trust)
+            try await Self.extend(&catalogue, in: store, trust),
+            try await trust.lostTail(after: catalogue.head?.sequence ?? 0, in: store) == nil
         else { return nil }
         func exists(_ sequence: UInt64) async throws -> Bool {
             try await !store.versions(of: ChainManifest.key(sequence)).isEmpty

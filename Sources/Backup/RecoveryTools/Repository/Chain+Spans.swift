@@ -37,7 +37,7 @@ extension Chain {
             var signer = point.origin == .scheduled ? point.signer : nil
             for index in first..<entries.count {
                 let entry = entries[index]
-                if entry.followsBreak, entry.sequence > from { break }
+                if entry.followsBreak, !entry.bridgesBreak, entry.sequence > from { break }
                 guard entry.kind == .segment else { continue }
                 guard entry.cluster == point.cluster,
                     trust.isSameCluster(entry.signer, signer ?? entry.signer),

@@ -52,6 +52,8 @@ package struct Chain: Sendable {
         package var followsBreak = false
         /// The manifests before it were pruned, and older ones were kept.
         package var followsPruning = false
+        /// A segment after a break of one manifest, which held no change that the segments lack: a point, or an idle segment.
+        var bridgesBreak = false
 
         package var sequence: UInt64 { listed.sequence }
         package var key: String { ChainManifest.key(sequence) }
@@ -68,6 +70,8 @@ package struct Chain: Sendable {
     /// Each with the sequence number that it concerns.
     package private(set) var problems: [(sequence: UInt64, problem: BackupProblem)] = []
     package private(set) var warnings: [String] = []
+    /// The newest manifests are gone. It is among the `warnings` too.
+    package private(set) var lostTail: BackupProblem?
     /// Manifests with a delete marker or a newer version laid over them.
     package private(set) var overlaid = 0
     /// Manifests that `trustedBefore` excludes.
@@ -81,6 +85,7 @@ package struct Chain: Sendable {
     let ranges: [ClosedRange<UInt64>]?
     /// An earlier point was read only because a differential point builds on it.
     var firstRestorable: UInt64 = 0
+    private var focus: [KeyspaceID]?
 
     /// - Parameter ranges: in order. The link of each one's first manifest is not checked.
     package init(
@@ -138,6 +143,16 @@ package struct Chain: Sendable {
         warnings =
             strays.map { "\(BackupProblem(.malformed, object: $0, "not a manifest; ignored"))" }
             + trustWarnings
+        guard ranges?.last?.upperBound ?? .max == .max else { return }
+        lostTail = try await trust.lostTail(after: all.last?.sequence ?? 0, in: store)
+        if let lostTail { warnings.append("\(lostTail)") }
+    }
+
+    /// With the manifests that the catalogue let the reader skip.
+    func widened() async throws -> Chain {
+        guard ranges != nil else { return self }
+        return try await Chain(reading: store, trust: trust, workspace: Workspace { _ in }).focused(
+            on: focus)
     }
 
     private var trustWarnings: [String] {
@@ -228,6 +243,17 @@ package struct Chain: Sendable {
                 $0.isAgreed || $0.afterRevision > 0 && $0.rowCount == 0
             }, policy: manifest.policy)
         entry.followsBreak = !checkLink(manifest, key: key, all)
+        if entry.followsBreak, entry.kind == .segment,
+            entries.last?.sequence == entry.sequence &- 2,
+            let earlier = entries.last(where: { $0.kind == .segment }) ?? entries.last
+        {
+            entry.bridgesBreak =
+                entry.policy?.revision == earlier.policy?.revision
+                && entry.parts.count == earlier.parts.count
+                && entry.parts.allSatisfy {
+                    earlier.part($0.identity)?.revisions.upperBound == $0.revisions.lowerBound
+                }
+        }
         entries.append(entry)
         bypassed = nil
     }
@@ -236,6 +262,7 @@ package struct Chain: Sendable {
     package func focused(on keyspaces: [KeyspaceID]?) -> Chain {
         guard let names = keyspaces?.map(\.name) else { return self }
         var chain = self
+        chain.focus = keyspaces
         for (index, entry) in entries.enumerated() where entry.complete < entry.covered {
             chain.entries[index].complete =
                 entry.parts.filter { names.contains($0.keyspaceName) }.map(\.covered).min()
@@ -262,6 +289,7 @@ package struct Chain: Sendable {
         rest.entries = entries.compactMap { entry in
             var entry = entry
             entry.followsBreak = entry.followsBreak || isBroken
+            entry.bridgesBreak = entry.bridgesBreak && !isBroken
             let isOmitted = damaged.contains(entry.sequence)
             isBroken = isOmitted && (entry.kind == .segment || entry.followsBreak)
             return isOmitted ? nil : entry
@@ -351,6 +379,15 @@ package struct Chain: Sendable {
         fork.reason +=
             "; use --trusted-before with a time before the fork (see `spinectl backup list --all`)"
         throw fork
+    }
+
+    /// The manifests before the first fork, for a reader that reports the rest as missing.
+    func beforeFork() -> Chain {
+        guard let fork = problems.first(where: { $0.problem.kind == .fork }) else { return self }
+        var chain = self
+        chain.entries.removeAll { $0.sequence >= fork.sequence }
+        chain.problems.removeAll { $0.sequence >= fork.sequence }
+        return chain
     }
 
     /// The full point that a differential point builds on; nil if it is not here.

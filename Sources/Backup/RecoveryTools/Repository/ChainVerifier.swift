@@ -71,6 +71,7 @@ package struct ChainVerifier {
     /// - Returns: warnings.
     package mutating func verifyAll() async throws -> [String] {
         add(chain.problems.map(\.problem))
+        if let lost = chain.lostTail { add([lost]) }
         try await verify(chain.entries)
         let periods = restorable
         add(

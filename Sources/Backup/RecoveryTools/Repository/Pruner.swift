@@ -3,12 +3,14 @@ import Cryptography
 import ObjectStorage
 import Primitives
 
-/// Deletes the manifests and packs that are past their time, unlocked, and not needed by any backup that stays.
+/// Deletes the manifests and packs that are past their time, unlocked, unpinned, and not needed by any backup that stays.
 package struct Pruner: Sendable {
     /// A pack without a manifest may belong to a point that is still being written, until it is this old.
     private static let orphanSeconds: Int64 = 7 * 86_400
     /// Pruning ends after this many deletions have failed, since the cause is then no single object.
     private static let failuresMax = 20
+    /// Manifests that are deleted between two looks for a new pin.
+    private static let pinCheckInterval = 20
 
     /// The oldest point that stays; nil if no point verifies, and nothing was deleted.
     package private(set) var keptPoint: UInt64?
@@ -21,6 +23,9 @@ package struct Pruner: Sendable {
     package private(set) var locked = 0
     /// Deletions that the repository refused.
     package private(set) var failures: [String] = []
+    package private(set) var pins: [Pin] = []
+    /// Manifests that are past their own time, but within a `--keep` that has been raised since.
+    package private(set) var extended = 0
 
     private let chain: Chain
     private let isDryRun: Bool
@@ -36,7 +41,12 @@ package struct Pruner: Sendable {
         let entries = chain.entries
         let protection = try await ObjectProtection(chain.store, now: now, workspace: workspace)
         let packKeys = try await packKeys()
-        let expired = entries.indices.filter { entries[$0].keepUntil < now }
+        pins = try await Pin.all(in: chain.store)
+        let unexpired = try await chain.unexpired(at: now)
+        extended = unexpired.count { entries[$0].keepUntil < now }
+        let expired = Set(entries.indices).subtracting(unexpired).subtracting(
+            chain.pinned(by: pins)
+        ).sorted()
         let objects = try await objects(
             expired: Set(expired.flatMap { [entries[$0].key] + packKeys[$0] }),
             named: Set(packKeys.joined()))
@@ -65,6 +75,7 @@ package struct Pruner: Sendable {
         var removed: Set<Int> = []
         for run in plan.deletions(among: entries.count) {
             for index in run {
+                if removed.count % Self.pinCheckInterval == 0 { try await requireNoNewPin() }
                 let versions = objects.expired[entries[index].key] ?? []
                 guard try await delete(versions, last: entries[index].listed.version) else { break }
                 removed.insert(index)
@@ -74,8 +85,8 @@ package struct Pruner: Sendable {
         let needed = Set(entries.indices.filter { !removed.contains($0) }.flatMap { packKeys[$0] })
         var doomed = Set(removed.flatMap { packKeys[$0] }).subtracting(needed).sorted()
             .compactMap { objects.expired[$0] }
-        // An invalid manifest's packs are unknown, and would look like orphans.
-        if chain.problems.isEmpty {
+        // An invalid manifest's packs are unknown, and would look like orphans. In an incident, orphans are evidence.
+        if chain.problems.isEmpty, pins.isEmpty {
             let limit = min(base.listed.stored, now).adding(seconds: -Self.orphanSeconds)
             let orphans = objects.unnamed.filter { $0.allSatisfy { $0.stored < limit } }
             let held = try await protection.protected(among: orphans.map { [$0] })
@@ -87,6 +98,15 @@ package struct Pruner: Sendable {
             keeping: Set(
                 entries.indices.filter { !removed.contains($0) }.map { entries[$0].sequence }),
             protection)
+    }
+
+    /// Verifying a point can take hours, in which an incident may begin.
+    private func requireNoNewPin() async throws {
+        guard let new = try await Pin.all(in: chain.store).first(where: { !pins.contains($0) })
+        else { return }
+        throw BackupProblem(
+            .refused,
+            "pruning has stopped, because pin \(new.name) was placed meanwhile; run it again")
     }
 
     /// A catalogue is of no use without its last manifest, and later successions repeat an earlier one.

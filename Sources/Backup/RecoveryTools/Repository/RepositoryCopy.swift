@@ -15,6 +15,8 @@ package struct RepositoryCopy: Sendable {
     package private(set) var manifests = 0
     package private(set) var packs = 0
     package private(set) var bytes = 0
+    /// Catalogues, key successions and objects of the audit log.
+    package private(set) var others = 0
     /// What is damaged or missing in the source. The copy lacks the same, so that later backups still reach it.
     package private(set) var problems: [BackupProblem] = []
     /// The last manifest that both repositories have.
@@ -26,6 +28,18 @@ package struct RepositoryCopy: Sendable {
     private let sourceHasLocks: Bool
     private let now: UTCTime
     private let workspace: Workspace
+    /// Whether the target's packs are read first, and replaced if they are damaged.
+    private var replacesDamage = false
+
+    /// Copies nothing yet.
+    init(
+        replacingDamageIn target: any ObjectStore, from source: any ObjectStore,
+        lockMode: ObjectLock.Mode?, now: UTCTime, workspace: Workspace
+    ) async throws {
+        (self.source, self.target, self.lockMode, self.now) = (source, target, lockMode, now)
+        (self.workspace, replacesDamage) = (workspace, true)
+        sourceHasLocks = try await source.supportsLocks()
+    }
 
     /// - Parameter repairs: go through the manifests that the copy has too, and add what they lack.
     package init(
@@ -56,12 +70,7 @@ package struct RepositoryCopy: Sendable {
             workspace.progress("copying manifests", index, of: wanted.count)
             guard let (file, lock, outcomes) = try await prepared.next() else { break }
             // Once the manifest is stored, only a repair looks at it again.
-            for outcome in outcomes {
-                switch outcome {
-                case .success(let size): (packs, bytes) = (packs + 1, bytes + size)
-                case .failure(let problem): report(problem)
-                }
-            }
+            count(outcomes)
             let skipped = min(max(last, copied) + 1, listed.sequence)..<listed.sequence
             if writer.head != nil, let end = skipped.last,
                 !chain.problems.contains(where: { skipped.contains($0.sequence) })
@@ -84,11 +93,11 @@ package struct RepositoryCopy: Sendable {
             }
             (manifests, last) = (manifests + 1, listed.sequence)
         }
-        try await copyOthers(trust)
+        try await copyOthers(trust, through: last)
     }
 
     /// Only that of the manifest's own key: the copy's timestamps could not tell a forged one apart.
-    private mutating func copy(_ object: SuccessionObject, with manifest: Bytes, lock: ObjectLock?)
+    mutating func copy(_ object: SuccessionObject, with manifest: Bytes, lock: ObjectLock?)
         async throws
     {
         guard
@@ -100,7 +109,17 @@ package struct RepositoryCopy: Sendable {
             return report(
                 BackupProblem(.malformed, object: version.key, "is not a valid key succession"))
         }
-        _ = try await target.create(version.key, succession.encoded, lock: lock)
+        if try await target.create(version.key, succession.encoded, lock: lock) { others += 1 }
+    }
+
+    mutating func count(_ outcomes: [Result<Int, BackupProblem>]) {
+        for outcome in outcomes {
+            switch outcome {
+            case .success(0): break
+            case .success(let size): (packs, bytes) = (packs + 1, bytes + size)
+            case .failure(let problem): report(problem)
+            }
+        }
     }
 
     private mutating func report(_ problem: BackupProblem) {
@@ -109,7 +128,7 @@ package struct RepositoryCopy: Sendable {
     }
 
     /// The trusted ones, and the points with another signer that those link to.
-    private static func manifests(of chain: Chain, after last: UInt64) async throws
+    static func manifests(of chain: Chain, after last: UInt64) async throws
         -> [(listed: ListedManifest, sha256: String, bytes: Int)]
     {
         var wanted: [(listed: ListedManifest, sha256: String, bytes: Int)] = []
@@ -163,8 +182,8 @@ package struct RepositoryCopy: Sendable {
         return chain
     }
 
-    /// - Returns: the manifest's file, the lock for it, and each pack's size or damage.
-    private func copyPacks(of listed: ListedManifest, sha256: String) async throws -> (
+    /// - Returns: the manifest's file, the lock for it, and each pack's copied bytes or damage.
+    func copyPacks(of listed: ListedManifest, sha256: String) async throws -> (
         Bytes, ObjectLock?, [Result<Int, BackupProblem>]
     ) {
         let key = ChainManifest.key(listed.sequence)
@@ -181,12 +200,20 @@ package struct RepositoryCopy: Sendable {
                 isDeleteMarker: false),
             otherwiseUntil: manifest.keepUntil.adding(seconds: Self.lockMarginSeconds))
         var copies = Prefetcher(manifest.packs, bytes: \.bytes) {
-            [source, target] pack -> Result<Int, BackupProblem> in
+            [source, target, replacesDamage] pack -> Result<Int, BackupProblem> in
+            if replacesDamage {
+                do {
+                    _ = try await pack.fetch(from: target)
+                    return .success(0)
+                } catch is BackupProblem {}
+            }
             let file: Bytes
             do { file = try await pack.fetch(from: source) } catch let problem as BackupProblem {
                 return .failure(problem)
             }
-            _ = try await target.create(pack.key, file, lock: lock)
+            if try await !target.create(pack.key, file, lock: lock), replacesDamage {
+                try await target.replace(pack.key, with: file, lock: lock)
+            }
             // It may have been there before, or have been stored wrongly.
             return .success(try await pack.fetch(from: target).count)
         }
@@ -205,7 +232,7 @@ package struct RepositoryCopy: Sendable {
     }
 
     /// The newest catalogue, and the sealed copy of the audit log. The latter can only be checked with an identity.
-    private mutating func copyOthers(_ trust: Trust) async throws {
+    mutating func copyOthers(_ trust: Trust, through last: UInt64) async throws {
         var wanted: [ObjectVersion] = []
         let head = try await trust.catalogue(in: source)?.head
         if let head, head.sequence <= last {
@@ -230,8 +257,8 @@ package struct RepositoryCopy: Sendable {
                 case .bytes(let file) = try await source.read(
                     version.key, version: version.id, limit: version.bytes)
             else { throw BackupProblem(.missing, object: version.key, "vanished during the copy") }
-            _ = try await target.create(
-                version.key, file, lock: try await lock(of: version, otherwiseUntil: until))
+            let lock = try await lock(of: version, otherwiseUntil: until)
+            if try await target.create(version.key, file, lock: lock) { others += 1 }
         }
     }
 }

@@ -124,6 +124,22 @@ package struct Trust: Sendable {
             || keys.replaced(by: other).contains(one)
     }
 
+    /// The chain cannot show that it once went on after `last`, but a catalogue can.
+    func lostTail(after last: UInt64, in store: any ObjectStore) async throws -> BackupProblem? {
+        let limit: UTCTime? = ([trustedBefore].compactMap(\.self) + keys.distrusted.values).min()
+        let catalogue = try await Catalogue.orphaned(in: store, above: last, before: limit) {
+            objection(to: $0, at: $1) == nil
+        }
+        guard let catalogue, let head = catalogue.head else { return nil }
+        let reached: UTCTime? = (catalogue.runs.map(\.complete) + catalogue.points.map(\.time))
+            .max()
+        return BackupProblem(
+            .missing,
+            "the newest manifests are missing: the repository ends with manifest \(last), but a signed catalogue names manifest \(head.sequence)"
+                + (reached.map { " and backups through \($0)" } ?? "")
+                + "; if there is a copy, use it or run `spinectl backup repair`")
+    }
+
     /// nil if a key is distrusted, since a catalogue would include its manifests.
     func catalogue(in store: any ObjectStore) async throws -> Catalogue? {
         guard keys.distrusted.isEmpty else { return nil }

@@ -19,6 +19,8 @@ package enum RestoreTarget: Sendable {
 /// The manifests that lead to a target, and where their changes are cut.
 package struct RestorePlan: Sendable {
     package var point: Chain.Entry
+    /// The full point of a differential `point`.
+    var fullPoint: Chain.Entry?
     package var segments: [Chain.Entry] = []
     /// Later changes are left out; nil for none.
     var cutTime: UTCTime?
@@ -33,11 +35,25 @@ package struct RestorePlan: Sendable {
     /// The whole span.
     init(_ span: Chain.Span, _ chain: Chain) {
         (point, segments, time) = (span.point, chain.segments(of: span), span.end)
+        fullPoint = chain.base(of: span.point)
     }
 
-    /// - Parameter base: the sequence number of the point to start from; nil for the newest that fits.
+    /// - Parameter base: the sequence number of the point to start from; nil for the newest that fits and is undamaged.
     package init(
         _ target: RestoreTarget, in chain: Chain, base: UInt64? = nil, identities: [AgeIdentity]
+    ) async throws {
+        if base != nil {
+            try await self.init(assumingIntact: chain, target, base: base, identities)
+        } else {
+            self = try await Self.avoidingDamage(in: chain) {
+                try await RestorePlan(assumingIntact: $0, target, base: nil, identities)
+            }
+        }
+    }
+
+    private init(
+        assumingIntact chain: Chain, _ target: RestoreTarget, base: UInt64?,
+        _ identities: [AgeIdentity]
     ) async throws {
         try chain.requireNoFork()
         let spans = chain.spans.filter { $0.point.sequence == base ?? $0.point.sequence }

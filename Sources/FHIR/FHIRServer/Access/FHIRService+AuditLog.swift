@@ -72,6 +72,12 @@ extension FHIRService {
             ["resource": report.event($0), "search": ["mode": "match"]]
         }
         entries += report.gaps(in: found).map { Self.outcomeEntry($0, .incomplete) }
+        if let restored = subject.restored, filter.since.map({ $0 < restored }) ?? true {
+            entries.append(
+                Self.outcomeEntry(
+                    "The records were restored from a backup at \(restored). Earlier events are in the audit log of the backup's source. An auditor can list them",
+                    .incomplete))
+        }
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
         return FHIRAnswer(status: 200, body: .object(bundle))
     }

@@ -366,6 +366,9 @@ package nonisolated struct Spine_V1_ReadAuditResponse: Sendable {
   /// In the status of a group.
   package var chains: [Spine_V1_AuditChain] = []
 
+  /// In the status of `system`: when the cluster was restored, since the Unix epoch; 0 if the member knows of no restore.
+  package var restoredMicroseconds: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -448,6 +451,9 @@ package nonisolated struct Spine_V1_FindPatientsResponse: Sendable {
 
   /// Doubts about who is meant.
   package var warnings: [String] = []
+
+  /// When the cluster or one of the bases was last restored, since the Unix epoch; 0 if never.
+  package var restoredMicroseconds: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1123,7 +1129,7 @@ nonisolated extension Spine_V1_AuditChain: SwiftProtobuf.Message, SwiftProtobuf.
 
 nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReadAuditResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}blocks\0\u{3}last_sequence\0\u{1}head\0\u{1}floor\0\u{3}copied_sequence\0\u{1}succession\0\u{3}indexed_from\0\u{1}next\0\u{1}groups\0\u{3}groups_wanted\0\u{1}durable\0\u{1}chains\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}blocks\0\u{3}last_sequence\0\u{1}head\0\u{1}floor\0\u{3}copied_sequence\0\u{1}succession\0\u{3}indexed_from\0\u{1}next\0\u{1}groups\0\u{3}groups_wanted\0\u{1}durable\0\u{1}chains\0\u{3}restored_microseconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1143,6 +1149,7 @@ nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftPr
       case 10: try { try decoder.decodeSingularUInt32Field(value: &self.groupsWanted) }()
       case 11: try { try decoder.decodeSingularBoolField(value: &self.durable) }()
       case 12: try { try decoder.decodeRepeatedMessageField(value: &self.chains) }()
+      case 13: try { try decoder.decodeSingularUInt64Field(value: &self.restoredMicroseconds) }()
       default: break
       }
     }
@@ -1189,6 +1196,9 @@ nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftPr
     if !self.chains.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.chains, fieldNumber: 12)
     }
+    if self.restoredMicroseconds != 0 {
+      try visitor.visitSingularUInt64Field(value: self.restoredMicroseconds, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1205,6 +1215,7 @@ nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftPr
     if lhs.groupsWanted != rhs.groupsWanted {return false}
     if lhs.durable != rhs.durable {return false}
     if lhs.chains != rhs.chains {return false}
+    if lhs.restoredMicroseconds != rhs.restoredMicroseconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1332,7 +1343,7 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".FindPatientsResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}patients\0\u{1}failures\0\u{3}follows_merges\0\u{3}nhs_numbers\0\u{1}records\0\u{1}warnings\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}patients\0\u{1}failures\0\u{3}follows_merges\0\u{3}nhs_numbers\0\u{1}records\0\u{1}warnings\0\u{3}restored_microseconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1346,6 +1357,7 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
       case 4: try { try decoder.decodeRepeatedStringField(value: &self.nhsNumbers) }()
       case 5: try { try decoder.decodeRepeatedStringField(value: &self.records) }()
       case 6: try { try decoder.decodeRepeatedStringField(value: &self.warnings) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.restoredMicroseconds) }()
       default: break
       }
     }
@@ -1370,6 +1382,9 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
     if !self.warnings.isEmpty {
       try visitor.visitRepeatedStringField(value: self.warnings, fieldNumber: 6)
     }
+    if self.restoredMicroseconds != 0 {
+      try visitor.visitSingularUInt64Field(value: self.restoredMicroseconds, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1380,6 +1395,7 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
     if lhs.nhsNumbers != rhs.nhsNumbers {return false}
     if lhs.records != rhs.records {return false}
     if lhs.warnings != rhs.warnings {return false}
+    if lhs.restoredMicroseconds != rhs.restoredMicroseconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -222,6 +222,7 @@ package final class AuditReplicas: StoreService {
             status.copiedSequence, page.records.indexedFrom
         )
         guard request.statusOnly else { return response }
+        response.restoredMicroseconds = await lastRestore()
         response.groups = try await groups(linearizable: false).map { group in
             .with { ($0.number, $0.incarnation) = (group.group, group.incarnation) }
         }
@@ -287,7 +288,25 @@ package final class AuditReplicas: StoreService {
         guard let base = KeyspaceID(name: request.base), let finder = finder.withLock(\.self) else {
             throw KeyspaceRouter.notHere
         }
-        return try await finder(base, request)
+        var found = try await finder(base, request)
+        let placements = try await store.keyspaces(linearizable: false, .system).get().placements
+        found.restoredMicroseconds = await lastRestore(
+            including: placements.map(\.keyspace).filter { $0.whole == base })
+        return found
+    }
+
+    /// Of this member's replicas of the built-in keyspaces and `groups`; 0 if none was restored. A restore resumes the
+    /// revisions at its time in microseconds.
+    private func lastRestore(including groups: [KeyspaceID] = []) async -> UInt64 {
+        var last = Revision.none
+        for group in [.default, .fhir] + groups where store.location(of: group) == .here {
+            let read = await store.value(.serializable, RequestContext.system.with(group)) {
+                $0.restoreMark
+            }
+            // A replica that is closed or being rebuilt must not make the audit log unreadable.
+            if case .success(let mark) = read { last = max(last, mark) }
+        }
+        return UInt64(last.rawValue)
     }
 }
 

@@ -13,6 +13,7 @@ struct PatientLookup {
     private var records: Set<String> = []
     private var failures: Set<String> = []
     private var warnings: Set<String> = []
+    private var restored: UInt64 = 0
     private var silent: Set<KeyspaceID> = []
 
     init(bases: [KeyspaceID], ask: @escaping Ask) { (self.bases, self.ask) = (bases, ask) }
@@ -36,7 +37,7 @@ struct PatientLookup {
             }
         }
         return .with {
-            $0.followsMerges = true
+            ($0.followsMerges, $0.restoredMicroseconds) = (true, restored)
             $0.patients = patients.sorted { ($0.base, $0.id) < ($1.base, $1.id) }
             ($0.nhsNumbers, $0.records) = (numbers.sorted(), records.sorted())
             ($0.failures, $0.warnings) = (failures.sorted(), warnings.sorted())
@@ -79,6 +80,7 @@ struct PatientLookup {
                 )
                 guard request.id.isEmpty else { return nil }
             }
+            restored = max(restored, found.restoredMicroseconds)
             patients.formUnion(found.patients)
             records.formUnion(found.records)
             failures.formUnion(found.failures.map { "\(base): \($0)" })

@@ -3,7 +3,9 @@ import AccessModel
 import AuditTrail
 import BackupRepository
 import Consensus
+import Cryptography
 import Logging
+import ObjectStorage
 import Primitives
 import RecordModel
 import RecordStore
@@ -34,6 +36,8 @@ package final class AuditArchiver: Sendable {
         var pausedUntil = ContinuousClock.now
         /// The repository that the log has been told of.
         var announced: String?
+        /// The repository and name of the last `AuditEndorsement`.
+        var endorsed: [String] = []
     }
 
     private struct AnchorMemory {
@@ -196,6 +200,7 @@ package final class AuditArchiver: Sendable {
                 guard await access.audit.appendDurably(entry) else { return false }
                 memory.announced = settings.repository
             }
+            if keyspace == .system { try await endorseSigner(settings, &memory) }
             for index in chains.indices { try await chains[index].copy() }
         }
         let isCopied: Bool = noteHealth()
@@ -219,6 +224,19 @@ package final class AuditArchiver: Sendable {
         }
         try await eraseHistory(of: keyspace, hasTrimmed: hasTrimmed)
         return isCopied
+    }
+
+    private func endorseSigner(_ settings: BackupSettings, _ memory: inout Memory) async throws {
+        let audit = try await ClusterKey.audit.current(in: store).key().signer
+        let backup = try await ClusterKey.backup.current(in: store).key()
+        let name: String = AuditEndorsement.key(of: audit, by: backup.signer, at: store.now)
+        guard memory.endorsed != [settings.repository, name] else { return }
+        // An object of that name is a previous leader's.
+        _ = try await RepositoryLocation(parsing: settings.repository).openExisting().create(
+            name, try await AuditEndorsement.file(of: audit, by: backup),
+            lock: try settings.policy().lock(
+                keepingUntil: store.now.adding(seconds: settings.keepSeconds)))
+        memory.endorsed = [settings.repository, name]
     }
 
     /// Has its own loop, so that a slow or failing repository delays no anchor.

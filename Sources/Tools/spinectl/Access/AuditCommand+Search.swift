@@ -5,6 +5,7 @@ import FHIRValidation
 import Foundation
 import Primitives
 import RecordModel
+import RecoveryTools
 import SpineClient
 import SwiftProtobuf
 import WireProtocol
@@ -75,6 +76,7 @@ extension AuditCommand {
         private struct Report: Encodable {
             var entries: [AuditRow]
             var unauditedReads, unauditedWrites: [String]
+            var restored: UTCTime?
         }
 
         /// The result of one pass over the log.
@@ -147,7 +149,14 @@ extension AuditCommand {
                 if rows.isEmpty, let keyspace = filter.keyspace, keyspace.isPlaced {
                     complain("no entry matches; check that a keyspace is or was named \(keyspace)")
                 }
-                try show(rows, try await coverage(for: filter))
+                let restored: UTCTime? = [log.restored, filter.patient?.restored].compactMap(\.self)
+                    .filter { time in since.map { $0 < time } ?? true }.max()
+                try show(rows, try await coverage(for: filter), restored: restored)
+                if let restored {
+                    complain(
+                        "warning: records were restored from a backup at \(restored). Earlier requests are in the audit log of the backup's source: search it with --repository and --identity"
+                    )
+                }
                 if total == 0, since ?? until != nil {
                     complain(
                         "nothing matches from \(since?.description ?? "the start") until \(until?.description ?? "now")"
@@ -158,7 +167,7 @@ extension AuditCommand {
                         "no entry has the actor \(escaped(actor)). Case matters, and a token's actor is jwt:SUBJECT or jwt:ISSUER:SUBJECT"
                     )
                 }
-                if total == 0, patient != nil {
+                if total == 0, patient != nil, restored == nil {
                     complain(
                         "nothing matches. --patient takes a valid NHS number, or a Patient's resource id"
                     )
@@ -243,7 +252,8 @@ extension AuditCommand {
             }
         }
 
-        private func show(_ rows: [AuditRow], _ coverage: AuditCoverage?) throws {
+        private func show(_ rows: [AuditRow], _ coverage: AuditCoverage?, restored: UTCTime?) throws
+        {
             func show(json: some Encodable) throws {
                 try source.access.output.print(
                     columns: [
@@ -257,7 +267,7 @@ extension AuditCommand {
                 try show(
                     json: Report(
                         entries: rows, unauditedReads: coverage.unauditedReads,
-                        unauditedWrites: coverage.unauditedWrites))
+                        unauditedWrites: coverage.unauditedWrites, restored: restored))
             } else {
                 try show(json: rows)
             }

@@ -5,6 +5,7 @@ import BackupRepository
 import Cryptography
 import ObjectStorage
 import Primitives
+import RecoveryTools
 import SpineClient
 import SwiftProtobuf
 import WireProtocol
@@ -46,17 +47,24 @@ struct AuditSource: ParsableArguments {
     func read(_ selection: AuditSelection?, _ visit: @escaping AuditReading.Visitor) async throws
         -> AuditReading
     {
+        let store = try repository.map {
+            try RepositoryLocation(parsing: $0).open(reportingTo: complain)
+        }
+        var signers = try signer.signers()
+        if let store {
+            signers = try await Trust(signers: signers, distrusted: try distrust.times())
+                .auditSigners(in: store) { complain("warning: \(escaped($0))") }
+        }
         var verifier = AuditVerifier(
-            signers: try signer.signers(), distrusted: try distrust.times(),
+            signers: signers, distrusted: try distrust.times(),
             mayStartAnywhere: repository != nil)
         for reference in checkpoint where !verifier.expect(reference: reference) {
             throw ValidationError(
                 "--checkpoint is a sequence number, a colon and 64 hexadecimal digits")
         }
         var reading = AuditReading(verifier, selecting: selection, visit: visit)
-        if let repository {
-            var copy = try await copy(
-                in: try RepositoryLocation(parsing: repository).open(reportingTo: complain))
+        if let store {
+            var copy = try await copy(in: store)
             try await reading.read(copy: &copy)
             guard !copy.hasWrongKey else {
                 throw BackupProblem(

@@ -6,6 +6,26 @@ import OutgoingHTTP
 import Primitives
 import RecoveryTools
 
+/// How copied objects are locked.
+struct CopyLockOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "compliance, governance or none. (default: compliance in S3, none in a directory)",
+            valueName: "mode"))
+    var objectLock: String?
+
+    func validate() throws {
+        guard objectLock.map({ $0 == "none" || ObjectLock.Mode(rawValue: $0) != nil }) ?? true
+        else {
+            throw ValidationError("--object-lock is compliance, governance or none")
+        }
+    }
+
+    func mode(in target: RepositoryLocation) -> ObjectLock.Mode? {
+        objectLock.map(ObjectLock.Mode.init(rawValue:)) ?? (target.isDirectory ? nil : .compliance)
+    }
+}
+
 struct BackupCopyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "copy",
@@ -25,11 +45,7 @@ struct BackupCopyCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The copy: a directory or s3://BUCKET/PREFIX.", valueName: "url"))
     var to: String
 
-    @Option(
-        help: ArgumentHelp(
-            "compliance, governance or none. (default: compliance in S3, none in a directory)",
-            valueName: "mode"))
-    var objectLock: String?
+    @OptionGroup var locking: CopyLockOptions
 
     @Flag(help: "Go through all backups again, and add the objects that the copy lacks.")
     var repair = false
@@ -42,13 +58,7 @@ struct BackupCopyCommand: AsyncParsableCommand {
     }
 
     func validate() throws {
-        guard repository.connection.namedKeyspace == nil else {
-            throw ValidationError("`backup copy` applies to all keyspaces; omit --keyspace")
-        }
-        guard objectLock.map({ $0 == "none" || ObjectLock.Mode(rawValue: $0) != nil }) ?? true
-        else {
-            throw ValidationError("--object-lock is compliance, governance or none")
-        }
+        try repository.refuseKeyspace(for: "backup copy")
         guard trust.identity.isEmpty else {
             throw ValidationError("`backup copy` opens no backup; omit --identity")
         }
@@ -66,9 +76,7 @@ struct BackupCopyCommand: AsyncParsableCommand {
             guard source != target, !source.isDirectory || names[0] != names[1] else {
                 throw ValidationError("--to is the repository itself")
             }
-            let mode =
-                objectLock.map(ObjectLock.Mode.init(rawValue:))
-                ?? (target.isDirectory ? nil : .compliance)
+            let mode = locking.mode(in: target)
             let workspace = trust.workspace
             let copy = try await RepositoryCopy(
                 from: try source.open(reportingTo: workspace.warn),

@@ -44,6 +44,7 @@ struct BackupListCommand: AsyncParsableCommand {
         var segmentCount: Int
         var restorable: [Period]
         var problems: [String]
+        var pins: [Pin]
     }
 
     mutating func validate() { repository.connection.ignoreKeyspace(for: "backup list") }
@@ -96,7 +97,10 @@ struct BackupListCommand: AsyncParsableCommand {
                 restorable: summary.restorable.map {
                     Period(from: $0.lowerBound, to: $0.upperBound)
                 },
-                problems: summary.problems.prefix(1_000).map(\.description))
+                problems: summary.problems.prefix(1_000).map(\.description),
+                pins: try await Pin.all(in: chain.store))
+            let findings: [String] =
+                listing.pins.map(\.description) + listing.problems.map { "PROBLEM \($0)" }
             let rows = listed.map { manifest in
                 [
                     "\(manifest.sequence)",
@@ -113,7 +117,7 @@ struct BackupListCommand: AsyncParsableCommand {
                 ],
                 rows: rows + [["\(listing.segmentCount) archive segments"]]
                     + listing.restorable.map { [($0.from...$0.to).asRestorable] }
-                    + listing.problems.map { ["PROBLEM \($0)"] },
+                    + findings.map { [$0] },
                 json: listing, inSnakeCase: true)
         }
     }
@@ -184,7 +188,7 @@ struct BackupPruneCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "prune",
         abstract:
-            "Delete backups that are past their --keep time, unlocked and needed by no other.",
+            "Delete backups that are past --keep, and not locked, pinned or needed.",
         discussion:
             "Run it with the pruning role, never with the cluster's. With --identity the point's rows are checked too.",
         examples: [
@@ -211,6 +215,8 @@ struct BackupPruneCommand: AsyncParsableCommand {
         var bytes: Int
         var lockedPacks: Int
         var failures: [String]
+        var pins: [Pin]
+        var extendedManifests: Int
     }
 
     mutating func validate() { repository.connection.ignoreKeyspace(for: "backup prune") }
@@ -244,8 +250,15 @@ struct BackupPruneCommand: AsyncParsableCommand {
                     dryRun: dryRun, keptPoint: oldest, verifiedPoint: point,
                     manifests: pruned.manifests,
                     packs: pruned.packs, bytes: pruned.bytes, lockedPacks: pruned.locked,
-                    failures: pruned.failures),
+                    failures: pruned.failures, pins: pruned.pins, extendedManifests: pruned.extended
+                ),
                 inSnakeCase: true)
+            for pin in pruned.pins { complain("\(pin)") }
+            if pruned.extended > 0 {
+                complain(
+                    "a raised --keep or --keep-archive keeps \(pruned.extended.counting("older manifest"))"
+                )
+            }
             for failure in pruned.failures { complain("failed to delete an object: \(failure)") }
             if !pruned.failures.isEmpty { throw ExitCode(1) }
         }

@@ -7,6 +7,7 @@ import Primitives
 import RecordModel
 import RecoveryTools
 import SpineClient
+import Synchronization
 import WireProtocol
 
 extension UTCTime {
@@ -69,13 +70,15 @@ struct SignerOptions: ParsableArguments {
             valueName: "key"))
     var signer: [String] = []
 
-    func signers() throws -> [Signer] {
-        try signer.flatMap { text in
+    func signers() throws -> [Signer] { try Self.parse(keys: signer, of: "--signer") }
+
+    static func parse(keys: [String], of option: String) throws -> [Signer] {
+        try keys.flatMap { text in
             if let key = Signer(parsing: text) { return [key] }
             guard !text.lowercased().hasPrefix("ed25519:") else {
-                throw ValidationError("--signer is ed25519: and 64 hexadecimal digits")
+                throw ValidationError("\(option) is ed25519: and 64 hexadecimal digits")
             }
-            return try readFile(text, for: "--signer") { try Signer.parse(file: $0) }
+            return try readFile(text, for: option) { try Signer.parse(file: $0) }
         }
     }
 }
@@ -131,7 +134,9 @@ struct TrustOptions: ParsableArguments {
             || !distrust.distrust.isEmpty
     }
 
-    /// Call it once: a file may be a pipe.
+    /// By path. A pipe can be read only once, and `recover` runs several verbs.
+    private static let loaded = Mutex<[String: [AgeIdentity]]>([:])
+
     func identities(required: Bool = true) throws -> [AgeIdentity] {
         guard !identity.isEmpty || !required else {
             throw BackupProblem(
@@ -139,8 +144,11 @@ struct TrustOptions: ParsableArguments {
                 "the backups are sealed: give --identity FILE with the key of one of their recipients"
             )
         }
-        return try identity.flatMap {
-            try readFile($0, for: "--identity") { try AgeIdentity.parse(file: $0) }
+        return try identity.flatMap { path -> [AgeIdentity] in
+            if let known = Self.loaded.withLock({ $0[path] }) { return known }
+            let read = try readFile(path, for: "--identity") { try AgeIdentity.parse(file: $0) }
+            Self.loaded.withLock { $0[path] = read }
+            return read
         }
     }
 
@@ -273,6 +281,12 @@ struct RepositoryOptions: ParsableArguments {
     var repository: String?
 
     @OptionGroup var connection: ConnectionOptions
+
+    func refuseKeyspace(for verb: String) throws {
+        guard connection.namedKeyspace == nil else {
+            throw ValidationError("`\(verb)` applies to all keyspaces; omit --keyspace")
+        }
+    }
 
     func location() async throws -> RepositoryLocation {
         if let repository { return try RepositoryLocation(parsing: repository) }
