@@ -11,6 +11,7 @@ from .cluster import ClusterError
 from .prescriptions import CLAIM, DISPENSE, PRESCRIBE, RELEASE, TASK, Prescription
 from .secured import SecuredCluster
 from .spinectl import Spinectl
+from .traffic import task
 
 PRACTICES, PHARMACY = ("Y99991", "Y99992"), "FA123"
 ATTACKER_ADDRESS = "127.0.0.2"
@@ -19,15 +20,11 @@ PATIENT = next(demographics.numbers("9990600000"))
 FORGED = 4
 
 
-def task(prescription: Prescription) -> str:
-    return f"Task/eps-{prescription.id.replace('+', '.')}"
-
-
 class Forgery:
-    """The recovery team is not told whose token was stolen, or when. `repository` has the options that read the backups."""
+    """The recovery team is not told whose token was stolen, or when."""
 
-    def __init__(self, cluster: SecuredCluster, team: Spinectl, repository: list[object]) -> None:
-        self.cluster, self.team, self.repository = cluster, team, repository
+    def __init__(self, cluster: SecuredCluster, team: Spinectl) -> None:
+        self.cluster, self.team = cluster, team
         self.stolen, self.other = random.sample(PRACTICES, 2)
         self.tokens = {code: cluster.fhir_token(f"spine/eps.prescriber:{code}", f"gp-{code}") for code in PRACTICES}
         self.pharmacy = services.Client(
@@ -36,17 +33,20 @@ class Forgery:
         self.expected: dict[str, str] = {}  # The status that the tracker must show after the revert, by ID.
         self.forged: list[Prescription] = []
 
-    def play(self, say: Callable[[str], None]) -> None:
+    def play(self, recover: Callable[[str], Any], say: Callable[[str], None]) -> None:
+        """`recover` takes the value of --exclude, and returns the report."""
         real = self.attack()
         say(f"2. With a prescriber's stolen token, an attacker forges {FORGED} prescriptions and cancels a real one, "
             "while honest prescribing goes on.")
         actor, start, end, keys = self.find(self.forged[0])
         say(f"   A pharmacy downloads one and queries it. The audit log names {actor}, who wrote {len(keys)} records "
-            f"from the new address {ATTACKER_ADDRESS}. The timeline agrees.")
-        done = self.revert(actor, start, end, keys)
+            f"from the new address {ATTACKER_ADDRESS}.")
+        done = recover(f"{actor}@{start}..{end}")["counts"]
+        if (done["reverted"], done["kept"]) != (len(keys) - 1, 1):
+            raise ClusterError(f"the attacker wrote {sorted(keys)}, but the recovery counts {done}")
         self.close(self.forged[0])
         self.check(real)
-        say(f"   backup revert deletes {done['deleted']} records and restores {done['restored']}. It keeps the Task that the "
+        say(f"   spinectl recover reverts {done['reverted']} records in the running cluster. It keeps the Task that the "
             "pharmacy holds, which cannot be dispensed, and is returned and cancelled.")
         say("   The other forgeries cannot be released or tracked. The real prescription is dispensed, and all honest work is kept.")
 
@@ -92,19 +92,7 @@ class Forgery:
         # An entry's time follows its commit, so the period starts at the last honest entry.
         start, end = entries[entries.index(forged[0]) - 1]["time"], forged[-1]["time"]
         keys = {key for entry in forged for key in entry["keys"]}
-        rows = self.team.json("backup", "timeline", *self.repository, "--actor", actor, "--from", start, "--to", end)["rows"]
-        if sum(row["writes"] for row in rows if row["group"].startswith("Task")) != len(forged):
-            raise ClusterError(f"the audit log has {len(forged)} forged requests, but the timeline has {rows}")
         return actor, start, end, keys
-
-    def revert(self, actor: str, start: str, end: str, keys: set[str]) -> Any:
-        words = ["backup", "revert", *endpoints(self.cluster), *self.repository, "--keyspace", "fhir", "--actor", actor,
-                 "--from", start, "--to", end, "--timeout", 60]
-        plan = self.team.json(*words, "--dry-run")
-        kept = [record["key"] for record in plan["records"] if record["action"].startswith("keep")]
-        if {record["key"] for record in plan["records"]} != keys or kept != [task(self.forged[0])]:
-            raise ClusterError(f"the attacker wrote {sorted(keys)}, but the plan is {plan}")
-        return self.team.json(*words, "--plan", plan["plan"])
 
     def close(self, held: Prescription) -> None:
         """The runbook's steps for a forged prescription whose Task the revert has kept."""

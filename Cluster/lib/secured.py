@@ -15,7 +15,8 @@ from .spinectl import Spinectl
 
 KEYSPACES = ("default", "fhir")
 # The role `records` may read and write both keyspaces. The others are built in.
-EXAMPLE_USERS = {"service": ["records"], "operator": ["operator"], "recovery": ["recovery"], "auditor": ["auditor"]}
+EXAMPLE_USERS = {"service": ["records"], "operator": ["operator"], "recovery": ["recovery", "auditor", "records"],
+                 "auditor": ["auditor"]}
 DEFAULT_LIMITS = ["--rate", "5000", "--watches", "1000", "--bytes", str(64 << 20)]
 
 

@@ -142,6 +142,10 @@ def test_up_secure(binaries, directory):
         assert b"spine_encryption_enabled 1" in cluster.get(f"{node.client}/metrics", 5)
         assert "spine-peer://" in shell(f"openssl x509 -noout -text -in '{directory}/tls/peer-n2.pem'").stdout
         assert b"--fhir-handling\0strict" in Path(f"/proc/{(node.folder / 'pid').read_text().strip()}/cmdline").read_bytes()
+    with check("the user recovery has the runbook's rights"):
+        team = cluster.ctl("recovery")
+        for words in (["put", "greeting", "hello"], ["get", "Patient/1", "--keyspace", "fhir"], ["audit", "search", "--record", "greeting"]):
+            team.ok(*words, *cluster.connection)
     with check("the printed key approves a request"):
         change = ["audit", "set", "writes", *cluster.connection]
         request = root.fails(*change).split("--signing-key FILE ")[1].split()[0]

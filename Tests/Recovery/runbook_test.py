@@ -1,5 +1,6 @@
-"""Runs the commands of docs/reference/recovery.md as printed: the practice, a revert and a restore after a break-in."""
+"""Runs the commands of the recovery runbook and of its reference as printed."""
 
+import json
 import os
 import re
 import shlex
@@ -7,10 +8,12 @@ import subprocess
 
 import pytest
 from Harness import ROOT
+from Harness.checks import check, is_full
 from lib import auth
-from lib.backups import endpoints, now, wait_archived
+from lib.backups import endpoints, make_signing_key, now, wait_archived
 
 PAGE = ROOT / "docs/reference/recovery.md"
+RUNBOOK = ROOT / "docs/operations/recovery.md"
 RESTORE = ("Offline", "Release")
 # The page's ports are fixed, and its servers must end with the test whatever happens.
 ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
@@ -19,9 +22,9 @@ ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fo
 PATIENT_SLEEP = 'sleep() { command sleep $(($1 * 3)); }\n'
 
 
-def commands(*headings):
+def commands(*headings, page=PAGE):
     """The shell blocks of these sections. A comment `# prints TEXT` becomes a check of that command's output."""
-    sections = dict(re.findall(r"(?ms)^##+ ([^\n]*)\n(.*?)(?=^##+ |\Z)", PAGE.read_text()))
+    sections = dict(re.findall(r"(?ms)^##+ ([^\n]*)\n(.*?)(?=^##+ |\Z)", page.read_text()))
     blocks = [re.findall(r"(?ms)^```sh\n(.*?)^```", sections[heading]) for heading in headings]
     assert all(blocks), headings
     return re.sub(r"(?m)^(.*?) +# prints (.*)$", lambda found: f"{found[1]} | grep -F {shlex.quote(found[2])}",
@@ -63,6 +66,7 @@ def incident(site):
     users = auth.Users(cluster, site.binaries)
     users.add_role("allergies", auth.READWRITE, b"allergy/")
     users.add("service", "allergies")
+    users.add("clinic", "allergies")
     users.add("team", "allergies", "recovery")
     team, service = users.ctl("team"), users.client("service")
     for number in range(1, 22):
@@ -78,6 +82,7 @@ def incident(site):
     wait_archived(team, cluster)
     service.delete(b"allergy/", 30, range_end=b"allergy0")
     values = {"REPOSITORY": repository, "NEW_REPOSITORY": site.path("repository"), "OLD": cluster.endpoints[0], "END": now()}
+    users.client("clinic").put(b"allergy/22", b"peanut", 30)
     wait_archived(team, cluster)
     return cluster, values, break_in
 
@@ -87,6 +92,119 @@ def test_the_commands_revert_damage(site, incident):
     _, values, _ = incident
     printed = bash(site, site.folder, incident_setup(**values, BREAK_IN="") + commands("Trust", "Find the damage", "Revert", "Into a running cluster"))
     assert "done: 21 restored" in printed, printed
+
+
+def runbook(*headings, **values):
+    return "".join(f"{name}={shlex.quote(str(value))}\n" for name, value in values.items()) + commands(*headings, page=RUNBOOK)
+
+
+def make_keys(folder):
+    for name in ("approver", "report"):
+        make_signing_key(folder / f"{name}.pem")
+        subprocess.run(["openssl", "pkey", "-in", f"{name}.pem", "-pubout", "-out", f"{name}.pub"], cwd=folder, check=True)
+
+
+def forget_steps(directory, kept):
+    """As after a crash between a step's effects and their record."""
+    progress = json.loads((directory / "progress.json").read_text())
+    (directory / "progress.json").write_text(json.dumps(progress | {"steps": progress["steps"][:kept]}))
+    (directory / "report.json").unlink()
+
+
+def test_recover_restores_and_replays(site, incident):
+    old, values, break_in = incident
+    folder, directory, new = site.folder, site.folder / "incident", site.cluster()
+    make_keys(folder)
+    values |= {"NEW": new.endpoints[0], "BREAK_IN": break_in}
+    planning, running = runbook("Restore into a new cluster", **values).split("spinectl recover run")
+    bash(site, folder, planning)
+    run = ["recover", "run", directory, *site.identity, "--approver", folder / "approver.pub"]
+    as_root = [*endpoints(new), "--admin-password-file", folder / "root.password"]
+    with check("a changed plan, another cluster and a missing password are refused before anything begins"):
+        for name, before, after in (("plan.json", b'"service"', b'"clinic"'), ("impact/all.csv", b"allergy/22", b"")):
+            original = (directory / name).read_bytes()
+            (directory / name).write_bytes(original.replace(before, after))
+            site.ctl.fails(*run, *as_root, saying="changed since")
+            (directory / name).write_bytes(original)
+        site.ctl.fails(*run, *endpoints(old), "--credentials", folder / "team.credentials", saying="another cluster")
+        site.ctl.fails(*run, *endpoints(new), saying="--admin-password-file")
+        site.ctl.fails(*run, *as_root, "--signing-key", folder / "approver.pem", saying="their own")
+        assert not (directory / "progress.json").exists()
+    old.kill()
+    with check("a run that was killed continues"):
+        for moment in ["authentication is on", *(["] replay", "] verify", "] release", "] backups"] if is_full() else [])]:
+            with subprocess.Popen(site.ctl.command(*run, *as_root), stderr=subprocess.PIPE, text=True) as process:
+                assert any(moment in line for line in process.stderr), (directory / "log.txt").read_text()
+                process.kill()
+        bash(site, folder, runbook(**values) + "spinectl recover run" + running + runbook("Afterwards"))
+    with check("every step can be repeated, also with the identity in a pipe"):
+        first = json.loads((directory / "report.json").read_text())["content"]
+        forget_steps(directory, 0)
+        piped = ["/dev/stdin" if word == site.identity_file else word for word in run]
+        again = json.loads(site.ctl.ok(*piped, *as_root, "-o", "json", stdin=site.identity_file.read_text()).stdout)
+        assert first["counts"] == again["counts"] == {"versions": 21, "replayed": 1, "excluded": 1, "review": 0, "holds": 0}
+        assert new.ok("get", "allergy/", "--prefix", "--count-only", "--credentials", folder / "root.credentials").split()[-1] == "22"
+        site.ctl.ok("snapshot", "verify", values["NEW_REPOSITORY"], *site.identity, "--signer", first["backupSigner"])
+    with check("the files are private, and hold no secret"):
+        for file in (path for path in directory.rglob("*") if path.is_file()):
+            assert file.stat().st_mode & 0o777 == 0o600 and not re.search("SECRET-KEY|PRIVATE KEY|a-new-password", file.read_text()), file
+    if is_full():
+        with check("a wiped cluster with the same ID is refused"):
+            new.kill()
+            new.delete()
+            new.serve()
+            site.ctl.fails(*run, *as_root, saying="another cluster with the same ID")
+
+
+@pytest.mark.full
+def test_recover_reverts(site, incident):
+    cluster, values, break_in = incident
+    make_keys(site.folder)
+    team = [*endpoints(cluster), "--credentials", site.folder / "team.credentials"]
+    plan = ["recover", "plan", site.folder / "incident", *team, *site.identity, "--signer", site.folder / "signer.txt"]
+    site.ctl.fails(*plan, "--trusted-before", break_in, saying="cannot be trusted")
+    site.ctl.fails(*plan, "--exclude-actor", "nobody", saying="no archived write matches")
+    site.ctl.fails(*plan, "--exclude-actor", "service", "--exclude", f"other@{break_in}..{break_in}", saying="all of keyspace default")
+    assert "21 records reverted" in bash(site, site.folder, runbook("Revert in place", "Afterwards", **values))
+    assert site.ctl.ok("get", "allergy/", "--prefix", "--count-only", *team).stdout.split()[-1] == "22"
+    site.ctl.fails(*plan, saying="has begun")
+
+
+@pytest.mark.full
+def test_recover_keeps_the_writes_between_two_periods(site):
+    """Without authentication or a second person."""
+    old, repository = site.cluster(), site.path("repository")
+    signer = old.json("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")["signer"]
+    wait_archived(site.ctl, old)
+    client, excluded = old.client(), []
+    for key in (b"a", b"b"):
+        client.put(key, b"honest", 30)
+        start = now()
+        client.put(key, b"forged", 30)
+        excluded += ["--exclude", f"{start}..{now()}"]
+
+    def planned(cluster, directory, *words):
+        plan = cluster.json("recover", "plan", directory, "--repository", repository, *site.identity, "--signer", signer, *words)
+        return ["recover", "run", directory, *site.identity, "--plan", plan["planSha256"]]
+
+    with check("a revert replays them, also when it is repeated"):
+        run = planned(old, directory := site.path("revert"), *excluded)
+        old.refuses(*run[:-1], "0" * 64, saying="not its hash")
+        for _ in range(2):
+            assert "approver" not in old.json(*run)
+            assert [kv["value"] for kv in client.all()] == [b"honest"] * 2
+            forget_steps(directory, 0)
+    with check("a restore is refused if the old cluster has gone on writing"):
+        new = site.cluster()
+        restore = [new, site.path("restore"), "--new-repository", site.path("repository")]
+        run = planned(*restore)
+        client.put(b"c", b"honest", 30)
+        wait_archived(site.ctl, old)
+        new.refuses(*run, saying="would be lost")
+    with check("a cluster that was only lost comes back whole"):
+        old.kill()
+        new.ok(*planned(*restore))
+        assert [kv["value"] for kv in new.client().all()] == [b"honest"] * 3
 
 
 @pytest.mark.full

@@ -15,19 +15,21 @@ package enum KeyText {
     /// The trimmed lines, numbered from 1, without blank lines and `#` comments. Accepts UTF-8 and UTF-16, a byte
     /// order mark, and any line end.
     static func lines(_ file: Bytes) -> [(number: Int, text: String)] {
-        let text: String
-        if file.count >= 2, file[0] >= 0xFE || file[0] == 0 || file[1] == 0 {
-            let high = file[0] == 0xFE || file[0] == 0 ? 0 : 1
-            let units = stride(from: 0, to: file.count - 1, by: 2).map {
-                UInt16(file[$0 + high]) << 8 | UInt16(file[$0 + 1 - high])
-            }
-            text = String(decoding: units, as: UTF16.self)
-        } else {
-            text = String(decoding: file, as: UTF8.self)
-        }
-        return text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        decoded(file).split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
             .enumerated().map { ($0.offset + 1, trimmed(String($0.element))) }
             .filter { !$0.text.isEmpty && !$0.text.hasPrefix("#") }
+    }
+
+    /// From UTF-8 or UTF-16. A byte order mark stays.
+    package static func decoded(_ file: Bytes) -> String {
+        guard file.count >= 2, file[0] >= 0xFE || file[0] == 0 || file[1] == 0 else {
+            return String(decoding: file, as: UTF8.self)
+        }
+        let high = file[0] == 0xFE || file[0] == 0 ? 0 : 1
+        let units = stride(from: 0, to: file.count - 1, by: 2).map {
+            UInt16(file[$0 + high]) << 8 | UInt16(file[$0 + 1 - high])
+        }
+        return String(decoding: units, as: UTF16.self)
     }
 
     /// Without surrounding white space, quotes and invisible marks.

@@ -42,7 +42,7 @@ package enum PrivateFile {
         }
     }
 
-    static func replace(_ path: String, _ bytes: [UInt8]) throws(OperatorError) {
+    package static func replace(_ path: String, _ bytes: [UInt8]) throws(OperatorError) {
         let temporary = try stage(bytes, for: path)
         defer { unlink(temporary) }
         guard rename(temporary, path) == 0 else { throw .system("write", path) }

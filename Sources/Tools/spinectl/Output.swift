@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Primitives
+import Synchronization
 
 /// What a verb prints: a table for people or JSON for programs. The one place where the two part.
 enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
@@ -19,9 +20,9 @@ struct OutputOptions: ParsableArguments {
     func print(columns: [String], rows: [[String]], json: some Encodable, inSnakeCase: Bool = false)
         throws
     {
-        Swift.print(
-            try text(columns: columns, rows: rows, json: json, inSnakeCase: inSnakeCase),
-            terminator: "")
+        let text = try text(columns: columns, rows: rows, json: json, inSnakeCase: inSnakeCase)
+        guard let capture = Subcommand.capture else { return Swift.print(text, terminator: "") }
+        capture.text.withLock { $0 += text }
     }
 
     /// Prints a table of one row, without headings.
@@ -43,7 +44,7 @@ struct OutputOptions: ParsableArguments {
         }
     }
 
-    private static func table(_ columns: [String], _ rows: [[String]]) -> String {
+    static func table(_ columns: [String], _ rows: [[String]]) -> String {
         let all = (columns.isEmpty ? [] : [columns]) + rows
         // A line of one cell is a sentence, not a column.
         let cells = all.filter { $0.count > 1 }

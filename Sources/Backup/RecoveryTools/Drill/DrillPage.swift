@@ -22,15 +22,27 @@ package struct DrillPage {
         self.signer = signer
     }
 
+    static func head(title: String) -> String {
+        """
+        <!doctype html>
+        <html lang=en>
+        <meta charset=utf-8>
+        <meta name=viewport content="width=device-width,initial-scale=1">
+        <meta http-equiv=Content-Security-Policy content="default-src 'none'; style-src 'unsafe-inline'">
+        <title>\(title)</title>
+        <style>\(Self.style)</style>
+        """
+    }
+
     package var html: String {
         let verdict =
             report.passed ? "<span class=pass>passed</span>" : "<span class=fail>failed</span>"
         let checks = report.checks.map {
-            "<tr><th scope=row>\(escaped($0.name))<td><b class=\($0.status)>\($0.status)</b><td>\(escaped($0.detail))"
+            "<tr><th scope=row>\(htmlEscaped($0.name))<td><b class=\($0.status)>\($0.status)</b><td>\(htmlEscaped($0.detail))"
                 + "<td><a href=\"#principle-\($0.principle)\">\($0.principle)</a>"
         }
         let keyspaces = report.keyspaces.map {
-            "<tr><th scope=row>\(escaped($0.name))<td>\($0.revision)<td>\($0.records)<td>\($0.versions)<td><code>\($0.digest)</code>"
+            "<tr><th scope=row>\(htmlEscaped($0.name))<td>\($0.revision)<td>\($0.records)<td>\($0.versions)<td><code>\($0.digest)</code>"
         }
         let facts: [(String, [String])] = [
             ("Repository", [report.repository]),
@@ -48,22 +60,16 @@ package struct DrillPage {
         ]
         let factRows = facts.filter { !$1.isEmpty }.map { name, values in
             "<tr><th scope=row>\(name)<td>"
-                + values.map { "<code>\(escaped($0))</code>" }.joined(separator: "<br>")
+                + values.map { "<code>\(htmlEscaped($0))</code>" }.joined(separator: "<br>")
         }
         let first = report.firstService.map {
-            "<p>Time to first service<b>\(spoken($0.achievedSeconds))</b>Keyspace \(escaped($0.keyspace))</p>"
+            "<p>Time to first service<b>\(spoken($0.achievedSeconds))</b>Keyspace \(htmlEscaped($0.keyspace))</p>"
         }
         let principles = DrillReport.principles.enumerated().map {
             "<li id=principle-\($0 + 1)>\($1)"
         }
         return """
-            <!doctype html>
-            <html lang=en>
-            <meta charset=utf-8>
-            <meta name=viewport content="width=device-width,initial-scale=1">
-            <meta http-equiv=Content-Security-Policy content="default-src 'none'; style-src 'unsafe-inline'">
-            <title>Recovery drill of \(report.started.wholeSeconds)</title>
-            <style>\(Self.style)</style>
+            \(Self.head(title: "Recovery drill of \(report.started.wholeSeconds)"))
             <h1>Recovery drill \(verdict)</h1>
             <p class=note>Started \(report.started.wholeSeconds). \
             \(report.restoredTo.map { "The target was the state at \($0)." } ?? "Nothing was restored.")</p>
@@ -156,17 +162,17 @@ package struct DrillPage {
         ]
         let summary =
             report.lastClean.map { "The last clean moment is \($0)." }
-            ?? report.checks.first { $0.name == "Timeline" }.map { escaped($0.detail) } ?? ""
+            ?? report.checks.first { $0.name == "Timeline" }.map { htmlEscaped($0.detail) } ?? ""
         return
             "<svg viewBox=\"0 0 970 360\" role=img aria-label=\"Changes per interval. \(summary)\">\(shapes.joined(separator: "\n"))</svg>"
             + "<p class=note>Changes per \(spoken(Double(seconds))). \(summary)</p>"
     }
+}
 
-    private func escaped(_ text: String) -> String {
-        text.unicodeScalars.map {
-            "&<>\"'".unicodeScalars.contains($0) ? "&#\($0.value);" : String($0)
-        }.joined()
-    }
+func htmlEscaped(_ text: String) -> String {
+    text.unicodeScalars.map {
+        "&<>\"'".unicodeScalars.contains($0) ? "&#\($0.value);" : String($0)
+    }.joined()
 }
 
 /// `4.2 s`, `12 min`, `3.5 h`.

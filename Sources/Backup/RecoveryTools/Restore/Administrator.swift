@@ -38,7 +38,7 @@ package struct Administrator {
         return policy
     }
 
-    static let missing = BackupProblem(
+    package static let missing = BackupProblem(
         .refused,
         "the backup is of a cluster with authentication, and its credentials are not restored: give "
             + "--admin-password-file FILE with a new password for root; nothing was done")

@@ -1,5 +1,6 @@
 import AccessModel
 import ArgumentParser
+import BackupRepository
 import Cryptography
 import Foundation
 import Primitives
@@ -18,6 +19,17 @@ struct ApprovalCommand: AsyncParsableCommand {
             Enrol.self, Remove.self, Enable.self, Disable.self, Status.self, Show.self, Sign.self,
             Submit.self,
         ])
+
+    /// Shows the text, and at a terminal asks first.
+    static func sign(
+        _ request: ApprovalRequest, shownAs text: String, with key: SigningKey, validSeconds: Int64
+    ) throws -> String {
+        let asks = isatty(STDIN_FILENO) == 1
+        FileHandle.standardError.write(Data((text + (asks ? "Approve? [y/N] " : "")).utf8))
+        guard !asks || ["y", "yes"].contains(readLine()?.lowercased()) else { throw ExitCode(1) }
+        let expiry = UTCTime.now.adding(seconds: validSeconds)
+        return Base64.url.encode(try Approval(of: request, until: expiry, signedWith: key).encoded)
+    }
 
     struct Enrol: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -186,19 +198,10 @@ struct ApprovalCommand: AsyncParsableCommand {
                 let key = try readFile(signingKey, for: "--signing-key") {
                     try SigningKey.parse(file: $0)
                 }
-                let asks = isatty(STDIN_FILENO) == 1
-                FileHandle.standardError.write(
-                    Data((try request.text() + (asks ? "Approve? [y/N] " : "")).utf8))
-                guard !asks || ["y", "yes"].contains(readLine()?.lowercased()) else {
-                    throw ExitCode(1)
-                }
-                let now = UTCTime(microseconds: UInt64(Date().timeIntervalSince1970 * 1e6))
-                var approval = Approval(
-                    requestDigest: try Crypto.sha256(try request.decoded().encoded),
-                    expiry: now.adding(seconds: validFor?.seconds ?? 900),
-                    nonce: try Crypto.randomBytes(Approval.nonceBytes), signer: "\(key.signer)")
-                approval.signature = try key.signature(of: approval.signedBytes)
-                print(Base64.url.encode(approval.encoded))
+                print(
+                    try ApprovalCommand.sign(
+                        try request.decoded(), shownAs: try request.text(), with: key,
+                        validSeconds: validFor?.seconds ?? 900))
             }
         }
     }

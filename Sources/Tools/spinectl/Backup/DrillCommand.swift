@@ -148,7 +148,8 @@ struct DrillRunCommand: AsyncParsableCommand {
 
 struct DrillVerifyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "verify", abstract: "Verify a report's signature and its HTML page.",
+        commandName: "verify",
+        abstract: "Verify the signature and the HTML page of a drill's or a recovery's report.",
         discussion:
             "The exit code says whether the report is authentic, not whether its drill passed.",
         examples: ["spinectl drill verify report --signer report-signer.pem"])
@@ -166,6 +167,20 @@ struct DrillVerifyCommand: AsyncParsableCommand {
         var passed: Bool
     }
 
+    private static func read(_ file: Bytes, named path: String) throws -> (
+        (verdict: String, passed: Bool, pageSha256: String), Signer
+    ) {
+        let document = try SignedDocument(verifying: file, named: path)
+        if let recovery = try? RecoveryReport(decoding: document.content, named: path) {
+            let verdict = "the recovery of \(recovery.started.wholeSeconds) finished"
+            return ((verdict, true, recovery.pageSha256), document.signer)
+        }
+        let (drill, signer) = try DrillReport.read(file, named: path)
+        let verdict =
+            "the drill of \(drill.started.wholeSeconds) \(drill.passed ? "passed" : "FAILED")"
+        return ((verdict, drill.passed, drill.pageSha256), signer)
+    }
+
     func run() async throws {
         try await reportingFailures {
             let given = URL(
@@ -174,7 +189,7 @@ struct DrillVerifyCommand: AsyncParsableCommand {
             let stem = given.deletingPathExtension().path
             let path = given.pathExtension == "html" ? "\(stem).json" : given.path
             let (read, signedBy) = try readFile(path, for: "REPORT", limit: 16 << 20) {
-                try DrillReport.read($0, named: path)
+                try Self.read($0, named: path)
             }
             let trusted = try signer.signers()
             guard trusted.isEmpty || trusted.contains(signedBy) else {
@@ -201,7 +216,7 @@ struct DrillVerifyCommand: AsyncParsableCommand {
                 columns: [],
                 rows: [
                     [
-                        "the drill of \(read.started.wholeSeconds) \(read.passed ? "passed" : "FAILED")"
+                        read.verdict
                     ],
                     [
                         "signed by \(signedBy); "

@@ -1,0 +1,59 @@
+import AccessModel
+import BackupRepository
+import Cryptography
+import Primitives
+
+extension Approval {
+    package init(of request: ApprovalRequest, until expiry: UTCTime, signedWith key: SigningKey)
+        throws
+    {
+        self.init(
+            requestDigest: try Crypto.sha256(request.encoded), expiry: expiry,
+            nonce: try Crypto.randomBytes(Self.nonceBytes), signer: "\(key.signer)")
+        signature = try key.signature(of: signedBytes)
+    }
+}
+
+extension RecoveryPlan {
+    /// No RPC has this operation's name, so a cluster accepts the approval for nothing.
+    package func approvalRequest() throws -> ApprovalRequest {
+        let hash = try hash()
+        return ApprovalRequest(
+            cluster: UInt64(cluster, radix: 16) ?? 0, actor: "", operation: "spinectl recover",
+            keyspace: "",
+            summary: "\(method) by plan \(hash)", contentDigest: Hex.decode(hash) ?? [])
+    }
+
+    /// - Parameter start: of the first run, so that a recovery can outlast its approval.
+    /// - Returns: the approver.
+    package func check(approval file: Bytes, by approvers: [Signer], start: UTCTime) throws
+        -> Signer
+    {
+        let text = KeyText.decoded(file).filter { $0.isASCII && !$0.isWhitespace }
+        guard
+            let approval = Base64.url.decode(leniently: text).flatMap({
+                try? Approval(decoding: $0)
+            }),
+            let signer = Signer(parsing: approval.signer),
+            signer.signed(approval.signedBytes, with: approval.signature)
+        else {
+            throw BackupProblem(
+                .altered, "the approval is incomplete or damaged; have the plan approved again")
+        }
+        guard approvers.contains(signer) else {
+            throw BackupProblem(
+                .unknownSigner, "the approval is signed by \(signer), which is not an --approver")
+        }
+        guard approval.requestDigest == (try Crypto.sha256(try approvalRequest().encoded)) else {
+            throw BackupProblem(
+                .altered, "the plan has changed since it was approved; nothing was done")
+        }
+        guard start <= approval.expiry else {
+            throw BackupProblem(
+                .refused,
+                "the approval expired at \(approval.expiry.wholeSeconds); have the plan approved again"
+            )
+        }
+        return signer
+    }
+}

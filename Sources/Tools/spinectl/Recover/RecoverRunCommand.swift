@@ -1,0 +1,138 @@
+import ArgumentParser
+import BackupRepository
+import Cryptography
+import Primitives
+import RecoveryTools
+
+struct RecoverRunCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "run",
+        abstract: "Run a plan: restore or revert, replay, verify, start backups and sign a report.",
+        discussion:
+            "It asks no questions. Run the same command again to continue after an interruption.",
+        examples: [
+            #"""
+            spinectl recover run incident --endpoints new:2379 \
+            --identity identity.txt --approver approver.pub \
+            --signing-key report-key.pem --admin-password-file root.password
+            """#
+        ])
+
+    @OptionGroup var directory: RecoveryDirectory
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    @Option(
+        help: ArgumentHelp(
+            "A file of age identities, from age-keygen. Repeatable.", valueName: "file"))
+    var identity: [String] = []
+
+    @Option(
+        help: ArgumentHelp(
+            "A public key that may have approved the plan (ed25519:…), or a file of them. Repeatable.",
+            valueName: "key"))
+    var approver: [String] = []
+
+    @Option(
+        help: ArgumentHelp(
+            "Run without a second person, if the plan has this hash. The report says so.",
+            valueName: "hash"))
+    var plan: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "The Ed25519 key in PEM that signs the report. (default: a one-time key)",
+            valueName: "file"))
+    var signingKey: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "For a restore: turn authentication on, with this new password for root.",
+            valueName: "file"))
+    var adminPasswordFile: String?
+
+    @Option(
+        help: ArgumentHelp("Where temporary files go. (default: $TMPDIR or /tmp)", valueName: "dir")
+    )
+    var scratchDir: String?
+
+    func validate() throws {
+        try connection.validateForRecovery()
+        guard approver.isEmpty != (plan == nil) else {
+            throw ValidationError(
+                "give either --approver KEY, or --plan HASH to run without a second person")
+        }
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let key =
+                try signingKey.map {
+                    try readFile($0, for: "--signing-key") { try SigningKey.parse(file: $0) }
+                } ?? SigningKey.generate()
+            guard directory.has(.plan) else {
+                throw refusal(
+                    "\(directory.path) has no plan; make one with `spinectl recover plan`")
+            }
+            try await directory.exclusively { try await carryOut(signingWith: key) }
+        }
+    }
+
+    @inline(never) private func carryOut(signingWith key: SigningKey) async throws {
+        let plan = try directory.plan()
+        var report = try directory.progress(of: plan) ?? RecoveryReport(plan)
+        report.approver = try authorise(report, reporter: key.signer)?.description
+        let verbs = RecoveryVerbs(
+            plan: plan, directory: directory, connection: connection, identity: identity,
+            scratchDir: scratchDir)
+        var recovery = try RecoveryRun(report, verbs, adminPasswordFile: adminPasswordFile)
+        try await recovery.finish()
+        if !directory.has(.report) { try await sign(recovery.report, with: key) }
+        let signed = try SignedDocument(
+            verifying: try directory.read(.report), named: directory[.report])
+        report = try RecoveryReport(decoding: signed.content, named: directory[.report])
+        try output.print(
+            columns: [],
+            rows: RecoverCommand.rows(
+                report.facts + [("Report", ["\(directory[.page]), signed by \(signed.signer)"])])
+                + [["recovered"]],
+            json: report)
+    }
+
+    /// - Returns: the second person, if there is one.
+    private func authorise(_ report: RecoveryReport, reporter: Signer) throws -> Signer? {
+        if let plan {
+            guard plan.lowercased().filter({ !$0.isWhitespace }) == report.planSha256 else {
+                throw refusal(
+                    "the plan has changed, or --plan is not its hash; read it with `spinectl recover show`; nothing was done"
+                )
+            }
+            return nil
+        }
+        guard directory.has(.approval) else {
+            throw refusal(
+                "the plan is not approved; a second person runs `spinectl recover approve \(directory.path)`"
+            )
+        }
+        let signer = try report.plan.check(
+            approval: try directory.read(.approval),
+            by: try SignerOptions.parse(keys: approver, of: "--approver"), start: report.started)
+        guard signer != reporter else {
+            throw refusal(
+                "--signing-key is the approver's key; nobody can approve their own recovery")
+        }
+        return signer
+    }
+
+    private func sign(_ finished: RecoveryReport, with key: SigningKey) async throws {
+        var report = finished
+        let page = Bytes(report.html(signedBy: key.signer).utf8)
+        report.pageSha256 = try DrillReport.sha256(ofPage: page)
+        try directory.write(page, to: .page)
+        try directory.write(
+            try await SignedDocument(signing: report, with: key.signing).bytes, to: .report)
+        if signingKey == nil {
+            complain("warning: the report is signed with a one-time key; note the signer")
+        }
+    }
+}

@@ -1,0 +1,155 @@
+import AccessModel
+import BackupRepository
+import Primitives
+import RecordModel
+import RecoveryTools
+import SpineClient
+import StoreAPI
+import WireProtocol
+
+/// The checks of the cluster that a recovery changes. They only read.
+struct RecoveryTarget {
+    /// An alarm can be left from before backups were enabled or released.
+    private static let alarmPatience: Duration = .seconds(30)
+
+    let connection: ConnectionOptions
+
+    func ask<Value>(_ body: (SpineClient) async throws -> Value) async throws -> Value {
+        try await connection.run(keyspace: "default", body)
+    }
+
+    /// In hexadecimal.
+    func id() async throws -> String {
+        try await ask { client in
+            let statuses = await client.status().map(\.status)
+            let ids = Set(statuses.compactMap { try? $0.get().clusterID })
+            guard ids.count <= 1 else {
+                throw BackupProblem(
+                    .refused, "the endpoints belong to \(ids.count) different clusters")
+            }
+            return hexadecimal(try ids.first ?? statuses[0].get().clusterID)
+        }
+    }
+
+    func isSecured() async throws -> Bool {
+        try await ask { try await $0.isAuthenticationEnabled() == true }
+    }
+
+    func backups() async throws -> Spine_V1_BackupStatus {
+        try await ask { try await $0.changeBackups(MethodPath.Backup.status) }
+    }
+
+    /// A new cluster stores its level and settings moments after its first election.
+    private func require(_ condition: (SpineClient) async throws -> Bool, or reason: String)
+        async throws
+    {
+        let deadline = ContinuousClock.now + .seconds(connection.timeout)
+        try await ask { client in
+            while try await !condition(client) {
+                guard .now < deadline else { throw BackupProblem(.refused, reason) }
+                try await Task.sleep(for: .milliseconds(100))
+            }
+        }
+    }
+
+    func requireLevel() async throws {
+        try await require(
+            { try await $0.upgradeStatus().level >= 4 },
+            or:
+                "holds and replay need cluster level 4 (see `spinectl upgrade status`); below it, use `snapshot restore` or `backup revert`"
+        )
+    }
+
+    func requireRights(toReplay keyspaces: [String]) async throws {
+        guard let encoded = try await ask({ try await $0.ownPolicy() }) else { return }
+        let policy = try Policy(decoding: encoded)
+        guard let (name, user) = policy.users.first else { return }
+        let privileges = Privileges(roles: user.roles, in: policy)
+        var lacking = privileges.duties.contains(.recover) ? [] : ["the role recovery"]
+        for keyspace in keyspaces.compactMap({ KeyspaceID(name: $0) })
+        where !privileges.readable(in: keyspace).covers(.everything)
+            || !privileges.writable(in: keyspace).covers(.everything)
+        {
+            lacking.append("read and write permission on all of keyspace \(keyspace)")
+        }
+        guard lacking.isEmpty else {
+            throw BackupProblem(
+                .refused,
+                "permission denied: user \(escaped(name)) needs \(lacking.joined(separator: ", and ")); nothing was done"
+            )
+        }
+    }
+
+    /// An early refusal. The restore itself checks every keyspace.
+    func requireEmpty() async throws {
+        for keyspace in [KeyspaceID.default, .fhir] {
+            try await connection.run(keyspace: keyspace.name) { client in
+                let revision =
+                    await client.status().compactMap { try? $0.status.get().revision }.max() ?? 0
+                guard try await client.restoreState(keyspace: keyspace.name).phase == "none",
+                    revision <= Revision.initial.rawValue
+                else {
+                    throw BackupProblem(
+                        .refused,
+                        "the cluster is neither the source of these backups nor empty (keyspace \(keyspace)); check --endpoints"
+                    )
+                }
+            }
+        }
+    }
+
+    func requireEncryption() async throws {
+        let name = ClusterSettings.Name.encryption.rawValue
+        try await require(
+            { client in
+                try await client.clusterSettings().settings.contains {
+                    $0.name == name && $0.value == "on" && $0.disagreements.isEmpty
+                }
+            },
+            or:
+                "the backups are of an encrypted cluster, and this one would store the records in clear; start its members with an encryption key, or make the plan with --allow-unencrypted"
+        )
+    }
+
+    func requireRestored(at revisions: [String: UInt64]) async throws {
+        try await ask { client in
+            // A created keyspace may have been split or deleted since.
+            for keyspace in [KeyspaceID.default, .fhir] {
+                guard let revision = revisions[keyspace.name],
+                    try await client.restoreState(keyspace: keyspace.name).resumedRevision
+                        != revision
+                else { continue }
+                throw BackupProblem(
+                    .refused,
+                    "this is another cluster with the same ID: keyspace \(keyspace) does not hold this recovery's restore; make a plan in a new directory"
+                )
+            }
+        }
+    }
+
+    /// Waits until the repository has a recovery point and every write so far.
+    ///
+    /// - Returns: the reason if it will not get them.
+    func awaitArchive() async throws -> String? {
+        try await ask { client in
+            var status = try await client.changeBackups(MethodPath.Backup.status)
+            // Members other than the archiver know its progress only to within a second.
+            let goal = status.nowUs + 1_000_000
+            var (healthy, noted) = (ContinuousClock.now, ContinuousClock.now)
+            while status.hasSettings, !status.paused {
+                if status.lastPointUs > 0, status.archivedThroughUs >= goal { return nil }
+                if status.alarm.isEmpty { healthy = .now }
+                guard .now - healthy < Self.alarmPatience else { return escaped(status.alarm) }
+                if .now - noted > .seconds(10) {
+                    noted = .now
+                    complain(
+                        "waiting for \(status.lastPointUs > 0 ? "the archive" : "the first recovery point") in \(escaped(status.settings.repository))"
+                    )
+                }
+                try await Task.sleep(for: .milliseconds(250))
+                status = try await client.changeBackups(MethodPath.Backup.status)
+            }
+            return status.paused ? "backups are paused" : "backups are disabled"
+        }
+    }
+}

@@ -1,0 +1,122 @@
+import AccessModel
+import BackupRepository
+import Cryptography
+import Foundation
+import Primitives
+import RecordModel
+import Testing
+
+@testable import RecoveryTools
+
+@Suite struct RecoveryPlanTests {
+    private func at(_ microseconds: UInt64) -> UTCTime { UTCTime(microseconds: microseconds) }
+
+    private func rule(_ actor: String?, _ from: UInt64? = nil, _ to: UInt64? = nil)
+        -> Exclusions.Rule
+    {
+        .init(actor: actor, from: from.map(at), to: to.map(at))
+    }
+
+    /// The archive ends at 900. With `authors`, it has an outlier from 500 to 600.
+    private func incident(
+        by authors: [String]? = ["thief", "clinic"], kind: Outlier.Kind = .massDeletion,
+        time: UInt64? = nil,
+        given: [Exclusions.Rule] = [], trusted: UInt64 = 900
+    ) throws -> Incident {
+        var evidence = Incident.Evidence(outliers: [], lastClean: at(900))
+        if let authors {
+            let outlier = Outlier(
+                keyspace: .fhir, group: "Patient", kind: kind, interval: 0, count: 10,
+                onset: at(500), actors: authors)
+            evidence = Incident.Evidence(outliers: [(outlier, at(600))], lastClean: at(499))
+        }
+        return try Incident(
+            evidence, time: time.map(at), given: Exclusions(given), trustedEnd: at(trusted))
+    }
+
+    private func plan(_ given: [Exclusions.Rule] = []) throws -> RecoveryPlan {
+        RecoveryPlan(
+            .revert, of: try incident(given: given), until: at(900), cluster: "ab",
+            repository: "/backups", trust: Trust())
+    }
+
+    @Test func theCleanMomentPrecedesEveryExclusionAndTheBreakIn() throws {
+        let cases: [(Incident, UInt64, [Exclusions.Rule])] = [
+            (try incident(), 499, [rule("thief", 500)]),
+            (try incident(trusted: 300), 300, [rule("thief", 301)]),
+            (try incident(time: 200), 200, [rule("thief", 201)]),
+            (try incident(by: [], trusted: 300), 300, [rule(nil, 500, 600)]),
+            (try incident(by: [], kind: .keyspaceDeletion), 499, []),
+            (try incident(by: nil), 900, []),
+            (try incident(by: nil, given: [rule("gp", 100, 150)]), 99, [rule("gp", 100, 150)]),
+            (
+                try incident(given: [rule("thief"), rule("gp", 100)]), 99,
+                [rule("thief", 100), rule("gp", 100)]
+            ),
+        ]
+        for (found, clean, rules) in cases {
+            #expect(found.clean == at(clean))
+            #expect(found.exclusions.rules.map(\.argument) == rules.map(\.argument))
+            #expect(!found.warnings.contains { $0.hasPrefix("not excluded") })
+        }
+    }
+
+    @Test func damageThatWouldStayIsRefusedOrNamed() throws {
+        #expect(
+            try incident(given: [rule("theif")]).warnings.first?.hasPrefix("not excluded") == true)
+        #expect(throws: BackupProblem.self) { try incident(by: nil, given: [rule("thief")]) }
+        #expect(throws: BackupProblem.self) { try incident(time: 200, given: [rule("thief", 200)]) }
+    }
+
+    @Test func aRevertOfSeveralPeriodsReplaysTheWritesBetweenThem() throws {
+        #expect(try !plan([rule("a", 100), rule("b", 100)]).steps.contains(.replay))
+        let several = try plan([rule("a", 100, 200), rule(nil, 300, 1_000)])
+        #expect(several.steps.contains(.replay))
+        #expect(several.reverted.from == at(100))
+        #expect(several.reverted.to == at(900))
+        #expect(several.reverted.actors.isEmpty)
+    }
+
+    @Test func anApprovalCoversOnePlanByOneKeyUntilItExpires() throws {
+        let (key, other, original) = (
+            try SigningKey.generate(), try SigningKey.generate(), try plan()
+        )
+        var approval = try Approval(
+            of: try original.approvalRequest(), until: at(50), signedWith: key)
+        func approver(_ plan: RecoveryPlan, _ key: SigningKey, start: UInt64 = 50) -> Signer? {
+            let file = "\u{FEFF}\(Base64.url.encode(approval.encoded))\r\n"
+            return try? plan.check(approval: Bytes(file.utf8), by: [key.signer], start: at(start))
+        }
+        #expect(approver(original, key) == key.signer)
+        #expect(approver(original, other) == nil)
+        #expect(approver(original, key, start: 51) == nil)
+        var changed = original
+        changed.recipients = ["age1intruder"]
+        #expect(approver(changed, key) == nil)
+        approval.expiry = at(99)
+        #expect(approver(original, key) == nil)
+    }
+
+    @Test func theHashFollowsTheContentsAndNotTheEncoding() throws {
+        let original = try plan([rule("zoë@example.org", 100)])
+        let (file, hash) = (Bytes(try JSONEncoder().encode(original)), try original.hash())
+        let saved = "\u{FEFF}\(String(decoding: file, as: UTF8.self))\r\n"
+        let wide: Bytes = saved.utf16.flatMap { [UInt8(truncatingIfNeeded: $0), UInt8($0 >> 8)] }
+        for copy in [Bytes(saved.utf8), wide] {
+            #expect(try RecoveryPlan(parsing: copy, named: "plan").hash() == hash)
+        }
+        var generator = SeededGenerator(seed: 57)
+        for _ in 0..<300 {
+            var damaged = file
+            damaged[Int.random(in: file.indices, using: &generator)] ^= 1
+            guard let read = try? RecoveryPlan(parsing: damaged, named: "plan") else { continue }
+            #expect(try read.hash() != hash)
+        }
+    }
+
+    @Test func thePageEscapesAnIntrudersName() throws {
+        let page = try RecoveryReport(try plan([rule("<script>", 100)])).html(
+            signedBy: try SigningKey.generate().signer)
+        #expect(page.contains("&#60;script") && !page.contains("<script"))
+    }
+}
