@@ -60,6 +60,8 @@ import Testing
                 200 GET Patient/c1/$everything
                 200 \(Self.merge("b", "hub"))
                 422 \(Self.merge("c", "hub"))
+                422 PATCH Patient/c [{'op':'add','path':'/link','value':[{'type':'replaced-by','other':{'reference':'Patient/hub'}}]}]
+
                 """)
         }
     }

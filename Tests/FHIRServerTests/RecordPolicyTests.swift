@@ -105,6 +105,79 @@ import Testing
         }
     }
 
+    @Test(arguments: [nil, 4]) func aSearchByPatientSaysThatResourcesAreWithheld(partitions: Int?)
+        async throws
+    {
+        try await withPeople(partitions) { admin, _ async throws in
+            func isNoticed(_ query: String, _ scopes: String = "user/*.rs") async throws -> Bool {
+                let reply = try await admin.with(scopes).get(query)
+                let hasEntry = reply.entries.contains { $0["search"]?["mode"] == "outcome" }
+                #expect(reply.status == 200, "\(query)")
+                #expect(
+                    hasEntry
+                        == (reply.headers[.init("Warning")!]?.contains("patient has resources")
+                            == true),
+                    "\(query)")
+                return hasEntry
+            }
+            // A wrong guess at the content gets the notice too.
+            for query in [
+                "Observation?patient=u", "Observation?subject=Patient/u&code=guess",
+                "Patient/u/Observation", "Patient/u/$everything",
+                "Observation?patient.identifier=\(Self.open)",
+                "Observation/$lastn?patient=u&code=guess",
+            ] {
+                #expect(try await isNoticed(query), "\(query)")
+                #expect(try await !isNoticed(query, "user/*.rs spine/restricted"), "\(query)")
+            }
+            for query in [
+                "Observation?patient=r", "Condition?patient=u", "Patient?address=Aber",
+                "Observation?patient.address=York",
+                "Patient/u/$everything?_type=Condition,Practitioner",
+            ] {
+                #expect(try await !isNoticed(query), "\(query)")
+            }
+            #expect(try await !isNoticed("Patient/u/$everything", "user/Patient.rs"))
+        }
+    }
+
+    @Test(arguments: [nil, 4]) func anUpdateOrDeletionDoesNotSilentlyUndoAMerge(partitions: Int?)
+        async throws
+    {
+        try await withPeople(partitions) { admin, _ in
+            func link(_ id: String) -> String {
+                "'link':[{'type':'replaced-by','other':{'reference':'Patient/\(id)'}}]"
+            }
+            try await admin.store(
+                "Patient/a \(link("r"))\nPatient/b \(link("u"))\nPatient/c \(link("u"))")
+            try await admin.expect(
+                """
+                422 DELETE Patient/r
+                422 DELETE Patient/a
+                422 PUT Patient/b {'resourceType':'Patient','id':'b'}
+                422 PATCH Patient/b [{'op':'add','path':'/deceasedBoolean','value':true}]
+                422 PATCH Patient/u [{'op':'add','path':'/meta','value':{'security':[{'code':'r'}]}}]
+
+                422 PUT Patient/a {'resourceType':'Patient','id':'a','meta':{'versionId':'1'}}
+                422 PATCH Patient/a [{'op':'remove','path':'/link'}]
+                422 PUT Patient/a {'resourceType':'Patient','id':'a',\(link("u"))}
+                200 PUT Patient/a {'resourceType':'Patient','id':'a','gender':'male',\(link("r"))}
+                200 POST Patient/$unmerge?source-patient=Patient/a&target-patient=Patient/r
+                """)
+            for (line, separates) in [
+                ("PATCH Patient/b [{'op':'remove','path':'/link'}]", true),
+                ("DELETE Patient/c", true), ("DELETE Patient/a", false),
+            ] {
+                let reply = try await admin.run(line)
+                #expect(reply.status / 100 == 2, "\(line)")
+                #expect(
+                    (reply.headers[.init("Warning")!]?.contains("now separate") == true)
+                        == separates,
+                    "\(line)")
+            }
+        }
+    }
+
     @Test func aVeryRestrictedNameSortsLastOnEveryPage() async throws {
         let named = (10..<40).map { "Patient/\($0) 'name':[{'family':'N\($0)'}]" }
         let hidden = ["v", "w", "x"].map {
@@ -163,6 +236,18 @@ import Testing
                 #expect(try await own.ids(query) == "plain labelled", "\(query)")
             }
             #expect(try await admin.ids("Patient?link=r") == "")
+            #expect(try await admin.ids("Patient?_id=u&_has:Observation:patient:_id=plain") == "u")
+            #expect(
+                try await admin.get("Patient?_id=u&_revinclude=*").entries.contains {
+                    $0["resource"]?["id"] == "plain"
+                })
+            for (year, isAfter) in [(2020, true), (2030, false)] {
+                let record = try await admin.get(
+                    "Patient/u/$everything?_since=\(year)-01-01T00:00:00Z")
+                #expect(
+                    String(decoding: record.text, as: UTF8.self).contains("without _since")
+                        == isAfter)
+            }
             #expect(
                 try await admin.with("system/*.rs").get("Patient?address=York&_summary=count").body[
                     "total"] == 0)
@@ -173,7 +258,7 @@ import Testing
 
     @Test(arguments: [ServiceLayout.separate, .partitioned])
     func aServicesBaseAsksPDSAndFailsClosed(layout: ServiceLayout) async throws {
-        try await withServices(layout) { admin, _, bases in
+        try await withServices(layout) { admin, gatekeeper, bases in
             let (reader, copy) = (admin.with("system/*.rs"), bases.records + "Patient/copy")
             try await admin.expect(
                 "201 PUT \(copy) {'resourceType':'Patient','id':'copy',\(Self.person(Self.open, "York"))}"
@@ -184,10 +269,21 @@ import Testing
                 Patient/\(Self.open)
                 Patient/\(Self.former) \(Self.restricted),'link':[{'type':'replaced-by','other':{'identifier':{'value':'\(Self.open)'}}}]
                 """)
+            try await admin.store(
+                "Patient/\(Self.hidden) 'meta':{'security':[{'code':'REDACTED'}]}")
+            let summary = try await admin.with("spine/scr.reader system/*.rs").get(
+                "\(FHIRClient.origin)/summary-care-record/FHIR/R4/DocumentReference?patient=\(Self.nhs)%7C\(Self.hidden)"
+            )
+            #expect(
+                summary.headers[.init("Warning")!]?.contains("invalidated") == true,
+                "\(summary.body)")
             let shown = try await reader.get(copy)
             #expect(shown.status == 200 && shown.body["address"] == nil)
             bases.isPDSLost.withLock { $0 = true }
             try await reader.expect("503 GET \(copy)")
+            gatekeeper.state.withLock { $0.policy = .counting }
+            try await reader.expect("200 GET \(copy)")
+            #expect(admin.settings.database.metrics.unenforced[.unchecked]?.value == 1)
         }
     }
 }

@@ -45,7 +45,7 @@ def site(module_clusters, module_folder):
     for name in ("rsa", "other"):
         (module_folder / name).write_text(json.dumps({"keys": [jwk(name)]}))
     text = re.sub(r"jwks: .*", f"jwks: {module_folder / 'other'}", MANUAL)
-    text = re.sub(r"\{fhir: (.*)\}", rf"{{fhir: \1, {PARTITIONED}: \1, fhir-one: \1}}", text)
+    text = re.sub(r"\{fhir: (.*)\}", rf"{{fhir: \1, {PARTITIONED}: \1, fhir-one: \1, fhir-nrl: \1}}", text)
     (module_folder / "issuers.yaml").write_text("\ufeff" + text.replace("\n", "\r\n"))
     made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "rsa", "--fhir-trusted-proxies", HOST,
                                           "--fhir-issuers-file", module_folder / "issuers.yaml", "--nrl-base", "fhir-nrl"])
@@ -155,10 +155,15 @@ def test_a_patient_learns_who_saw_their_record(site):
         assert all(word in json.dumps(report("--patient", new, "--unredacted")) for word in (other, "theirs", "neighbour"))
     with check("it lists key-value reads, also of a resource that has been deleted"):
         assert [row["keys"] for row in found if "key-value" in row.get("note", "")] == [["Flag/mine"], ["Flag/unaudited"]], found
+    with check("an administrator's key-value read of a summary is an override"):
+        key = "DocumentReference/scr-9990000018"
+        site.users.client("root", keyspace="fhir").get(key.encode())
+        eventually("the override", lambda: report("--overrides", "--record", key))
     with check("NHS login's token gets it for the services' bases"):
         own = events("fhir", issued("nhs-login", nhs_number=new), f"patient={old}")
         assert {event["source"]["site"] for event in own} == {"fhir", "fhir-nrl"}
         assert not re.search(f"{other}|theirs|neighbour", json.dumps(own))
+        assert events("fhir-nrl", issued("nhs-login", nhs_number=new)), "a base without Patients asks PDS"
         by_operation = {event["subtype"][-1]["code"]: event for event in own}
         assert [by_operation[name]["action"] for name in ("FHIR/bundle", "KV/Range")] == ["D", "R"]
         seen = by_operation["FHIR/search-type"]

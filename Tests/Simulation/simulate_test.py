@@ -7,7 +7,6 @@ import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-
 import pytest
 from Harness import ROOT
 from Harness.checks import check

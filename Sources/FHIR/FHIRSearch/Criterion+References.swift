@@ -151,11 +151,17 @@ extension SearchView {
                         try resolve(value, among: [type], versioned: false).map(\.record.key))
                 }
             }
+            if type == "Patient", link.followsMerges {
+                let ids = try patientRecords.linked(
+                    to: Set(keys.compactMap { ResourceKey($0)?.id }))
+                keys = Set(ids.map { LocalReference(type: type, id: $0).key })
+            }
             return .keys(keys)
         }
         return Criterion(matches: { [self] subject in
             guard let target = try subject.key.flatMap({ try resource($0) }) else { return false }
-            return try hasMatch(source, [criterion(link, referenceTest(link, to: target)), inner])
+            return try hasMatch(
+                source, [criterion(link, referenceTest(link, toRecordsOf: target)), inner])
         })
     }
 
@@ -188,6 +194,21 @@ extension SearchView {
                 parser.local(LocalReference(type: "Patient", id: $0)),
                 try patientRecords.numberTest(parser, [$0]),
             ]
+        }
+    }
+
+    /// As `referenceTest(_:to:)`, and also to the records that are merged with a Patient.
+    func referenceTest(_ parameter: Parameter, toRecordsOf target: Resource) throws -> ValueTest {
+        try .any(
+            of: [referenceTest(parameter, to: target)]
+                + (target.key.type == "Patient" ? mergedTests(parameter, with: target.key.id) : []))
+    }
+
+    /// The resource's key, and for a Patient those of its merged records.
+    func mergedKeys(of resource: Resource) throws -> [Bytes] {
+        guard resource.key.type == "Patient" else { return [resource.record.key] }
+        return try patientRecords.linked(to: resource.key.id).sorted().map {
+            LocalReference(type: "Patient", id: $0).key
         }
     }
 

@@ -104,15 +104,10 @@ extension SearchView {
         let hits =
             try include.source.map { source in
                 let criteria = try links(include, of: source).map {
-                    criterion(
-                        $0,
-                        try .any(
-                            of: [referenceTest($0, to: resource)]
-                                + (resource.key.type == "Patient"
-                                    ? mergedTests($0, with: resource.key.id) : [])))
+                    criterion($0, try referenceTest($0, toRecordsOf: resource))
                 }
                 return try find(source, [.any(of: criteria)], limit: limit, workMax: .max).hits
-            } ?? referrers(of: resource.record.key, limit: limit)
+            } ?? mergedKeys(of: resource).flatMap { try referrers(of: $0, limit: limit) }
         guard hits.count < limit else { throw tooManyIncludes }
         return hits
     }

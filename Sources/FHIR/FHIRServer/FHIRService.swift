@@ -95,7 +95,9 @@ struct FHIRService: Sendable {
         } else if answer.findings.contains(where: \.isTolerated) {
             answer.warning = "Stored although it breaks a rule of R4; $validate names the rule"
         }
-        answer.warning = committed.warning ?? answer.warning
+        answer.warning =
+            committed.warnings[committed.resources[number].key] ?? committed.warning
+            ?? answer.warning
         switch request.prefer.returning {
         case .minimal: break
         case .operationOutcome:

@@ -66,7 +66,7 @@ extension SecuredStore {
             if let denial = privileges.denial(reading: ranges, in: keyspace) { throw denial }
             let watch = isWatch ? try controller.tenants.watch(by: principal) : nil
             let override = controller.countBypass(
-                needing: privileges.recordRight(reading: ranges, in: keyspace), by: principal)
+                reading: ranges, in: keyspace, by: principal)
             if snapshot.policy.auditedReads.contains(keyspace) || override != nil {
                 guard !controller.audit.isFull else { throw .auditUnavailable }
                 var entry = AuditEntry(
@@ -83,8 +83,9 @@ extension SecuredStore {
 
     package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {
         guard case .keys(let principal, let admission, _)? = try? authority(context) else { return }
-        let right = principal.privileges.recordRight(reading: [.everything], in: context.keyspace)
-        let override = controller.countBypass(needing: right, by: principal)
+        let override = controller.countBypass(
+            reading: [.everything], returning: keys().map(KeyRange.key), in: context.keyspace,
+            by: principal)
         guard admission.auditsReads(of: context.keyspace) || override != nil else { return }
         var entry = AuditEntry(
             .read, actor: principal.name, operation: admission.entry.name, context)

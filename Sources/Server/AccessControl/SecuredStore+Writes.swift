@@ -100,7 +100,7 @@ extension SecuredStore {
             }
             let override = controller.countBypass(needing: right, by: principal)
             let readOverride = controller.countBypass(
-                needing: principal.privileges.recordRight(reading: access.reads, in: keyspace),
+                reading: access.reads, in: keyspace,
                 by: principal)
             let isAudited: Bool =
                 override != nil

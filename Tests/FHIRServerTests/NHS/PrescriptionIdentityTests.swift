@@ -189,7 +189,7 @@ import Testing
 
     @Test(arguments: zip(ServiceLayout.allCases, ["R", "V", "R"]))
     func aRestrictedPatientCannotBeLocated(layout: ServiceLayout, code: String) async throws {
-        try await withEPS(layout) { eps, _ in
+        try await withEPS(layout) { eps, bases in
             let entitled = PrescriptionClient(admin: eps.admin, rights: "spine/restricted")
             try await eps.order(1)
             try await eps.register(patient, label(code))
@@ -205,6 +205,11 @@ import Testing
                 #expect(whole.says("Mill Lane") && whole.says("FA001"))
             }
             try await eps.send("notification", 1)
+            for type in ["Bundle", "Task"] {
+                #expect(try await eps.admin.get(bases.records + type).says("FA001"))
+                let found = try await eps.admin.with("user/*.rs").get(bases.records + type)
+                #expect(found.status == 200 && found.entries.isEmpty)
+            }
             let tracked = try await eps.track(1)
             #expect(tracked.says("MedicationDispense") && !tracked.says("ods-organization-code"))
             hidden += [

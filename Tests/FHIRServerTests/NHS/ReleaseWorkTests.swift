@@ -12,16 +12,21 @@ import Testing
             let documents = Mutex<[JSONValue]>([])
         }
 
-        @Test(arguments: ServiceLayout.allCases, [false, true])
-        func aReleaseParsesEachDocumentOnce(layout: ServiceLayout, isAudited: Bool) async throws {
+        @Test(arguments: ServiceLayout.allCases, [(false, true), (false, false), (true, false)])
+        func aReleaseParsesEachDocumentOnce(
+            layout: ServiceLayout, variant: (isAudited: Bool, isClaimLocal: Bool)
+        ) async throws {
+            let (isAudited, isClaimLocal) = variant
             try await withServices(layout) { admin, gatekeeper, bases in
                 // The worst case: the Task's claim is in another partition. The first, which also serves the lease on
-                // the definitions, has neither.
+                // the definitions, has neither. The member has replicas of the odd ones.
                 let (eps, parts) = (PrescriptionClient(admin: admin), PartitionLayout(count: 4))
                 let number = (9_992_000_000...).lazy.map { "\($0)" }.first {
-                    NHSNumber.isValid($0) && parts.home(of: $0) == 3
+                    NHSNumber.isValid($0) && parts.home(of: $0) == (isClaimLocal ? 2 : 3)
                 }!
-                let serial = (1...).first { parts.home(of: PrescriptionClient.id($0).taskID) == 2 }!
+                let serial = (1...).first {
+                    parts.home(of: PrescriptionClient.id($0).taskID) == (isClaimLocal ? 3 : 2)
+                }!
                 try await eps.register(number)
                 try await eps.order(serial, for: number)
                 gatekeeper.state.withLock { $0.audits = isAudited }
@@ -41,7 +46,7 @@ import Testing
                 #expect(reply.status == 200)
                 let work = zip(counts(), before).map { $0 - $1 }
                 // After the commit, each of the two audit entries looks up the Patients and the Bundle's referrers.
-                let reads = layout != .partitioned ? 1 : isAudited ? 4 : 2
+                let reads = layout != .partitioned || isClaimLocal ? 1 : isAudited ? 4 : 2
                 #expect(work == [reads, layout == .shared ? 0 : 1, 1])
 
                 let documents = parsed.documents.withLock { $0 }.filter {

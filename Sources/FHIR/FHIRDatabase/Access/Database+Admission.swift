@@ -60,9 +60,9 @@ extension Database {
                 "X-Emergency-Reason needs the scope or role spine/emergency, which a patient's app cannot use"
             )
         }
-        guard reason.utf8.count <= 200, reason.count(where: \.isLetter) >= 5 else {
+        guard reason.utf8.count <= 200, reason.count(where: \.isLetter) >= 2 else {
             throw FHIRFailure(
-                400, .value, "X-Emergency-Reason must state the reason, in 5 letters to 200 bytes")
+                400, .value, "X-Emergency-Reason must state the reason, in 2 letters to 200 bytes")
         }
     }
 

@@ -16,6 +16,8 @@ package final class RequestAudit: Sendable {
         var seen: Set<Bytes> = []
         var clues = PatientClues()
         var overrides: Set<RecordPolicy.Rule> = []
+        /// Why another member may have missed patients.
+        var omission: String?
 
         var isEmpty: Bool { resources.isEmpty && clues.ids.isEmpty && !clues.needsLookup }
 
@@ -34,6 +36,7 @@ package final class RequestAudit: Sendable {
             for (key, use) in other.resources { resources[key, default: use].formUnion(use) }
             seen.formUnion(other.seen)
             overrides.formUnion(other.overrides)
+            omission = omission ?? other.omission
             clues.formUnion(other.clues)
         }
     }
@@ -94,8 +97,9 @@ package final class RequestAudit: Sendable {
     }
 
     /// Adds the versions and subjects of resources that a partition has exported, one on each line.
-    func noteExported(_ keys: [Bytes], lines: Bytes) {
+    func noteExported(_ keys: [Bytes], lines: Bytes, omission: String?) {
         guard admission.auditsReads else { return }
+        if let omission { state.withLock { $0.read.omission = omission } }
         for (key, line) in zip(keys, lines.split(separator: 0x0A)) {
             guard let tree = (try? JSONParser.parse(line))?.object else { continue }
             var use = RecordUse(.read, version: Self.version(of: tree))
@@ -247,6 +251,7 @@ package final class RequestAudit: Sendable {
                     .unavailable, "The audit log cannot name the patients: \(error.diagnostics)")
             }
         }
+        event.omission = event.omission ?? subjects.omission
         event.uses = subjects.resources
         for (key, patients) in owners { event.uses[key]?.patients.formUnion(patients) }
         return await gatekeeper.record(event, admission) ?? failure

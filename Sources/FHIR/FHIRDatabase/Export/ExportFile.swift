@@ -91,7 +91,7 @@ struct PartitionedExportFile: ExportFile {
     mutating func read(_ db: Database) async throws(FHIRFailure) -> Bytes {
         let reply = try await db.call(call, in: partitions.lowerBound)
         db.audit?.note(patients: reply.patients, resources: reply.keys)
-        db.audit?.noteExported(reply.keys, lines: reply.lines)
+        db.audit?.noteExported(reply.keys, lines: reply.lines, omission: reply.omission)
         (call.place, call.checkpoint) = (reply.place, nil)
         if reply.place == nil { partitions.removeFirst() }
         guard written != nil else {

@@ -96,7 +96,7 @@ package struct MergeReview: Sendable {
             }
         }
         warnings.append(
-            "The list leaves out the records in \(others.joined(separator: ", ")). Run each review-search"
+            "The list leaves out the records in \(others.joined(separator: ", ")). Run each review-search. Without spine/override it omits the summaries of a patient who has opted out"
         )
     }
 }

@@ -94,6 +94,9 @@ package struct PatientMerge: Sendable {
 
     static func refusal(_ cause: String) -> FHIRFailure { FHIRFailure(422, .businessRule, cause) }
 
+    static let tooManyRecords = refusal(
+        "One person can have at most \(PatientIdentity.recordsMax) merged Patients")
+
     /// Writes one Patient, while all the records of the people are unchanged.
     static func writing(_ tree: JSONValue, over stored: Resource, of people: [PatientIdentity])
         throws -> WriteSet
@@ -103,6 +106,7 @@ package struct PatientMerge: Sendable {
         var writes = WriteSet(
             compares: Precondition.version(stored.record.modRevision).compares(resource.key),
             resources: [resource])
+        writes.isMerge = true
         for (id, version) in people.flatMap(\.versions) where id != resource.id {
             writes.observed += Precondition.version(version).compares(
                 KeptResource.key("Patient", id))
@@ -157,8 +161,7 @@ package struct PatientMerge: Sendable {
         throws
     {
         guard old.ids.count + new.ids.count <= PatientIdentity.recordsMax else {
-            throw Self.refusal(
-                "One person can have at most \(PatientIdentity.recordsMax) merged Patients")
+            throw Self.tooManyRecords
         }
         var successors: [String: String] = [:]
         for id in old.ids {
@@ -202,6 +205,21 @@ package struct PatientMerge: Sendable {
             old[$0] != nil && new[$0] != nil && old[$0] != new[$0]
         }
         .map { "The Patients differ in \($0). Check that they are one person" }
+        let names: [Set<String>] = [old, new].map { patient in
+            Set(
+                (patient["name"]?.array ?? []).map { name in
+                    "\(name["family"]?.string ?? "") \(name.items("given").first?.string ?? "")"
+                        .lowercased()
+                })
+        }
+        if !names.contains([]), names[0].isDisjoint(with: names[1]) {
+            warnings.append("The Patients differ in name. Check that they are one person")
+        }
+        if plan.old.person.isInvalidated {
+            warnings.append(
+                "The source is invalidated, so its records may be about several people. Review them"
+            )
+        }
         if plan.old.person.restriction > plan.new.person.restriction {
             warnings.append("The source's restriction applies to the target too")
         }

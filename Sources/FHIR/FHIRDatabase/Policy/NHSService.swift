@@ -32,11 +32,15 @@ package enum NHSService: String, Sendable, CaseIterable {
         case .nrl: return Pointer(stored: .object(filing.tree)) != nil
         case .eps where filing.type == "Bundle":
             // Only its Task marks a message. Other referrers must not be able to crowd that out.
-            let referrers = try view.referrers(of: Bytes(name.utf8), limit: Self.referrersMax)
+            let referrers = try Self.referrers(of: name, in: view)
             return referrers.count == Self.referrersMax
                 || referrers.contains { $0.name.hasPrefix("Task/eps-") }
         case .eps, .scr: return true
         }
+    }
+
+    static func referrers(of name: String, in view: SearchView) throws -> [Hit] {
+        try view.referrers(of: Bytes(name.utf8), limit: referrersMax)
     }
 
     private static let referrersMax = 1_000

@@ -42,7 +42,7 @@ extension PolicyCheck {
             return Set(found.flatMap(\.rules))
         } catch {
             guard isAdvisory else { throw error }
-            return caller.mode == .counting ? [] : [.serviceRecord]
+            return [.unchecked]
         }
     }
 

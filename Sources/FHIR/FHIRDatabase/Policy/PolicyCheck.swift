@@ -123,7 +123,13 @@ struct PolicyCheck: Sendable {
         guard !people.isEmpty || facts.service != nil || mayBeMessage else { return facts }
         let isPatient = filing.type == "Patient"
         // Only a later version may say who the person is.
-        let versions = [filing] + (latest.map { [Filing($0.tree)] } ?? [])
+        var versions = [filing] + (latest.map { [Filing($0.tree)] } ?? [])
+        // A release names the pharmacy, and only its Task names the patient.
+        if mayBeMessage, people.isEmpty {
+            versions += try NHSService.referrers(of: name, in: view).filter {
+                $0.name.hasPrefix("Task/eps-")
+            }.map { Filing(try $0.resource(in: view).tree) }
+        }
         let numbers = Set(versions.flatMap(\.people).flatMap(PatientMentions.numbers)).union(
             isPatient ? [] : versions.flatMap(\.mentions.numbers))
         var labels = people.map { Demographics.Confidentiality(restrictionOf: $0) }
@@ -139,7 +145,17 @@ struct PolicyCheck: Sendable {
                 ids: isPatient ? [filing.id] : Set(versions.flatMap(\.mentions.ids)),
                 numbers: numbers))
         facts.restriction = labels.max() ?? .unrestricted
-        if mayBeMessage, facts.restriction != .unrestricted {
+        if mayBeMessage, ["message", "collection"].contains(filing.tree["type"]),
+            try view.record(Bytes(name.utf8)) == nil
+        {
+            // A revert deletes messages, whose history no Task marks. A release may then be about anybody.
+            if numbers.isEmpty,
+                filing.tree["entry"]?.array?.first?["resource"]?["resourceType"] == "Parameters"
+            {
+                facts.restriction = max(facts.restriction, .restricted)
+            }
+            if facts.restriction != .unrestricted { facts.service = .eps }
+        } else if mayBeMessage, facts.restriction != .unrestricted {
             facts.service = try owner(of: filing, in: view)
             if facts.service == nil, people.isEmpty { facts.restriction = .unrestricted }
         }
@@ -148,8 +164,9 @@ struct PolicyCheck: Sendable {
 
     /// Under any of the patient's numbers. A Consent that cannot be read counts as a refusal.
     private func isOptedOut(_ number: String, in view: SearchView) throws -> Bool {
-        let numbers = try view.patientRecords.identity(ofNumber: number)?.numbers ?? [number]
-        let consents = try SummaryConsents(of: numbers, in: view)
+        let patient = try view.patientRecords.identity(ofNumber: number)
+        let consents = try SummaryConsents(
+            of: patient?.numbers ?? [number], heldLinks: patient?.heldLinks ?? [], in: view)
         return (try? consents.permission()) != .ask
     }
 }
@@ -164,6 +181,7 @@ extension Database {
     /// For checks that disclose nothing. The scopes still apply.
     var unscreened: Database {
         acting(for: FHIRAccess(grant: access.grant, actor: access.actor), audit: audit)
+            .relaxingHolds(to: .unscreened)
     }
 
     /// Whether neither the scopes nor the policy can hide anything from a search of the type.
@@ -176,6 +194,7 @@ extension Database {
     /// - Throws: 403 if it is withheld.
     func disclosed(_ version: RecordVersion, in view: SearchView) throws -> RecordVersion {
         if let shown = try view.screened(version) { return shown }
+        try explainHold(on: version.key, in: view)
         guard let policy,
             let stored = version.content.flatMap({ Resource($0, position: version.position) })
         else { throw FHIRFailure.concealed(version.key) }

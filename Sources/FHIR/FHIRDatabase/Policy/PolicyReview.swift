@@ -69,13 +69,11 @@ package final class PolicyReview: Sendable {
                         caller.kind, .read, try check.facts(of: filing, latest: latest, in: view))
                 }
             }
-            // If that cannot be worked out, each right counts as used.
-            noted.read.formUnion(
-                found ?? [.restriction, .optOut].filter { caller.rights.contains($0.right) })
+            noted.read.formUnion(found ?? [.unchecked])
         }
         let isEnforced = caller.mode == .enforced
-        let read = noted.read.filter { caller.rights.contains($0.right) }
-        let written = noted.written.filter { isEnforced || caller.rights.contains($0.right) }
+        let read = noted.read.filter(caller.mayOverride)
+        let written = noted.written.filter { isEnforced || caller.mayOverride($0) }
         let metrics = db.settings.metrics
         for rule in (isEnforced ? read : noted.read).union(noted.written)
         where state.withLock({ $0.counted.insert(rule).inserted }) {

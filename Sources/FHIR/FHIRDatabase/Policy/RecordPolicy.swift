@@ -19,6 +19,8 @@ package enum RecordPolicy {
         case label, restriction, identity, superseded
         case optOut = "opt-out"
         case serviceRecord = "service-record"
+        /// A lookup has failed, so it is not known which rules a permitted request has met.
+        case unchecked
 
         /// The right that overrides it.
         var right: Right { self == .label || self == .restriction ? .restricted : .override }
@@ -36,6 +38,10 @@ package enum RecordPolicy {
         package var rights: Set<Right> = []
 
         package init() {}
+
+        func mayOverride(_ rule: Rule) -> Bool {
+            rule == .unchecked ? !rights.isEmpty : rights.contains(rule.right)
+        }
 
         /// - Parameter administers: false on a route that cannot write.
         package init(_ grant: SMARTGrant, _ mode: Mode, administers: Bool) {
@@ -122,6 +128,7 @@ package enum RecordPolicy {
             switch rule {
             case .label: "\(name) is labelled as restricted"
             case .restriction: "\(name) has details of a restricted patient"
+            case .unchecked: "\(name) could not be checked"
             case .optOut: "The patient of \(name) has opted out of the Summary Care Record"
             case .serviceRecord:
                 "\(name) is a record of \(facts.service?.rawValue ?? "a service"). Change it through that API"
@@ -134,7 +141,8 @@ package enum RecordPolicy {
             rule.right == .restricted
             ? ", or \(Right.emergency.rawValue) with the header X-Emergency-Reason" : ""
         var failure = FHIRFailure.insufficientScope(
-            "\(cause). An override needs the scope or role \(rule.right.rawValue)\(emergency)")
+            "\(cause). An override needs the scope or role \(rule.right.rawValue)\(emergency), which a patient's app cannot use"
+        )
         failure.deniedResource = name
         return failure
     }

@@ -68,6 +68,7 @@ struct ViewRunner: Sendable {
         var (work, bytes) = (0, 0)
         let parsed =
             ParsedResources.current ?? (base == nil && registry == nil ? nil : ParsedResources())
+        bytes += try await fetchByLocalClaim(options.hints, into: &known, &snapshot)
         for _ in 0..<db.limits.lookupRoundsMax {
             let run: Run<Value>
             // Without a partition of its own, the first run reads nothing.
@@ -113,6 +114,7 @@ struct ViewRunner: Sendable {
         _ parsed: ParsedResources?, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Run<Value> {
         @Sendable func run(_ view: SearchView, now: UInt64) throws -> Run<Value> {
+            if db.holdMode != .passed { view.holdReads = try HoldReads(of: view) }
             configure(view, options, now: now)
             view.parsed = parsed
             view.registry = identities.map(RegistryReads.init)
@@ -148,9 +150,37 @@ struct ViewRunner: Sendable {
         view.base = options.base
         view.otherBases = db.settings.memberBases
         view.confinement = db.access.confinement(options.permissions, base: db.settings.baseURL)
-        view.screen = db.policy?.screen
+        db.screen(view, with: db.policy?.screen)
         view.now = Int64(clamping: now)
         view.codes = { [unowned view] in try Definitions(db).codes($0, in: view) }
+    }
+
+    /// Saves the round for a hinted key's claim, if this member has a replica with it. Only one partition has versions of
+    /// a key, so finding the record there confirms the stale read.
+    private func fetchByLocalClaim(
+        _ hints: ReadHints, into known: inout PartitionReads.Known,
+        _ snapshot: inout PartitionSnapshot
+    ) async throws(FHIRFailure) -> Int {
+        guard own == nil, let key = hints.withBundle, let base = db.settings.partitioned else {
+            return 0
+        }
+        let home = base.layout.directory(of: key).partition
+        guard case .here(let records, let caches) = await base.locate(home, false) else { return 0 }
+        let claim: Record? = try await Partition(
+            db: db, number: home, records: records, caches: caches
+        ).withReader(linearizable: false) { (try $0.record(PartitionLayout.claimKey(key)), 0) }
+        // The view's own lookup reports a damaged claim.
+        guard let claim, let holder = try? base.layout.partition(named: claim.value[...]),
+            holder != home
+        else { return 0 }
+        let request = PartitionReads.Request(partition: holder, lookup: .record(key))
+        let bytes = try await fetch([request], hints, into: &known, &snapshot)
+        if known.replies[request]?.versions.isEmpty == false {
+            var redirect = Lookup.Reply()
+            redirect.elsewhere[""] = [holder]
+            known.add(redirect, to: .init(partition: home, lookup: .record(key)))
+        }
+        return bytes
     }
 
     /// - Returns: the bytes that the replies take.

@@ -27,11 +27,19 @@ struct Everything: Sendable {
             let isDisputed =
                 try type == "Patient"
                 && id.map(view.patientRecords.hasDisputedNumber) == true
+            var merged: String?
+            if !isEncounter, let text = items.last(where: { $0.name == "_since" })?.value,
+                let since = DateInterval(
+                    text.replacing(" ", with: "+"), form: .search, zone: view.zone),
+                let named = try namedPatients(in: view)
+            {
+                merged = try view.patientRecords.mergeWarning(for: named, since: since.lower)
+            }
             return (
                 found.filter { types?.contains($0.key.type) != false },
                 isDisputed
                     ? "Resources that are filed only by this patient's NHS number are left out, because a different Patient has it too"
-                    : nil
+                    : merged
             )
         }
     }

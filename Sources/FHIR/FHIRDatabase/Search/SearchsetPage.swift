@@ -53,6 +53,8 @@ package struct SearchsetPage: Sendable, HoldsRecords {
     package var plan: String?
     /// A limit of the search itself.
     package var caveat: String?
+    /// They say that resources are withheld.
+    package var notices: [String] = []
     package let asked: SearchsetRequest
     package let warning: String?
     package private(set) var added: (included: [Resource], warning: String?) = ([], nil)
@@ -84,6 +86,11 @@ package struct SearchsetPage: Sendable, HoldsRecords {
     {
         matches = found.filter { asked.shownTypes?.contains($0.key.type) != false }
         added = try asked.additions?(view, found) ?? (included, nil)
+        noteHolds(view.holdReads?.hasWithheld == true)
+    }
+
+    mutating func noteHolds(_ haveWithheld: Bool) {
+        if haveWithheld, !notices.contains(HoldScreen.notice) { notices.append(HoldScreen.notice) }
     }
 
 }

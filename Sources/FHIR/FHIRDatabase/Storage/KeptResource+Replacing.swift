@@ -48,6 +48,23 @@ extension KeptResource {
         if !meta.members.isEmpty { tree.set("meta", to: .object(meta), after: "id") }
     }
 
+    /// For a confidentiality label that is meant to restrict the resource, and would not.
+    var mistypedLabel: FHIRFailure? {
+        let codes = ["R", "V", "REDACTED"]
+        let isMistyped = (tree["meta"]?["security"]?.array ?? []).contains { label in
+            guard let code = label["code"]?.string, !codes.contains(code),
+                label["system"]?.string?.hasSuffix("Confidentiality") != false
+            else { return false }
+            return (codes + ["RESTRICTED", "VERYRESTRICTED"]).contains(
+                code.uppercased().filter { $0.isLetter || $0.isNumber })
+        }
+        guard isMistyped else { return nil }
+        return FHIRFailure(
+            422, .value,
+            "A confidentiality label restricts nothing unless its code is exactly R, V or REDACTED",
+            expression: "\(type).meta.security")
+    }
+
     func checkNoMask() throws(FHIRFailure) {
         guard SubscriptionSecrets.hasMask(tree) else { return }
         throw located(

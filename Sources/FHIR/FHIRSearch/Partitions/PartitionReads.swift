@@ -11,6 +11,10 @@ package final class PartitionReads {
         package var lookup: Lookup
         /// Disregards the revision of an earlier page.
         package var isNewest: Bool
+
+        package init(partition: Int, lookup: Lookup, isNewest: Bool = false) {
+            (self.partition, self.lookup, self.isNewest) = (partition, lookup, isNewest)
+        }
     }
 
     package struct Known: Sendable {
@@ -18,12 +22,17 @@ package final class PartitionReads {
         package var definitions: SharedDefinitions?
         /// The revisions come from an earlier request.
         package var isPast = false
+        /// The partitions that have replied that they have recovery holds.
+        var holding: Set<Int> = []
+        var restoreTime: Int64?
 
         package init() {}
 
         /// A reply to `record` may bring a second record, which then needs no lookup of its own.
         package mutating func add(_ reply: Lookup.Reply, to request: Request) {
             replies[request] = reply
+            if reply.hasHolds { holding.insert(request.partition) }
+            restoreTime = restoreTime ?? reply.restoreTime
             guard case .record = request.lookup, reply.versions.count == 2 else { return }
             var (other, rest) = (request, reply)
             replies[request]?.versions = [rest.versions.removeFirst()]

@@ -7,6 +7,8 @@ import RecordModel
 package struct PatientIdentity: Hashable, Sendable {
     /// Records of one person. With more, reads fail, since they would be incomplete.
     package static let recordsMax = 100
+    package static let tooManyRecords = SearchError(
+        .tooCostly, "More than \(recordsMax) Patients are merged into one. Undo the wrong merges")
     /// A longer chain of links counts as broken.
     package static let linksMax = 10
 
@@ -17,6 +19,10 @@ package struct PatientIdentity: Hashable, Sendable {
     /// The survivor is labelled `REDACTED`, or its link leads to no record.
     package var isInvalidated = false
     package var isDead = false
+    /// The changes to the survivor that a recovery has undone. Only `restriction` takes account of them.
+    package var held: Set<RecoveryHold.Reason> = []
+    /// The Patients that such a change had merged with these.
+    package var heldLinks: [String] = []
     /// An ODS code.
     package var nominatedPharmacy: String?
     /// By id. It is empty if the records are in another base.

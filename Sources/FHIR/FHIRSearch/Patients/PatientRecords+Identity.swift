@@ -29,6 +29,11 @@ extension PatientRecords {
 
     /// By the links in this base; nil if there is no such Patient.
     package func identity(ofPatient id: String) throws -> PatientIdentity? {
+        try storedIdentity(ofPatient: id).map(applyingHolds)
+    }
+
+    /// Without recovery holds.
+    func storedIdentity(ofPatient id: String) throws -> PatientIdentity? {
         if let known = identitiesByPatient[id] { return known }
         let plan = view.plan
         defer { view.plan = plan }
@@ -46,10 +51,7 @@ extension PatientRecords {
             records += earlier
             number += 1
             guard records.count <= PatientIdentity.recordsMax else {
-                throw SearchError(
-                    .tooCostly,
-                    "More than \(PatientIdentity.recordsMax) Patients are merged into one. Undo the wrong merges"
-                )
+                throw PatientIdentity.tooManyRecords
             }
         }
         let identity = PatientIdentity(
@@ -80,6 +82,23 @@ extension PatientRecords {
             }
         }
         return all
+    }
+
+    /// For a client that asks for the changes since a time; nil unless a merge may have added older records since then.
+    ///
+    /// - Parameter since: microseconds since 1970.
+    package func mergeWarning(for ids: Set<String>, since: Int64) throws -> String? {
+        for id in try linked(to: ids).subtracting(ids) {
+            // The time of a merge in another base is not known.
+            let records = try (identity(ofPatient: id)?.ids ?? []).dropFirst().compactMap(patient)
+            if records.isEmpty
+                || records.contains(where: { $0.record.timestamp.microseconds >= since })
+            {
+                return
+                    "A merge may have added older records to a patient since that time. Repeat the request without _since"
+            }
+        }
+        return nil
     }
 
     /// The NHS numbers that merges have linked to this one, without itself.
@@ -116,6 +135,13 @@ extension PatientRecords {
                 let person = try identity(ofPatient: id), person.current != id,
                 !person.isInvalidated
             else { continue }
+            found = [person.current]
+        }
+        // A service's base needs no Patient, since its records name the number.
+        if found.isEmpty, view.registry != nil, let person = try identity(ofNumber: number),
+            !person.isInvalidated,
+            try patient(person.current) == nil, try holders(of: person.current) == [person.current]
+        {
             found = [person.current]
         }
         return found

@@ -193,7 +193,10 @@ struct OperationCall: Sendable {
     func allow(only names: Set<String>) throws(FHIRFailure) {
         if let other = parameters.first(where: { !names.contains($0.name) }) {
             throw FHIRFailure(
-                400, .notSupported, "Parameter '\(other.name)' is not supported for $\(name)")
+                400, .notSupported,
+                "Parameter '\(other.name)' is not supported for $\(name)"
+                    + (other.name == "resource"
+                        ? ". The body must be one well-formed Parameters resource" : ""))
         }
     }
 

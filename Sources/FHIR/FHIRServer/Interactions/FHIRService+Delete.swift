@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRDatabase
+import Primitives
 import RecordModel
 
 extension FHIRService {
@@ -9,24 +10,27 @@ extension FHIRService {
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let precondition = try Precondition(request)
         let key = KeptResource.key(type, id)
-        let applied = try await commit(
+        let committed = try await commit(
             WriteSet(
                 compares: precondition.compares(key),
                 deletions: [key]), request
-        ).applied
-        guard applied.result.succeeded else { throw precondition.failure(type, id) }
-        return Self.deleted(applied.result.results.first, applied)
+        )
+        guard committed.succeeded else { throw precondition.failure(type, id) }
+        return Self.deleted(key, committed.applied.result.results.first, committed)
     }
 
     /// 204, with the version that the deletion made when there was something to delete.
-    static func deleted(_ result: OperationResult?, _ applied: AppliedTxn) -> FHIRAnswer {
+    static func deleted(_ key: Bytes, _ result: OperationResult?, _ committed: Committed)
+        -> FHIRAnswer
+    {
         guard case .deleteRange(let count, _)? = result else {
             preconditionFailure("a deletion was answered with another operation's result")
         }
         var answer = FHIRAnswer(status: 204)
         if count > 0 {
-            answer.version = applied.revision
-            answer.lastModified = applied.timestamp
+            answer.version = committed.applied.revision
+            answer.lastModified = committed.applied.timestamp
+            answer.warning = committed.warnings[key]
         }
         return answer
     }
@@ -44,14 +48,14 @@ extension FHIRService {
             }
             let id = try Self.identity(match, type: type, agreesWith: nil)
             guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
-            let applied = try await commit(
+            let committed = try await commit(
                 WriteSet(
                     compares: Precondition.version(match.modRevision).compares(match.key),
                     deletions: [match.key],
                     guards: [matches.stillAll]), request
-            ).applied
-            if applied.result.succeeded {
-                return Self.deleted(applied.result.results.first, applied)
+            )
+            if committed.succeeded {
+                return Self.deleted(match.key, committed.applied.result.results.first, committed)
             }
             return nil
         }

@@ -54,6 +54,7 @@ extension SearchsetPage {
         }
         if let warning { entries.append(FHIRService.outcomeEntry(warning)) }
         if let gap = added.warning { entries.append(FHIRService.outcomeEntry(gap, .incomplete)) }
+        entries += notices.map { FHIRService.outcomeEntry($0, .incomplete) }
         var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
         if let total { bundle["total"] = .number(String(total)) }
         let used = asked.items.filter {
@@ -68,7 +69,7 @@ extension SearchsetPage {
                     .tooLong))
         }
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
-        (answer.body, answer.warning) = (.object(bundle), warning ?? caveat)
+        (answer.body, answer.warning) = (.object(bundle), notices.first ?? warning ?? caveat)
         answer.headers["X-Search-Plan"] = plan
         return answer
     }

@@ -46,11 +46,13 @@ package struct ResourceChange: Sendable {
     /// Of a Patient, at the time of delivery.
     package let patient: PatientIdentity?
 
-    /// - Returns: nil if the key names no resource.
+    /// - Returns: nil if the key names no resource, or its erasure is held.
     /// - Throws: if retention has erased the previous version.
     init?(_ change: LoggedChange, _ version: RecordVersion, in view: SearchView) throws {
         let reader = try view.reader
-        guard let key = ResourceKey(change.key) else { return nil }
+        guard let key = ResourceKey(change.key),
+            try !view.holds(on: change.key).reasons.contains(.erasure)
+        else { return nil }
         func tree(_ version: RecordVersion?) -> JSONObject? {
             guard let record = version?.content, record.matchesChecksum else { return nil }
             return Resource.parse(record.value, as: key, revision: record.modRevision)
@@ -65,7 +67,17 @@ package struct ResourceChange: Sendable {
                 .versions.first)
         let newest = try reader.history(of: change.key, limit: 2).first { $0.content != nil }
         latest = newest?.position == position ? written : tree(newest)
-        patient = key.type == "Patient" ? try view.patientRecords.identity(ofPatient: key.id) : nil
+        do {
+            patient =
+                key.type == "Patient" ? try view.patientRecords.identity(ofPatient: key.id) : nil
+        } catch let error as SearchError
+            where error.message == PatientIdentity.tooManyRecords.message
+        {
+            // One person must not stop everybody's events. Any of their records may be restricted.
+            var unknown = PatientIdentity(ids: [key.id])
+            unknown.restriction = .veryRestricted
+            patient = unknown
+        }
     }
 }
 

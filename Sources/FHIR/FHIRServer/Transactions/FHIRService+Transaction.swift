@@ -87,11 +87,13 @@ extension FHIRService {
                 )
                 var answer =
                     number < 0
-                    ? Self.deleted(result, committed.applied)
+                    ? Self.deleted(writes.deletions[at], result, committed)
                     : written(
                         Self.isCreation(result) ? 201 : 200, committed, terse, number: number)
+                let key = number < 0 ? writes.deletions[at] : committed.resources[number].key
                 answer.warning =
-                    step.warning ?? (step.type == "SearchParameter" ? committed.warning : nil)
+                    committed.warnings[key] ?? step.warning
+                    ?? (step.type == "SearchParameter" ? committed.warning : nil)
                 answers[step.entry] = BundleEntry.response(
                     answer, base: request.base, withBody: true)
             }

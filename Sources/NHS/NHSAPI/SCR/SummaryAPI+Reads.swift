@@ -26,7 +26,8 @@ extension SummaryAPI {
             let entries =
                 latest?.entries(for: record.number, permission: permission, base: request.base)
                 ?? []
-            return FacadeResponse(200, bundle.with("entry", items: entries))
+            return FacadeResponse(
+                200, bundle.with("entry", items: entries), headers: record.headers)
         }
     }
 
@@ -45,7 +46,8 @@ extension SummaryAPI {
                 store.noteRead(document)
             }
             let bundle = summaries[0].searchset(including: Array(summaries.dropFirst()))
-            return FacadeResponse(200, store.shown(bundle, of: record.patient))
+            return FacadeResponse(
+                200, store.shown(bundle, of: record.patient), headers: record.headers)
         }
     }
 }

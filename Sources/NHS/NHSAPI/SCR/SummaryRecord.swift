@@ -20,10 +20,23 @@ struct SummaryRecord: Sendable {
         patient = try view.patientRecords.identity(ofNumber: number)
         self.number = patient?.currentNumber ?? number
         let numbers = patient?.numbers ?? [number]
-        consents = try SummaryConsents(of: numbers, in: view)
+        consents = try SummaryConsents(of: numbers, heldLinks: patient?.heldLinks ?? [], in: view)
         for each in numbers {
-            documents[each] = try view.resource(SummarySubject.key("DocumentReference", each))
+            let key = SummarySubject.key("DocumentReference", each)
+            documents[each] = try view.resource(key)
+            if try view.holds(on: key).reasons.contains(.erasure) {
+                throw ServiceError.held("The Summary Care Record", for: [.erasure])
+            }
         }
+    }
+
+    /// For the response to a read.
+    var headers: [String: String] {
+        guard patient?.isInvalidated == true else { return [:] }
+        return [
+            "Warning":
+                #"299 - "The NHS number is invalidated, so this may be another person's summary. Trace the patient in PDS""#
+        ]
     }
 
     /// The summaries that no upload has replaced. The first counts as the latest: the current number's, or else the newest.

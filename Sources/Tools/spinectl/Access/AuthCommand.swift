@@ -22,9 +22,18 @@ struct AuthCommand: AsyncParsableCommand {
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
+            // Afterwards this needs credentials. Its failure is the next call's to report.
+            let status = try? await access.connection.run { try await $0.upgradeStatus() }
             try await access.change(
                 MethodPath.Auth.enable, Etcdserverpb_AuthEnableRequest(),
                 done: "authentication is on")
+            if let status, status.level < 4,
+                status.isHeld || status.members.contains(where: { $0.supportedLevel ?? 0 < 4 })
+            {
+                complain(
+                    "warning: the record policy is off below cluster level 4. At that level, run `spinectl auth record-policy on`"
+                )
+            }
         }
     }
 

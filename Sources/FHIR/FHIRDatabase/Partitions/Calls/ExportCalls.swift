@@ -66,6 +66,8 @@ struct ExportChunkCall: PartitionCall {
         /// nil after the partition's last line.
         var place: Bytes?
         var checkpoint: String?
+        /// Why there may be more patients. It comes last on the wire, where release 0.3.0 ignores it.
+        var omission: String?
     }
 
     static let kind = PartitionCallKind.exportChunk
@@ -98,10 +100,10 @@ struct ExportChunkCall: PartitionCall {
                     clues.add(resource: String(decoding: key, as: UTF8.self))
                 }
             }
+            let found = try view.patientRecords.patients(from: clues)
             return Reply(
-                lines: lines, keys: keys,
-                patients: try view.patientRecords.patients(from: clues).ids, place: cursor.place,
-                checkpoint: cursor.checkpoint)
+                lines: lines, keys: keys, patients: found.ids, place: cursor.place,
+                checkpoint: cursor.checkpoint, omission: found.omission)
         }
     }
 }
@@ -168,11 +170,15 @@ extension ExportChunkCall {
 }
 
 extension ExportChunkCall.Reply {
-    func write(to wire: inout ByteWriter) { wire.put(lines, keys, patients, place, checkpoint) }
+    func write(to wire: inout ByteWriter) {
+        wire.put(lines, keys, patients, place, checkpoint)
+        omission?.write(to: &wire)
+    }
 
     init(from wire: inout ByteReader) throws {
         self.init(
             lines: try wire.take(), keys: try wire.take(), patients: try wire.take(),
             place: try wire.takeOptional(), checkpoint: try wire.takeOptional())
+        if wire.remaining > 0 { omission = try String(from: &wire) }
     }
 }
