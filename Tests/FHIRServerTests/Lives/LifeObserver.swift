@@ -48,6 +48,8 @@ final class LifeObserver {
         coverage = RouteCoverage(fhir.settings.facades)
     }
 
+    func restorePoint() throws -> TestRestorePoint { try TestRestorePoint(fhir, bases) }
+
     func report(_ kind: String, _ detail: String) {
         violations.append((kind, "\(place): \(detail)"))
     }

@@ -12,6 +12,8 @@ final class LifePlayer {
     let observer: LifeObserver
     var random: SeededGenerator
     var step = 0
+    /// Between a restore and its replay, records may be missing or held, but nothing more may be shown or allowed.
+    var isRecovering = false
     /// The values that an event or a response has set.
     var variables: [String: String] = [:]
     private var exports: [(url: String, caller: LifeCaller, place: String)] = []
@@ -109,6 +111,7 @@ final class LifePlayer {
         _ caller: LifeCaller, _ record: Int
     ) throws -> String? {
         var response: String { "\(reply.status) \(reply.text.prefix(500))" }
+        if isRecovering, [.ok, .overrides, .whole].contains(row.check) { return nil }
         switch row.check {
         case .any, .blind, .exports: return nil
         case .ok, .subscribes: return reply.isSuccess ? nil : response

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import NHSRecords
 import Primitives
 import Testing
@@ -7,10 +8,13 @@ final class LifeStory {
     enum Event: String, CaseIterable {
         case register, move, restrict, lift, optOut, optIn, merge, unmerge
         case prescribe, release, giveBack, dispense, die
+        /// Each undoes a few new events, and replays them.
+        case restore, revert
     }
 
     /// Each caller sends each probe once in this many steps.
     static let stepsPerRound = 2 * Event.allCases.count
+    private static let probesWhileHeld = 40
     private static let pharmacies = ["FA001", "FA002"]
 
     private(set) var history: [(event: Event, record: Int)] = []
@@ -64,6 +68,7 @@ final class LifeStory {
         let open = record.prescriptions.last.flatMap { $0.isClaimed ? nil : $0 }
         return switch event {
         case .register, .move, .optOut: true
+        case .restore, .revert: living.contains(index)
         case .restrict: record.label == ""
         // Somebody stays restricted, opted out and merged, for the probes.
         case .lift: record.label != "" && model.records.count { $0.label != "" } > 1
@@ -91,6 +96,7 @@ final class LifeStory {
         switch event {
         case .register: try await register(index)
         case .move: break
+        case .restore, .revert: return try await recover(index, restoring: event == .restore)
         case .restrict:
             let label = history.count { $0.event == .restrict } % 2 == 1 ? "V" : "R"
             (model.records[index].label, player.variables["label"]) = (label, label)
@@ -112,6 +118,47 @@ final class LifeStory {
         try await player.play(event.rawValue, about: index)
         try await player.play("after each event", about: index)
         player.variables = [:]
+    }
+
+    /// The model is not rolled back: the holds must keep its protections, and the replay must bring back the rest.
+    private func recover(_ index: Int, restoring: Bool) async throws {
+        let observer = player.observer
+        try await player.downloadExports()
+        if allows(.prescribe, index), pick([true, false]) {
+            try await apply(.prescribe, to: index)
+        }
+        var point = try observer.restorePoint()
+        let others: [Event] = [.dispense, .move, .restrict, .optOut, .merge].filter { _ in
+            pick([true, true, false])
+        }
+        if allows(.giveBack, index) { try await apply(.giveBack, to: index) }
+        for event in [.prescribe, .release] + others where allows(event, index) {
+            try await apply(event, to: index)
+        }
+        try await point.undo(restoring: restoring)
+
+        player.isRecovering = true
+        let last = model.records[index].prescriptions.last
+        player.variables["rx"] = last?.id
+        player.variables["rival"] = Self.pharmacies.first { $0 != last?.holder }
+        try await player.play("held", about: index)
+        player.variables = [:]
+        let reads = try player.script.turns("probes").filter {
+            $0.rows.allSatisfy { $0.text.hasPrefix("GET") && $0.check != .refused }
+        }
+        for (rows, caller) in reads.shuffled(using: &player.random).prefix(Self.probesWhileHeld) {
+            try await player.play(rows, as: caller, about: pick(model.person(index)))
+        }
+        try await player.downloadExports()
+        player.isRecovering = false
+
+        // The second run must find nothing to do.
+        let outcomes: [ReplayOutcome] = try await point.replay() + point.replay()
+        for case .setAside(let reason) in outcomes {
+            observer.report("replay", reason)
+        }
+        if try point.hasHolds() { observer.report("replay", "holds remain") }
+        try await player.play("after each event", about: index)
     }
 
     /// Every record starts with a pointer and a claimed prescription, so that each probe applies to it.
