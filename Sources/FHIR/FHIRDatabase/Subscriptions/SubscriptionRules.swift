@@ -61,6 +61,9 @@ extension Database {
 }
 
 extension Partition {
+    /// The other partitions have only cursors.
+    package var storesSubscriptions: Bool { number == PartitionLayout.first }
+
     /// Gives this partition a cursor for each that the first has. Its worker deletes it.
     package func adoptSubscriptions() async throws(FHIRFailure) {
         guard number != PartitionLayout.first else { return }

@@ -161,7 +161,7 @@ package struct SubscriptionWorker: Sendable {
                 subscription: try view.resource(key),
                 revision: view.revision, historyFloor: try view.reader.historyFloor)
             guard let subscription = reading.subscription else { return reading }
-            if replica.number == PartitionLayout.first {
+            if replica.storesSubscriptions {
                 reading.notice = try RestoreNotice(dueFor: subscription, in: view.reader)
             }
             if let backoff, backoff.applies(to: subscription), now < backoff.until {
