@@ -18,16 +18,21 @@ from NHS.scr_client import SCR
 
 
 class Site:
-    def __init__(self, clusters, base):
+    def __init__(self, clusters, base, level=4):
         self.base, self.honest, self.intruder = base, Receiver(), Receiver()
         flags = ["--eps-base", base, "--scr-base", base, "--fhir-subscription-hosts", f"{self.honest.address},{self.intruder.address}"]
-        self.cluster = eps_client.ready(clusters.serving(nodes=1, flags=flags).use_base(base))
-        eventually("level 4", lambda: self.cluster.json("upgrade", "status")["level"] >= 4)
+        self.cluster = eps_client.ready(clusters.serving(nodes=1, flags=[*flags, "--max-cluster-level", str(level)]).use_base(base))
+        eventually("the level", lambda: self.cluster.json("upgrade", "status")["level"] == level)
         self.node, self.ctl = self.cluster.nodes[0], Spinectl(clusters.binaries)
         self.server, identity = at(self.node, base), clusters.folder / f"{base}.txt"
         self.archive = ["--repository", clusters.folder / f"{base}-repository", "--identity", identity]
         self.cluster.ok("backup", "enable", *self.archive[:2], "--recipient", backups.make_identity(identity), "--archive-interval", "1s")
         self.wait()
+
+    def close(self):
+        for receiver in (self.honest, self.intruder):
+            receiver.shutdown()
+            receiver.server_close()
 
     def wait(self):
         backups.wait_archived(self.ctl, self.cluster)
@@ -46,9 +51,7 @@ class Site:
 def site(request, module_clusters):
     made = Site(module_clusters, request.param)
     yield made
-    for receiver in (made.honest, made.intruder):
-        receiver.shutdown()
-        receiver.server_close()
+    made.close()
 
 
 def actions(result):
@@ -184,3 +187,31 @@ def test_a_restored_cluster_lacks_the_later_changes(site, clusters):
     assert [each["value"] for key in (b"k1", b"k2") for each in target.client().get(key)["kvs"]] == [b"good"] * 2
     assert target.json(*revert, "--plan", done["plan"])["unchanged"] == 7
     assert "this restore undoes 7 changes" in said
+
+
+@pytest.mark.full
+def test_below_level_four_the_intruders_subscription_still_goes(clusters):
+    site = Site(clusters, "fhir", level=3)
+    assert write(site.server, "victim", "Elm")
+    start = backups.now()
+    expect(204, site.server.request("DELETE", "Patient/victim"))
+    for name in ("edited", "planted"):
+        expect(201, subscribe(site.server, name, site.intruder, "Oak"))
+    end = backups.now()
+    expect(200, subscribe(site.server, "edited", site.intruder, "Elm"))
+    said = site.ctl.ok(*site.reverting(start, end), *backups.endpoints(site.cluster))
+    assert "below cluster level 4" in said.stderr and "1 restored, 1 deleted, 0 kept, 0 already as before, 1 amended" in said.stdout
+    assert wait_for_status(site.server, "edited", "off") and not site.intruder.requests
+    site.close()
+
+
+@pytest.mark.full
+def test_wrong_requests_for_a_report_are_refused(site):
+    impact, now = ["backup", "impact", *site.archive], backups.now()
+    for words, cause in (
+            ([], "give either"), (["--from", now], "give either"), (["--latest", "--actor", "a"], "is for a revert"),
+            (["--latest", "--exclude", "a"], "FROM..TO"), (["--latest", "--keyspace", "absent"], "no keyspace absent"),
+            (["--latest", "--out", site.archive[-1]], "cannot create"), (["--to-time", "2099-01-01T00:00:00Z"], "unreachable")):
+        said = site.ctl.run(*impact, *words)
+        assert said.returncode != 0 and cause in said.stderr, said
+    assert site.ctl.ok(*impact, "--latest", "--csv").stdout.count("\n") == 1
