@@ -1,3 +1,4 @@
+import FHIRSearch
 import FHIRDatabase
 import FHIRServer
 import HTTPTypes
@@ -140,6 +141,28 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
             #expect(requests[0].headers["authorization"] == ["Bearer a:b"])
             #expect(try await fhir.subscriptionState() == "active")
             #expect(try await fhir.ids("Subscription?status=active") == "s")
+        }
+    }
+
+    @Test func aHeldSubscriptionSendsNothingUntilItIsCleared() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe(subscription())
+            let stored = try #require(
+                try await fhir.service.history(
+                    of: Bytes("Subscription/s".utf8), limit: 1, before: nil
+                ).first)
+            var deletion = stored
+            deletion.kind = .deletion
+            let holds = Protection.holds(of: [(stored, deletion)], isPartitioned: false)
+            let db = Database(records: fhir.service, settings: fhir.settings.database)
+            try await db.placeHolds(holds)
+            try await fhir.storeMatches("a")
+            var leader = Leader(fhir)
+            try await leader.run()
+            #expect(leader.receiver.take().isEmpty)
+            try await db.clearHolds(holds, in: 1)
+            try await leader.run()
+            #expect(leader.receiver.take().count == 1)
         }
     }
 

@@ -26,6 +26,7 @@ package struct Database: Sendable {
     package private(set) var access = FHIRAccess.unrestricted
     /// nil unless a gatekeeper has admitted the request.
     package private(set) var audit: RequestAudit?
+    var holdMode = HoldMode.enforced
     /// Shared by all the work of one request; nil for background work.
     package var validationBudget: ValidationBudget?
     /// For the checks that only warn. The entries of a batch share it.
@@ -57,7 +58,7 @@ package struct Database: Sendable {
     }
 
     /// For the server's own lookups, which are neither confined nor audited.
-    var anonymous: Database { acting(for: .unrestricted) }
+    var anonymous: Database { acting(for: .unrestricted).relaxingHolds(to: .unscreened) }
 
     /// Until when a search may go on that begins now.
     var searchEnd: ContinuousClock.Instant { .now + .seconds(limits.searchSecondsMax) }

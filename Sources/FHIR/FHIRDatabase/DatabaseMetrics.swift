@@ -13,6 +13,8 @@ package final class DatabaseMetrics: Sendable {
     package let invalidRejected = Count()
     package let invalidAccepted = Count()
     package let emergencyRequests = Count()
+    /// This member's replicas that have recovery holds.
+    package let groupsWithHolds = Count()
     /// Requests, by the rule that each has overridden.
     package let overrides = DatabaseMetrics.countsByRule()
     /// Requests that a rule would have refused or redacted, had the policy been enforced.

@@ -33,7 +33,7 @@ package struct FHIRBase: Sendable {
     package func person(_ name: AuditedPerson.Name, withKeys: Bool, _ common: DatabaseSettings)
         async throws(FHIRFailure) -> AuditedPerson
     {
-        let db = Database(records: directRecords, settings: common.of(self))
+        let db = Database(records: directRecords, settings: common.of(self)).passingHolds
         var person: AuditedPerson
         do {
             person = try await db.withView {

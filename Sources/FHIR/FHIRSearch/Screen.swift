@@ -34,6 +34,12 @@ package final class Screen {
     /// The prefixes of the keys that it may withhold for other reasons.
     private let guarded: [Bytes]
     private let judge: Judge
+    /// Set while the base has recovery holds. They are judged first.
+    package var holds:
+        (
+            concerns: (Bytes, SearchView) throws -> Bool,
+            judge: (Resource, SearchView) throws -> Resource?
+        )?
     private var last: (stored: Resource, shown: Resource?)?
     private var hidesNames: Bool?
 
@@ -42,12 +48,12 @@ package final class Screen {
     }
 
     package func affects(_ type: String) -> Bool {
-        redacts || guarded.contains { $0.starts(with: "\(type)/".utf8) }
+        holds != nil || redacts || guarded.contains { $0.starts(with: "\(type)/".utf8) }
     }
 
     /// Whether the index's terms for a parameter may come from a hidden element.
     func mayRedact(_ parameter: Parameter) -> Bool {
-        redacts
+        (redacts || holds != nil)
             && (parameter.isCustom
                 || Filing.personTypes.contains(parameter.type)
                     && !Self.openParameters.contains(parameter.id))
@@ -58,6 +64,7 @@ package final class Screen {
         _ entry: DerivedEntry, _ criteria: [Criterion], isCounting: Bool, in view: SearchView
     ) throws -> Bool {
         if guarded.contains(where: entry.key.starts(with:)) { return true }
+        if try holds?.concerns(entry.key, view) == true { return true }
         guard redacts, let type = ResourceKey(entry.key)?.type,
             let security = Parameter.standard("_security", of: type)
         else { return false }
@@ -77,7 +84,7 @@ package final class Screen {
     /// Patients can rule that out.
     private func mayHideNames(in view: SearchView) throws -> Bool {
         if let hidesNames { return hidesNames }
-        guard view.registry == nil, view.partitions == nil, view.isCurrent,
+        guard holds == nil, view.registry == nil, view.partitions == nil, view.isCurrent,
             let security = Parameter.standard("_security", of: "Patient")
         else { return true }
         var labelled = try view.reader.terms(
@@ -88,9 +95,12 @@ package final class Screen {
         return found
     }
 
-    fileprivate func apply(to resource: Resource, isLatest: Bool, in view: SearchView) throws
+    fileprivate func apply(to stored: Resource, isLatest: Bool, in view: SearchView) throws
         -> Resource?
     {
+        guard let resource = holds == nil ? stored : try holds?.judge(stored, view) else {
+            return nil
+        }
         guard redacts || guarded.contains(where: resource.record.key.starts(with:)) else {
             return resource
         }

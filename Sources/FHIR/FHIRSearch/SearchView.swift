@@ -49,6 +49,8 @@ package final class SearchView {
     /// nil shows all resources.
     package var confinement: Confinement?
     package var screen: Screen?
+    /// nil if no recovery hold can affect the view.
+    package var holdReads: HoldReads?
     /// nil if the base's own Patients stand for PDS.
     package var registry: RegistryReads?
     package var parsed: ParsedResources?

@@ -157,6 +157,10 @@ package final class FHIRMetrics: Sendable {
                 "spine_fhir_emergency_access_total", "Requests that claimed emergency access.",
                 database.emergencyRequests.value),
             .gauge(
+                "spine_fhir_groups_with_holds",
+                "Bases and partitions on this member that have recovery holds.",
+                database.groupsWithHolds.value),
+            .gauge(
                 "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
                 inFlight.value),
             MetricLine(

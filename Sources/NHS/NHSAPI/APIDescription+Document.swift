@@ -94,7 +94,8 @@ extension APIDescription {
     private func allErrors(of operation: Operation) -> Errors {
         var all: Errors = [
             400: [invalid], 401: [.accessDenied], 403: [.accessDenied], 408: [.unableToCallService],
-            429: [.tooManyRequests], 500: [.internalError], 503: [.serviceUnavailable],
+            409: [.held], 429: [.tooManyRequests], 500: [.internalError],
+            503: [.serviceUnavailable],
         ]
         if operation.body != nil { (all[413], all[415]) = ([invalid], [invalid]) }
         return all.merging(errors, uniquingKeysWith: +)

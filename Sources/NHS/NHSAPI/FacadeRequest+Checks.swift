@@ -64,6 +64,7 @@ extension ServiceError {
         }
         switch failure.status {
         case _ where failure.isContended: self = .contended
+        case _ where failure.code == .lockError: self.init(.held, failure.diagnostics)
         case 401, 403: self.init(.accessDenied, failure.diagnostics, status: failure.status)
         case 408: self.init(.unableToCallService, failure.diagnostics)
         case 429: self.init(.tooManyRequests, failure.diagnostics)

@@ -8,6 +8,7 @@ package struct NHSFacades {
     package var nrlBase: String = FHIRBase.builtInName
     package var epsBase: String = FHIRBase.builtInName
     package var scrBase: String = FHIRBase.builtInName
+    package var epsRecoveryHours = 168
 
     package init() {}
 
@@ -19,7 +20,8 @@ package struct NHSFacades {
             SummaryAPI(base: scrBase),
             LocatorAPI(side: .producer, base: nrlBase), LocatorAPI(side: .consumer, base: nrlBase),
             PrescriptionsAPI(side: .prescribing, base: epsBase),
-            PrescriptionsAPI(side: .dispensing, base: epsBase), TrackerAPI(base: epsBase),
+            PrescriptionsAPI(side: .dispensing, base: epsBase, recoveryHours: epsRecoveryHours),
+            TrackerAPI(base: epsBase),
         ]
     }
 }

@@ -10,6 +10,8 @@ package struct ServiceError: Error, Equatable, Sendable {
         case additionalProperties = "ADDITIONAL_PROPERTIES"
         case badRequest = "BAD_REQUEST"
         case forbiddenUpdate = "FORBIDDEN_UPDATE"
+        /// This server's own code.
+        case held = "HELD_AFTER_RECOVERY"
         case internalError = "INTERNAL_SERVER_ERROR"
         case invalidCreate = "INVALID_CREATE"
         case invalidMethod = "INVALID_METHOD"
@@ -96,6 +98,7 @@ extension ServiceError.Code {
         case .additionalProperties: (400, "value", "Additional properties are not allowed")
         case .badRequest: (400, "invalid", "Bad request")
         case .forbiddenUpdate: (403, "forbidden", "Update is forbidden")
+        case .held: (409, "lock-error", "The record is held after a recovery")
         case .internalError: (500, "exception", "Internal server error")
         case .invalidCreate: (400, "value", "Patient create data is invalid")
         case .invalidMethod: (403, "structure", "The access mode does not allow this method")

@@ -1,3 +1,4 @@
+import FHIRSearch
 import AccessModel
 import Primitives
 import RecordModel
@@ -19,8 +20,15 @@ extension Drill {
             let base = bases[whole] ?? FHIRInspection(scratch: workspace.scratch)
             let isLastPart = source.keyspaces.last { $0.id.whole == whole }?.id == keyspace.id
             bases[whole] = isLastPart ? nil : base
-            var records = 0
+            var (records, hasMarker) = (0, false)
             while let newest = try await cursor.nextKey() {
+                if keyspace.id.isFHIR, !newest.isDeletion, RecoveryHold.isOwn(newest.key) {
+                    if newest.key.starts(with: RecoveryHold.prefix) {
+                        base.hasHolds = true
+                    } else {
+                        hasMarker = !keyspace.id.isShard
+                    }
+                }
                 guard !newest.isDeletion, !keyspace.id.isBookkeeping(newest.key) else { continue }
                 records += 1
                 if keyspace.id.isFHIR, let record = try newest.record() { try base.add(record) }
@@ -42,7 +50,8 @@ extension Drill {
                     keys.upper.map { .range(lower, upTo: $0) } ?? .from(lower), options
                 ).count
             }
-            if served != records {
+            // The node deletes a marker that has outlasted its holds.
+            if served != records, !(hasMarker && !base.hasHolds && served == records - 1) {
                 miscounted.append("\(keyspace.id) serves \(served) of \(records) records")
             }
             report.keyspaces.append(
@@ -102,8 +111,9 @@ extension Drill {
                     let restored = source.keyspaces.first { $0.id.name == name }
                     while !rest.isEmpty {
                         let row = try RowView(taking: &rest)
-                        // The node rebuilds the directory of a partitioned base as soon as it serves.
-                        if let restored, restored.id.isBookkeeping(row.key),
+                        // The node rebuilds the directory of a partitioned base as soon as it serves, and the drill clears holds.
+                        if let restored,
+                            restored.id.isBookkeeping(row.key) || RecoveryHold.isOwn(row.key),
                             row.modRevision > restored.point.revision
                         {
                             continue
@@ -141,6 +151,13 @@ extension Drill {
             dangling == 0
                 ? "All \(total) local references resolve."
                 : "\(dangling) of \(total) local references do not resolve.")
+        if fhir.hasHolds {
+            // In this disposable copy, so that the searches find every resource.
+            try await using(node, base) { client in
+                var survey = HoldSurvey()
+                try await survey.add(base, client, limit: 0, clearing: true, workspace: workspace)
+            }
+        }
         let (requests, failures) = try await withoutRecordPolicy(at: node) {
             try await fhir.search(
                 at: "\(node.fhirOrigin)/\(base.name)",

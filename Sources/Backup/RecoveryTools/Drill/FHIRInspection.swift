@@ -25,6 +25,7 @@ final class FHIRInspection {
     private var counts: [String: Int] = [:]
     private var samples: [String: Sample] = [:]
     private(set) var unreadable = 0
+    var hasHolds = false
     var resources: Int { counts.values.reduce(0, +) }
 
     init(scratch: String) { targets = ExternalSorter(scratch: scratch) }

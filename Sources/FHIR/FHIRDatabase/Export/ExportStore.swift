@@ -55,9 +55,13 @@ struct ExportStore: Sendable {
                     .put(PutRequest(key: job.key, value: job.encoded))
                 ]))
         let warning = await updateExportHold()
-        try await partition.withView(linearizable: false) { [job] in try job.checkHistory($0.reader)
+        let notice: String? = try await partition.withView(linearizable: false) { [job] in
+            try job.checkHistory($0.reader)
+            return $0.holdReads.map { _ in HoldScreen.notice }
         }
-        return StartExportCall.Reply(files: job.files, warning: warning)
+        return StartExportCall.Reply(
+            files: job.files,
+            warning: notice.map { $0 + (warning.map { ". " + $0 } ?? "") } ?? warning)
     }
 
     static func deletion(_ key: Bytes) -> RecordModel.Operation {

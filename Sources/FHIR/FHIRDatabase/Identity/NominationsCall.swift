@@ -12,7 +12,7 @@ struct NominationsCall: PartitionCall {
         let db = partition.db
         // PDS is not served from a partitioned base.
         guard db.settings.partitioned == nil else { return Nominations() }
-        return try await db.withView {
+        return try await db.passingHolds.withView {
             try Nominations(of: pharmacy, after: cursor, base: db.settings.mount, in: $0)
         }
     }

@@ -19,7 +19,14 @@ struct RemoteRegistry: Sendable {
     ///
     /// - Throws: 503 if PDS's base does not respond.
     func identities(of numbers: Set<String>) async throws(FHIRFailure) -> RegistryReads.Known {
-        try await send(IdentityCall(numbers: Array(numbers)))
+        let found = try await send(IdentityCall(numbers: Array(numbers)))
+        guard db.holdMode == .passed else { return found }
+        return found.mapValues { identity in
+            var stored = identity
+            stored?.held = []
+            stored?.heldLinks = []
+            return stored
+        }
     }
 
     func send<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
@@ -84,7 +91,7 @@ extension PatientIdentity: WireValue {
     func write(to wire: inout ByteWriter) {
         wire.put(
             ids, restriction != .unrestricted, restriction == .veryRestricted, isInvalidated,
-            isDead, nominatedPharmacy)
+            isDead, nominatedPharmacy, held.names, heldLinks)
     }
 
     init(from wire: inout ByteReader) throws {
@@ -95,6 +102,8 @@ extension PatientIdentity: WireValue {
         (isInvalidated, isDead, nominatedPharmacy) = try (
             wire.take(), wire.take(), wire.takeOptional()
         )
+        held = Set(try [String](from: &wire).map { RecoveryHold.Reason(rawValue: $0) ?? .erasure })
+        heldLinks = try wire.take()
     }
 }
 

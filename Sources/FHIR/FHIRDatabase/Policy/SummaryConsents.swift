@@ -14,20 +14,28 @@ package struct SummaryConsents: Sendable {
     private static let withdrawnUnder = "urn:spine:scr:withdrawn-under"
 
     private let numbers: [String]
+    /// A recovery has undone an opt-out, or a merge with a number that has one.
+    private var isHeld = false
     /// The newest versions, by NHS number.
     package private(set) var records: [String: Record] = [:]
 
-    package init(of numbers: [String], in view: SearchView) throws {
+    package init(of numbers: [String], heldLinks: [String] = [], in view: SearchView) throws {
         self.numbers = numbers
         for number in numbers {
             records[number] = try view.lastVersion(of: SummarySubject.key("Consent", number))?
                 .content
+            if try view.holds(on: SummarySubject.key("Consent", number)).reasons.contains(.optOut) {
+                isHeld = true
+            }
         }
+        guard !heldLinks.isEmpty else { return }
+        let others = try SummaryConsents(of: heldLinks, in: view)
+        if (try? others.permission()) != .ask { isHeld = true }
     }
 
     /// An opt-out under any of the numbers wins.
     ///
-    /// - Throws: 500 if a Consent is damaged.
+    /// - Throws: 500 if a Consent is damaged, and 409 if an opt-out is held.
     package func permission() throws(ServiceError) -> SummaryPermission {
         for number in numbers {
             let consent = consent(of: number)
@@ -38,6 +46,7 @@ package struct SummaryConsents: Sendable {
                 return .no
             }
         }
+        if isHeld { throw .held("The Summary Care Record", for: [.optOut]) }
         return .ask
     }
 

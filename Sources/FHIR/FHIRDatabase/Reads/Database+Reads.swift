@@ -14,7 +14,8 @@ extension Database {
         let key = KeptResource.key(type, id)
         let policy = policy
         if !isConfined(permissions, type), policy?.guards(type) != true,
-            let record = try await record(key), policy?.mayWithhold(record) != true
+            let record = try await record(key, unlessHolding: true),
+            policy?.mayWithhold(record) != true
         {
             return record
         }
@@ -102,7 +103,11 @@ extension Database {
 
     // These two disregard the scopes and the policy.
 
-    func record(_ key: Bytes, at snapshot: PartitionSnapshot = PartitionSnapshot())
+    /// - Parameter unlessHolding: gives nil if the group has recovery holds, which only a view applies.
+    func record(
+        _ key: Bytes, at snapshot: PartitionSnapshot = PartitionSnapshot(),
+        unlessHolding: Bool = false
+    )
         async throws(FHIRFailure) -> Record?
     {
         if let home = settings.partitioned?.layout.directory(of: key).partition {
@@ -111,14 +116,20 @@ extension Database {
                 LookupCall(lookups: [.record(key)], revision: snapshot.revisions[home]), in: home
             ).replies[0]
             guard let holders = reply.elsewhere[""], !holders.isEmpty else {
-                return reply.versions.first?.content
+                return unlessHolding && reply.hasHolds ? nil : reply.versions.first?.content
             }
             let calls = holders.map {
                 ($0, LookupCall(lookups: [.record(key)], revision: snapshot.revisions[$0]))
             }
             return try await call(Dictionary(uniqueKeysWithValues: calls)).values.flatMap {
-                $0.replies[0].versions
+                unlessHolding && $0.replies[0].hasHolds ? [] : $0.replies[0].versions
             }.first?.content
+        }
+        if unlessHolding {
+            return try await replica.withReader { reader in
+                let record = try reader.hasHolds() ? nil : reader.record(key)
+                return (record, record?.value.count ?? 0)
+            }
         }
         return try await replica.record(key, at: snapshot.revisions[PartitionLayout.first])
     }

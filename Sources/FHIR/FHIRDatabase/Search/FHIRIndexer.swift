@@ -16,7 +16,7 @@ package struct FHIRIndexer: Sendable {
     private let logger: Logger
 
     package init(records: any RecordService, settings: DatabaseSettings, logger: Logger) {
-        partition = Database(records: records, settings: settings).replica
+        partition = Database(records: records, settings: settings).passingHolds.replica
         self.logger = logger
     }
 
@@ -25,8 +25,12 @@ package struct FHIRIndexer: Sendable {
         var idleAt: RecordServiceStatus?
         var pause = Duration.zero
         var definitions: SharedDefinitions?
+        let gauge = partition.db.settings.metrics.groupsWithHolds
+        var counted = 0 { didSet { gauge.add(counted - oldValue) } }
+        defer { counted = 0 }
         while (try? await Task.sleep(for: pause)) != nil {
             pause = Self.interval
+            counted = partition.caches.hasHolds ? 1 : 0
             let status = partition.records.status
             // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
             let shared = try? await partition.db.settings.partitioned?.definitions.current(
@@ -49,6 +53,7 @@ package struct FHIRIndexer: Sendable {
     package func step(recordsMax: Int = Reindexing.recordsMax) async throws(FHIRFailure) -> Bool {
         let status = partition.records.status
         let command = try await partition.withView(linearizable: false) {
+            partition.caches.hasHolds = try $0.reader.hasHolds()
             if $0.isIndexed, $0.partitions == nil {
                 try partition.caches.uniqueParameters(in: $0, rereading: true)
             }
@@ -58,7 +63,12 @@ package struct FHIRIndexer: Sendable {
                     recordsMax: recordsMax)
                 : nil
         }
-        guard let command else { return false }
+        guard let command else {
+            if status.isLeader, partition.caches.hasHolds {
+                try await partition.removeUnusedHoldMarker()
+            }
+            return false
+        }
         _ = try await partition.submit(command)
         switch command {
         case .begin: logger.info("FHIR indexing started")

@@ -21,8 +21,15 @@ package final class FHIRCaches: Sendable {
 
     private let unique = Mutex(UniqueParameters())
     let totals = CountedTotals()
+    private let held = Atomic(false)
 
     package init() {}
+
+    /// Whether the group had recovery holds when that was last checked.
+    var hasHolds: Bool {
+        get { held.load(ordering: .relaxed) }
+        set { held.store(newValue, ordering: .relaxed) }
+    }
 
     /// They may be stale.
     var uniqueParameters: UniqueParameters { unique.withLock { $0 } }

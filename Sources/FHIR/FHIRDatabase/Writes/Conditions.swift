@@ -19,9 +19,10 @@ package struct Conditions: Sendable {
     package func matches(_ type: String, criteria: [QueryItem]) async throws(FHIRFailure) -> Matches
     {
         var found = try await target(type, criteria: criteria)
-        if let record = found.record, db.policy?.mayWithhold(record) == true {
+        if let record = found.record, found.mayBeHeld || db.policy?.mayWithhold(record) == true {
             found.record = try await db.withView { [db] in
-                try db.disclosed(RecordVersion(record, subRevision: 0), in: $0).content
+                try $0.prefetch([record.key])
+                return try db.disclosed(RecordVersion(record, subRevision: 0), in: $0).content
             }
         }
         return found
@@ -61,7 +62,7 @@ package struct Conditions: Sendable {
                 record: try Self.onlyMatch(page.matches, isComplete: page.next == nil, type),
                 stillAll: WriteGuard(
                     items, of: type, identity, since: view.revision,
-                    derived: view.isIndexed ? search.guards : []))
+                    derived: view.isIndexed ? search.guards : []), mayBeHeld: view.holdReads != nil)
         }
     }
 
@@ -94,7 +95,7 @@ package struct Conditions: Sendable {
                     == nil
             }
         }
-        return Matches(record: record, stillAll: stillAll)
+        return Matches(record: record, stillAll: stillAll, mayBeHeld: search.hasWithheld)
     }
 
     static func onlyMatch(_ matches: [Resource], isComplete: Bool, _ type: String)
@@ -195,4 +196,6 @@ package struct Matches: Sendable {
     /// A condition for the write that follows: two requests with the same criteria at the same moment
     /// would otherwise both find nothing, and both create.
     package var stillAll: WriteGuard
+    /// False if it is known that the record has no recovery hold.
+    var mayBeHeld = true
 }

@@ -15,6 +15,15 @@ extension PartitionLayout {
         guard let key = versions.first?.key, !key.starts(with: "$export/".utf8) else { return [] }
         // Versions keep their revisions, so a Subscription's position holds in every partition.
         if key.starts(with: "$subscription/".utf8) { return Array(all) }
+        if key == RecoveryHold.marker { return Array(all) }
+        if let hold = RecoveryHold(
+            key: key, value: versions.compactMap(\.content).last?.value ?? [])
+        {
+            let held = try destinations(of: read(hold.resourceKey), read: read)
+            return held.isEmpty
+                ? [hold.patient.map(home(of:)) ?? self.directory(of: hold.resourceKey).partition]
+                : held
+        }
         let directory = directory(of: key)
         guard !directory.isFixed, let record = versions.compactMap(\.content).last,
             let tree = (try? JSONParser.parse(record.value))?.object

@@ -130,7 +130,7 @@ extension FHIRResponder {
             }
         }
         guard let result else { throw tooManyWaiting }
-        return try result.get()
+        return store.addingWarnings(to: try result.get())
     }
 
     static func response(of facade: any FHIRFacade, for error: any Error) -> FacadeResponse {

@@ -1,3 +1,4 @@
+import Synchronization
 import AccessModel
 import FHIRCore
 import FHIRDatabase
@@ -76,12 +77,15 @@ package struct ResourceStore: Sendable {
         }
     }
 
+    private final class Warnings: Sendable { let texts = Mutex<Set<String>>([]) }
+
     /// How often a write starts again because a record that it depends on has changed.
     package static let attemptsMax = 20
 
     /// A service applies its own rules of access, so this is neither confined nor screened.
     private let service: FHIRService
     private let caller: Database
+    private let warnings = Warnings()
     /// The URL of `/fhir`.
     let base: String
 
@@ -89,8 +93,20 @@ package struct ResourceStore: Sendable {
         var own = service
         own.db = service.db.acting(
             for: FHIRAccess(grant: .unrestricted, actor: service.access.actor), audit: service.audit
-        )
+        ).relaxingHolds(to: .service)
         (self.service, caller, self.base) = (own, service.db, base)
+    }
+
+    /// Adds to the response's header `Warning`.
+    package func warn(_ text: String) { warnings.texts.withLock { _ = $0.insert(text) } }
+
+    func addingWarnings(to response: FacadeResponse) -> FacadeResponse {
+        var warned = response
+        for text in warnings.texts.withLock({ $0.sorted() }) {
+            warned.headers["Warning"] =
+                (warned.headers["Warning"].map { $0 + ", " } ?? "") + "299 - \"\(text)\""
+        }
+        return warned
     }
 
     /// Microseconds since 1970, by this node's clock.
@@ -117,6 +133,7 @@ package struct ResourceStore: Sendable {
     {
         try await service.db.withView(base: base, hints: hints) {
             view -> Result<Value, any Error> in
+            defer { if view.holdReads?.hasWithheld == true { warn(HoldScreen.notice) } }
             do {
                 return .success(try body(view))
             } catch  where !(error is SearchError || error is RecordReadFailure) {
@@ -137,6 +154,7 @@ package struct ResourceStore: Sendable {
             + (page.map { [QueryItem(name: "_page", value: $0)] } ?? [])
         let found = try await service.db.acting(for: service.access).search(
             SearchsetRequest(.type(type), items, base: base, service.limits))
+        found.notices.forEach(warn)
         return (found.matches, found.next)
     }
 

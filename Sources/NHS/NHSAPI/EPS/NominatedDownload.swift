@@ -91,7 +91,8 @@ struct NominatedDownload {
         repeat {
             let found = try await store.search(
                 "Task", search + [("_count", "\(Self.prescriptionsMax)")], page: page)
-            for task in try await unsuspended(found.resources).map(\.rendered)
+            if found.resources.contains(where: \.isHeld) { store.warn(HoldScreen.notice) }
+            for task in try await unsuspended(found.resources.filter { !$0.isHeld }).map(\.rendered)
             where plan.candidates.count < count {
                 // Anyone with SMART scopes can put the queue's identifier on a Task of their own.
                 guard
@@ -112,8 +113,10 @@ struct NominatedDownload {
         return try await store.read { view in
             try tasks.filter { task in
                 let number = task.tree["for"]?["identifier"]?["value"]?.string
-                return try Prescription.Suspension(
-                    number.flatMap(view.patientRecords.identity(ofNumber:))) == nil
+                let suspension = try Prescription.Suspension(
+                    number.flatMap(view.patientRecords.identity(ofNumber:)))
+                if suspension == .held { store.warn(HoldScreen.notice) }
+                return suspension == nil
             }
         }
     }
@@ -124,6 +127,7 @@ struct NominatedDownload {
         do {
             return try await store.transact { () -> Outcome? in
                 let read = try await PrescriptionRead(id, store)
+                if let hold = read.hold { throw hold }
                 guard let stored = read.stored else { return .changed }
                 let done = try stored.prescription.after(
                     request: receipt.name, digest: receipt.digest)
@@ -135,7 +139,10 @@ struct NominatedDownload {
                 }
                 store.noteRead(stored.resource)
                 guard let order = read.order else { throw StoredPrescription.orderMissing(id) }
-                if let done { return .released(store.disclose(order, of: done, read.identity)) }
+                if let done {
+                    return .released(
+                        store.disclose(order, of: done, read.identity, read.window(of: call)))
+                }
                 var next = stored.prescription
                 let received = call.received(
                     receipt, at: time, for: next.patient, read.identity, store)
@@ -144,7 +151,8 @@ struct NominatedDownload {
                     try await StoredPrescription.commit(
                         next, after: received, replacing: stored, to: store)
                 else { return nil }
-                return .released(store.disclose(order, of: next, read.identity))
+                return .released(
+                    store.disclose(order, of: next, read.identity, read.window(of: call)))
             }
         } catch var error as ServiceError {
             // One bad prescription must not hold up the pharmacy's others.

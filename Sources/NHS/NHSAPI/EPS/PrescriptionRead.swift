@@ -9,6 +9,14 @@ struct PrescriptionRead: Sendable {
     var order: Resource?
     /// Of the prescription's patient, or of the message's if there is no prescription.
     var identity: PatientIdentity?
+    /// The refusal of every message, if the prescription is held after a recovery. `stored` is then nil.
+    var hold: ServiceError?
+    /// In microseconds.
+    fileprivate var restoreTime: Int64?
+
+    func window(of call: PrescriptionsAPI.Call) -> RecoveryWindow? {
+        restoreTime.map { RecoveryWindow(restoredAt: $0 / 1_000, hours: call.recoveryHours) }
+    }
 }
 
 extension PrescriptionRead {
@@ -25,7 +33,9 @@ extension PrescriptionRead {
         self = try await store.read(hints: hints) { view in
             var read = PrescriptionRead()
             read.identity = try named.flatMap(view.patientRecords.identity(ofNumber:))
-            read.stored = try StoredPrescription(id, in: view)
+            read.hold = try StoredPrescription.hold(on: id, in: view)
+            if read.hold == nil { read.stored = try StoredPrescription(id, in: view) }
+            read.restoreTime = view.restoreTime
             guard let prescription = read.stored?.prescription else { return read }
             if needsOrder {
                 read.order = try StoredPrescription.message(of: prescription.steps[0], in: view)

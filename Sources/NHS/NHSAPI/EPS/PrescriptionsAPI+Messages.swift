@@ -11,6 +11,10 @@ extension PrescriptionsAPI {
         let (message, receipt) = (call.message, try call.receipt())
         return try await store.transact { () -> FacadeResponse? in
             let read = try await PrescriptionRead(id, for: message, store)
+            if let hold = read.hold {
+                store.noteWrite(about: "Task/\(id.taskID)")
+                throw hold
+            }
             guard let stored = read.stored else {
                 return try await create(call, id, receipt, read, store)
             }
@@ -28,6 +32,9 @@ extension PrescriptionsAPI {
             let received = call.received(
                 receipt, at: store.milliseconds, for: prescription.patient, read.identity, store)
             do throws(ServiceError) {
+                if let window = read.window(of: call) {
+                    prescription = try window.addingLostSteps(to: prescription, before: received)
+                }
                 if let outcome = try prescription.apply(received),
                     prescription == stored.prescription
                 {
@@ -100,7 +107,9 @@ extension PrescriptionsAPI {
         return FacadeResponse(
             200,
             PrescriptionResponses.release(
-                passed: [store.disclose(order, of: prescription, read.identity)],
+                passed: [
+                    store.disclose(order, of: prescription, read.identity, read.window(of: call))
+                ],
                 failed: [], at: step.time, requestID: call.requestID))
     }
 

@@ -13,9 +13,12 @@ struct PrescriptionsAPI: FHIRFacade {
     let base: String
     let service = NHSService.eps
     let mount: String
+    /// The length of the `RecoveryWindow`.
+    let recoveryHours: Int
     let contentType = "application/fhir+json"
 
-    init(side: Side, base: String) {
+    init(side: Side, base: String, recoveryHours: Int = 0) {
+        self.recoveryHours = recoveryHours
         (self.side, self.base) = (side, base)
         mount = "/fhir-\(side)/FHIR/R4"
     }
@@ -25,6 +28,7 @@ struct PrescriptionsAPI: FHIRFacade {
         let message: PrescriptionMessage
         let owner: String
         let requestID: String
+        let recoveryHours: Int
 
         /// - Parameter round: of a nominated download.
         func receipt(round: Int = 0) throws -> Receipt {
@@ -83,7 +87,9 @@ struct PrescriptionsAPI: FHIRFacade {
                     if let id = message.prescription { store.noteWrite(about: "Task/\(id.taskID)") }
                     throw ServiceError(.accessDenied, needed + message.organisation)
                 }
-                let call = Call(message: message, owner: request.owner, requestID: requestID)
+                let call = Call(
+                    message: message, owner: request.owner, requestID: requestID,
+                    recoveryHours: recoveryHours)
                 guard let id = message.prescription else {
                     return try await NominatedDownload(call: call, store: store).response()
                 }

@@ -19,11 +19,17 @@ struct StoredPrescription: Sendable {
         guard let record = try view.record(Self.key(id)) else { return nil }
         guard let resource = try view.resource(record.key),
             let prescription = Prescription(task: .object(resource.tree))
-        else { throw Self.damaged(id.taskID) }
+        else { throw try Self.hold(on: id, in: view) ?? Self.damaged(id.taskID) }
         (self.prescription, self.resource) = (prescription, resource)
     }
 
     static func key(_ id: PrescriptionID) -> Bytes { Bytes("Task/\(id.taskID)".utf8) }
+
+    /// A prescription that was ordered after the restore point may be held although it does not exist.
+    static func hold(on id: PrescriptionID, in view: SearchView) throws -> ServiceError? {
+        let reasons = try view.holds(on: key(id)).reasons
+        return reasons.isEmpty ? nil : .held("The prescription", for: reasons)
+    }
 
     static func damaged(_ taskID: String) -> ServiceError {
         ServiceError(
@@ -80,12 +86,19 @@ extension ResourceStore {
     var milliseconds: Int64 { Int64(now / 1_000) }
 
     /// The order as the calling pharmacy gets it.
-    func disclose(_ order: Resource, of prescription: Prescription, _ identity: PatientIdentity?)
+    func disclose(
+        _ order: Resource, of prescription: Prescription, _ identity: PatientIdentity?,
+        _ window: RecoveryWindow?
+    )
         -> JSONValue
     {
         noteRead(order)
         let whole = PrescriptionResponses.released(.object(order.tree), of: prescription)
-        guard hidesLocation(of: identity) else { return whole }
-        return PrescriptionResponses.withoutNomination(shown(whole, of: identity))
+        let released =
+            hidesLocation(of: identity)
+            ? PrescriptionResponses.withoutNomination(shown(whole, of: identity)) : whole
+        guard let warning = window?.warning(for: prescription) else { return released }
+        warn(warning)
+        return RecoveryWindow.tagged(released, with: warning)
     }
 }

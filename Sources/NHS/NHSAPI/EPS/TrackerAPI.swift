@@ -62,6 +62,10 @@ struct TrackerAPI: FHIRFacade {
         return response
     }
 
+    private static func held(_ id: PrescriptionID) -> String {
+        "\(id.text) is held after a recovery, and may have been dispensed or cancelled since the status shown"
+    }
+
     private func check(_ request: FacadeRequest, takes names: [String]) throws(ServiceError) {
         guard
             request.grant.isUnrestricted || request.grant.services.prescriptions.contains(.tracker)
@@ -90,7 +94,10 @@ struct TrackerAPI: FHIRFacade {
         let hints = ReadHints(withBundle: StoredPrescription.key(id))
         let found = try await store.read(hints: hints) {
             view -> (StoredPrescription, Int, [Resource], PatientIdentity?)? in
-            guard let stored = try StoredPrescription(id, in: view) else { return nil }
+            guard let stored = try StoredPrescription(id, in: view) else {
+                if let hold = try StoredPrescription.hold(on: id, in: view) { throw hold }
+                return nil
+            }
             let prescription = stored.prescription
             let number = issue.map { Int($0) ?? 0 } ?? prescription.currentIssue(at: now).number
             let steps =
@@ -112,6 +119,7 @@ struct TrackerAPI: FHIRFacade {
         }
         for resource in [stored.resource] + messages { store.noteRead(resource) }
         let prescription = stored.prescription
+        if stored.resource.isHeld { view.warn(Self.held(id), code: "lock-error") }
         if isSearch {
             let order = messages.first.map { JSONValue.object($0.tree) }
             return FacadeResponse(
@@ -151,6 +159,7 @@ struct TrackerAPI: FHIRFacade {
             }
             if (identity?.ids ?? [patient]).contains(prescription.patient) {
                 prescriptions.append(prescription)
+                if resource.isHeld { view.warn(Self.held(prescription.id), code: "lock-error") }
             } else {
                 view.warn(
                     "A prescription is left out, because its NHS number is linked to this one but not merged with it in PDS"

@@ -103,7 +103,11 @@ struct LocatorAPI: FHIRFacade {
     static func pointer(_ id: String, in view: SearchView) throws -> (
         pointer: Pointer, resource: Resource
     )? {
-        guard let resource = try view.resource(key(id)) else { return nil }
+        guard let resource = try view.resource(key(id)) else {
+            let held = try view.holds(on: key(id)).reasons
+            guard held.isEmpty else { throw ServiceError.held("The pointer", for: held) }
+            return nil
+        }
         return Pointer(stored: resource.rendered).map { ($0, resource) }
     }
 

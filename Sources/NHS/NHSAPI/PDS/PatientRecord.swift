@@ -26,6 +26,10 @@ struct PatientRecord: Sendable {
         else {
             throw ServiceError(.notFound, "No patient has the NHS number \(number)")
         }
+        do { try identity.requireNoHold(among: [.invalidation, .erasure]) } catch {
+            view.holdReads?.hasWithheld = true
+            throw error
+        }
         guard identity.currentNumber != nil else {
             throw ServiceError(
                 .invalidated,

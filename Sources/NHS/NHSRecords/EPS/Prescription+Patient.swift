@@ -5,19 +5,34 @@ extension Prescription {
     /// Why nothing can be ordered or released. It is not stored as a status, so a correction in PDS ends it.
     package enum Suspension: String, Sendable {
         case deceased, invalidated
+        /// A recovery has undone one of those.
+        case held
 
         package init?(_ patient: PatientIdentity?) {
-            guard let patient, patient.isInvalidated || patient.isDead else { return nil }
-            self = patient.isInvalidated ? .invalidated : .deceased
+            guard let patient,
+                patient.isInvalidated || patient.isDead
+                    || !patient.held.isDisjoint(with: [.death, .invalidation])
+            else { return nil }
+            self = patient.isInvalidated ? .invalidated : patient.isDead ? .deceased : .held
         }
 
         var cause: String {
-            self == .deceased
-                ? "PDS records the patient as dead" : "PDS has invalidated the patient's NHS number"
+            switch self {
+            case .deceased: "PDS records the patient as dead"
+            case .invalidated: "PDS has invalidated the patient's NHS number"
+            case .held:
+                "The patient's record is held after a recovery, which undid a death or an invalidation"
+            }
         }
 
         package var error: ServiceError {
-            ServiceError(
+            if self == .held {
+                return ServiceError(
+                    .held,
+                    "\(cause), so nothing can be ordered or released. An operator must replay that change, or clear the hold"
+                )
+            }
+            return ServiceError(
                 self == .deceased ? .patientDeceased : .invalidated,
                 "\(cause), so nothing can be ordered or released. Check the patient in PDS",
                 status: 400)

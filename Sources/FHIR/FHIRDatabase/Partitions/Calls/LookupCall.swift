@@ -22,8 +22,9 @@ struct LookupCall: PartitionCall {
         var result: Reply = try await partition.withReader { reader in
             var (result, bytes) = (Reply(revision: revision ?? reader.revision), 0)
             var view: SearchView?
+            let hasHolds = try reader.hasHolds()
             for lookup in lookups where bytes < Self.bytesMax {
-                let reply = try lookup.reply(from: reader, at: result.revision, layout) {
+                var reply = try lookup.reply(from: reader, at: result.revision, layout) {
                     let made =
                         try view
                         ?? partition.caches.makeView(
@@ -33,6 +34,7 @@ struct LookupCall: PartitionCall {
                     view = made
                     return made
                 }
+                reply.hasHolds = hasHolds
                 result.replies.append(reply)
                 bytes += reply.bytes
             }
@@ -103,6 +105,7 @@ extension Lookup: WireValue {
         case .labelled(let type, let code): wire.put(8, type, code)
         case .walk(let patient, let type, let base): wire.put(9, patient, type, base)
         case .recordAndBundle(let key): wire.put(10, key)
+        case .holds(let key): wire.put(11, key)
         }
     }
 
@@ -118,6 +121,7 @@ extension Lookup: WireValue {
         case 8: self = try .labelled(type: wire.take(), code: wire.take())
         case 9: self = try .walk(patient: wire.take(), type: wire.takeOptional(), base: wire.take())
         case 10: self = try .recordAndBundle(wire.take())
+        case 11: self = try .holds(wire.take())
         default: throw wire.invalid
         }
     }

@@ -13,7 +13,9 @@ struct WriteCall: PartitionCall {
     var trees: [Bytes: JSONObject] = [:]
 
     func run(on partition: Partition) async throws -> AppliedTxn {
-        try await partition.executeIndexed(txn, guards: guards, trees: trees)
+        try await HoldGuard(partition: partition).apply(txn) {
+            try await partition.executeIndexed($0, guards: guards, trees: trees)
+        }
     }
 }
 

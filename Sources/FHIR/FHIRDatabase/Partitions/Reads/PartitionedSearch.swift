@@ -12,6 +12,7 @@ struct PartitionedSearch {
     private(set) var replies: [Int: SearchCall.Reply] = [:]
     /// The revisions of the page.
     private(set) var snapshot: PartitionSnapshot
+    private(set) var hasWithheld = false
     private let db: Database
     private let call: SearchCall
 
@@ -58,6 +59,7 @@ struct PartitionedSearch {
         for (partition, reply) in received {
             merged.add(reply.page, of: partition, from: cursors[partition] ?? .offset(0))
             replies[partition] = replies[partition] ?? reply
+            hasWithheld = hasWithheld || reply.hasWithheld
             snapshot.revisions[partition] = reply.snapshot.revisions[partition]
         }
         for reply in received.values { snapshot.add(reply.snapshot) }

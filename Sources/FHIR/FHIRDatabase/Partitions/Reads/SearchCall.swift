@@ -31,6 +31,8 @@ struct SearchCall: PartitionCall {
         /// With `namesCounted`: the patients of the counted matches; nil if they are many.
         var counted: [String]?
         var plan = ""
+        /// A recovery hold has withheld a resource, or may affect a condition's match. Earlier releases do not send it.
+        var hasWithheld = false
     }
 
     static let kind = PartitionCallKind.search
@@ -56,6 +58,10 @@ struct SearchCall: PartitionCall {
             view in
             var reply = Reply(unknown: items)
             view.now = Int64(now)
+            // An identifier also finds a held resource, which would otherwise be created again.
+            if mode == .condition, items.allSatisfy({ Screen.identifyingCodes.contains($0.name) }) {
+                view.screen?.holds = nil
+            }
             var search =
                 try mode == .condition
                 ? view.condition(items, on: target.typeName ?? "")
@@ -76,6 +82,7 @@ struct SearchCall: PartitionCall {
                 }
             }
             reply.plan = view.plan.description
+            reply.hasWithheld = view.holdReads.map { $0.hasWithheld || mode == .condition } == true
             return reply
         }
         reply.snapshot = snapshot
@@ -126,6 +133,7 @@ extension SearchCall {
 extension SearchCall.Reply {
     func write(to wire: inout ByteWriter) {
         wire.put(page, snapshot, partitions, types, unknown, total, guards, chained, counted, plan)
+        if hasWithheld { wire.put(true) }
     }
 
     init(from wire: inout ByteReader) throws {
@@ -133,7 +141,7 @@ extension SearchCall.Reply {
             page: try wire.take(), snapshot: try wire.take(), partitions: try wire.take(),
             types: try wire.take(), unknown: try wire.take(), total: try wire.take(),
             guards: try wire.take(), chained: try wire.take(), counted: try wire.takeOptional(),
-            plan: try wire.take())
+            plan: try wire.take(), hasWithheld: try wire.remaining > 0 && Bool(from: &wire))
     }
 }
 

@@ -89,6 +89,7 @@ extension Searcher {
             try page.show(found, including: including.included(for: found), view)
             return page
         }.value
+        page.noteHolds(search.hasWithheld)
         if !isCountOnly, paging.token == nil, skipped == 0, cursors.isEmpty {
             total = asked.total == "none" ? nil : page.matches.count
         } else if wantsTotal, total == nil {

@@ -1,0 +1,91 @@
+import BackupRepository
+import Cryptography
+import FHIRSearch
+import NHSRecords
+import Primitives
+import RecordModel
+
+/// The holds for the protecting writes among some archived transactions, in a scratch file. For one task at a time.
+package final class LaterHolds {
+    package private(set) var count = 0
+    /// The time of the last write that has a hold.
+    package private(set) var last = UTCTime(microseconds: 0)
+    /// The same for the same holds; nil for none.
+    package private(set) var fingerprint: String?
+    /// Counts the protecting writes that the exclusions leave without a hold. `init` prints it.
+    package private(set) var warning: String?
+
+    private let sorted: ExternalSorter
+
+    /// - Parameter until: later transactions make no hold.
+    package init(
+        _ later: LaterTransactions, excluding exclusions: Exclusions, until: UTCTime? = nil,
+        workspace: Workspace
+    ) async throws {
+        sorted = ExternalSorter(scratch: workspace.scratch)
+        var done = 0
+        var unheld: [String: Int] = [:]
+        try await later.forEach { transaction in
+            done += 1
+            workspace.progress("finding the writes that protect", done, of: later.count)
+            guard transaction.keyspace.isFHIR, transaction.time <= until ?? transaction.time
+            else { return }
+            for hold in Protection.holds(
+                of: transaction.changes.map { ($0.before, $0.after) },
+                isPartitioned: transaction.keyspace.isShard)
+            {
+                if exclusions.excludes(actor: transaction.actor, at: transaction.time) {
+                    for name in hold.reasons.names { unheld[name, default: 0] += 1 }
+                    continue
+                }
+                try sorted.add(
+                    key: Self.place(transaction.keyspace, hold.key)[...], value: hold.value[...])
+            }
+        }
+        if !unheld.isEmpty {
+            let counts = unheld.map { "\($0) \($1)" }.sorted().joined(separator: ", ")
+            warning =
+                "excluded writes get no hold (\(counts)); if any was honest, a prescription may be dispensed twice or an opt-out lost, so narrow the exclusions"
+        }
+        warning.map(workspace.warn)
+        let hasher = try RunningSHA256()
+        var halfHeld = 0
+        try forEach { group, hold in
+            (count, last) = (count + 1, max(last, hold.time))
+            if group.isShard, hold.reasons.contains(.merge) { halfHeld += 1 }
+            try hasher.update(Self.place(group, hold.key) + hold.value)
+        }
+        if halfHeld > 0 {
+            workspace.warn(
+                "the survivors of \(halfHeld.counting("merge")) in partitioned bases get no hold, so a merged record's restriction does not cover them until the replay; `spinectl backup holds list` names those records"
+            )
+        }
+        if count > 0 { fingerprint = Hex.encode(try hasher.finish()) }
+    }
+
+    /// By group, and then by key.
+    func forEach(_ body: (KeyspaceID, RecoveryHold) throws -> Void) throws {
+        let cursor = try sorted.cursor()
+        var previous: ArraySlice<UInt8>?
+        while let (place, value) = try cursor.next() {
+            // Two pieces of a large transaction may name the same survivor of a merge.
+            if place == previous { continue }
+            previous = place
+            let (group, hold) = try Self.decode(place, value)
+            try body(group, hold)
+        }
+    }
+
+    static func place(_ group: KeyspaceID, _ key: Bytes) -> Bytes { group.name.utf8 + [0] + key }
+
+    static func decode(_ place: ArraySlice<UInt8>, _ value: ArraySlice<UInt8>) throws -> (
+        KeyspaceID, RecoveryHold
+    ) {
+        let name = place.prefix { $0 != 0 }
+        guard let group = KeyspaceID(nameOrShard: String(decoding: name, as: UTF8.self)),
+            let hold = RecoveryHold(
+                key: Bytes(place.dropFirst(name.count + 1)), value: Bytes(value))
+        else { throw BackupProblem(.malformed, "a hold in the scratch file cannot be decoded") }
+        return (group, hold)
+    }
+}

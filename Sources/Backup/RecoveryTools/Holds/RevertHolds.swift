@@ -1,0 +1,69 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+import SpineClient
+
+/// The holds for the records that a revert writes. A record that it keeps loses no protection.
+package final class RevertHolds {
+    private let selected: ExternalSorter
+    private let workspace: Workspace
+    package private(set) var bases: Set<KeyspaceID> = []
+    package var count: Int { selected.count }
+
+    /// - Parameter holds: for the period's transactions.
+    package init(_ holds: LaterHolds, undoneBy plan: RevertPlan, workspace: Workspace) async throws
+    {
+        (selected, self.workspace) = (ExternalSorter(scratch: workspace.scratch), workspace)
+        // By record: first an empty value if the plan writes it, then its holds.
+        let joined = ExternalSorter(scratch: workspace.scratch)
+        try await plan.forEach { step in
+            guard step.isWrite, step.keyspace.isFHIR else { return }
+            try joined.add(key: LaterHolds.place(step.keyspace, step.key)[...])
+        }
+        try holds.forEach { group, hold in
+            let merged = hold.reasons == [.mergeTarget] ? hold.linked.first : nil
+            let changed = merged.map { Bytes("Patient/\($0)".utf8) } ?? hold.resourceKey
+            var value = ByteWriter()
+            value.writeLengthPrefixed(LaterHolds.place(group, hold.key))
+            value.writeLengthPrefixed(hold.value)
+            try joined.add(key: LaterHolds.place(group, changed)[...], value: value.bytes[...])
+        }
+        let cursor = try joined.cursor()
+        var written: ArraySlice<UInt8>?
+        while let (record, entry) = try cursor.next() {
+            if entry.isEmpty { written = record }
+            guard !entry.isEmpty, record == written else { continue }
+            var reader = ByteReader(entry)
+            let (place, value) = (
+                try reader.readLengthPrefixed("key"), try reader.readLengthPrefixed("value")
+            )
+            bases.insert(try LaterHolds.decode(place, value).0.whole)
+            try selected.add(key: place, value: value)
+        }
+    }
+
+    /// Call it before the plan is applied.
+    ///
+    /// - Parameter clients: one for each of `bases`.
+    package func place(through clients: [KeyspaceID: SpineClient]) async throws {
+        var (batch, group, done) = ([RecoveryHold](), KeyspaceID.fhir, 0)
+        func flush() async throws {
+            guard !batch.isEmpty else { return }
+            guard let client = clients[group.whole] else {
+                preconditionFailure("no client for \(group)")
+            }
+            try await client.placeHolds(
+                batch, in: group.isShard ? Chain.shardNumber(of: group.name) : 1)
+            (done, batch) = (done + batch.count, [])
+            workspace.progress("placing holds", done, of: count)
+        }
+        let cursor = try selected.cursor()
+        while let (place, value) = try cursor.next() {
+            let (next, hold) = try LaterHolds.decode(place, value)
+            if next != group || batch.count == RecoveryHold.batchMax { try await flush() }
+            group = next
+            batch.append(hold)
+        }
+        try await flush()
+    }
+}

@@ -1,0 +1,114 @@
+import AccessModel
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Some of the holds of one partition, in the order of their keys.
+package struct HoldPage: Sendable {
+
+    package var holds: [RecoveryHold]
+    /// nil after the base's last page.
+    package var next: (partition: Int, after: Bytes)?
+}
+
+/// Places, lists and clears recovery holds. Each call needs cluster level 4, and may be repeated.
+extension Database {
+    /// - Parameter partition: in which the lost writes were made.
+    package func placeHolds(_ holds: [RecoveryHold], in partition: Int = PartitionLayout.first)
+        async throws(FHIRFailure)
+    {
+        let puts = holds.map { PutRequest(key: $0.key, value: $0.value) }
+        let marker = PutRequest(key: RecoveryHold.marker, value: [])
+        try await change(holds, in: partition, by: (puts + [marker]).map { .put($0) })
+    }
+
+    package func clearHolds(_ holds: [RecoveryHold], in partition: Int) async throws(FHIRFailure) {
+        try await change(
+            holds, in: partition,
+            by: holds.map { .deleteRange(DeleteRangeRequest(range: .key($0.key))) })
+    }
+
+    /// - Parameter resource: `Type/id`; nil for all.
+    package func holdPage(in partition: Int, after: Bytes, on resource: String? = nil)
+        async throws(FHIRFailure) -> HoldPage
+    {
+        try checkHoldCall(partition)
+        let prefix = resource.map { RecoveryHold.prefix(on: Bytes($0.utf8)) } ?? RecoveryHold.prefix
+        let records = try await call(HoldsCall(prefix: prefix, after: after), in: partition)
+        var page = HoldPage(
+            holds: records.compactMap { RecoveryHold(key: $0.key, value: $0.value) })
+        if records.count == RecoveryHold.batchMax, let last = records.last {
+            page.next = (partition, last.key)
+        } else if partition < layout.count {
+            page.next = (partition + 1, [])
+        }
+        return page
+    }
+
+    private func checkHoldCall(_ partition: Int) throws(FHIRFailure) {
+        guard clusterLevel >= .four else {
+            throw FHIRFailure(
+                422, .notSupported, "Holds need cluster level 4 (spinectl upgrade status)")
+        }
+        guard layout.all.contains(partition) else {
+            throw FHIRFailure(400, .value, "The base has no partition \(partition)")
+        }
+    }
+
+    private func change(_ holds: [RecoveryHold], in partition: Int, by operations: [Operation])
+        async throws(FHIRFailure)
+    {
+        try checkHoldCall(partition)
+        guard !holds.isEmpty else { return }
+        var clues = PatientClues()
+        for hold in holds {
+            audit?.noteWritten(hold.resourceKey, nil, RecordUse(.write))
+            if let number = hold.patient { clues.add(nhsNumber: number) }
+        }
+        audit?.note(clues, isWrite: true)
+        _ = try await call(WriteCall(txn: TxnRequest(success: operations)), in: partition)
+    }
+}
+
+extension Partition {
+    /// Deletes the marker once the last hold has gone, so that requests stop looking for holds.
+    func removeUnusedHoldMarker() async throws(FHIRFailure) {
+        let unused: Record? = try await withReader(linearizable: false) { reader in
+            let isEmpty = try reader.keys(in: .prefix(RecoveryHold.prefix), limit: 1).isEmpty
+            return (isEmpty ? try reader.record(RecoveryHold.marker) : nil, 0)
+        }
+        guard let unused else { return }
+        _ = try await execute(
+            TxnRequest(
+                compares: Precondition.version(unused.modRevision).compares(unused.key),
+                success: [.deleteRange(DeleteRangeRequest(range: .key(unused.key)))]))
+    }
+}
+
+struct HoldsCall: PartitionCall {
+    static let kind = PartitionCallKind.holds
+
+    var prefix: Bytes
+    var after: Bytes
+
+    func run(on partition: Partition) async throws -> [Record] {
+        try await partition.withReader { reader in
+            var (range, records) = (KeyRange.prefix(prefix), [Record]())
+            if after.starts(with: prefix) { range.lower = after + [0] }
+            try reader.forEachRecord(in: range) {
+                records.append($0)
+                return records.count < RecoveryHold.batchMax
+            }
+            return (records, 0)
+        }
+    }
+}
+
+extension HoldsCall {
+    func write(to wire: inout ByteWriter) { wire.put(prefix, after) }
+
+    init(from wire: inout ByteReader) throws {
+        self.init(prefix: try wire.take(), after: try wire.take())
+    }
+}

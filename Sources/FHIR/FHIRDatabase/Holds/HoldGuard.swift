@@ -1,0 +1,78 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Refuses writes to held resources. In a group without holds it costs one compare, and no read.
+struct HoldGuard {
+    /// A transaction asks for the check by having this as its last compare.
+    static let compare = Compare(
+        range: .key(RecoveryHold.marker), relation: .equal, target: .modRevision(.none))
+
+    let partition: Partition
+
+    func apply(_ txn: TxnRequest, with send: (TxnRequest) async throws -> AppliedTxn) async throws
+        -> AppliedTxn
+    {
+        guard txn.compares.last == Self.compare else { return try await send(txn) }
+        if !partition.caches.hasHolds {
+            let applied = try await send(txn)
+            guard !applied.result.succeeded, try await hadHolds(at: applied.revision) else {
+                return applied
+            }
+        }
+        // A revert places its holds first, so a write that builds on a reverted version finds them.
+        try await partition.withReader { [caches = partition.caches] reader in
+            caches.hasHolds = try reader.hasHolds()
+            for operation in txn.success { try Self.check(operation, reader) }
+            return ((), 0)
+        }
+        var checked = txn
+        checked.compares.removeLast()
+        return try await send(checked)
+    }
+
+    private func hadHolds(at revision: Revision) async throws -> Bool {
+        try await partition.withReader(linearizable: false) { reader in
+            let marker = try reader.history(of: RecoveryHold.marker, limit: 1).first
+            return (marker.map { $0.content != nil || $0.modRevision > revision } ?? false, 0)
+        }
+    }
+
+    /// A client may repeat a withdrawal or an opt-out, which then outlasts the hold.
+    private static func check(_ operation: Operation, _ reader: RecordReader) throws {
+        let (key, value): (Bytes, Bytes?)
+        switch operation {
+        case .put(let put): (key, value) = (put.key, put.value)
+        case .deleteRange(let deletion): (key, value) = (deletion.range.lower, nil)
+        default: return
+        }
+        guard let name = ResourceKey(key) else { return }
+        var reasons = try reader.holdRecords(on: key).compactMap {
+            RecoveryHold(key: $0.key, value: $0.value)
+        }.reasons.subtracting(value == nil ? [.mergeTarget, .withdrawal] : [.mergeTarget])
+        if reasons.contains(.optOut), let value, let consent = try JSONParser.parse(value).object,
+            Protection.isOptOut(consent, id: name.id)
+        {
+            reasons.remove(.optOut)
+        }
+        guard reasons.isEmpty else { throw FHIRFailure.held(key, for: reasons) }
+    }
+}
+
+extension WriteSet {
+    /// An id that the server has just chosen has no hold.
+    var holdCompares: [Compare] {
+        liftsHoldsOf != nil || isRevert || deletions.isEmpty && resources.allSatisfy(\.hasNewID)
+            ? [] : [HoldGuard.compare]
+    }
+
+    var holdOperations: [Operation] {
+        guard let revision = liftsHoldsOf else { return [] }
+        return deletions.flatMap { RecoveryHold.lifting($0, tree: nil, of: revision) }
+            + resources.flatMap { RecoveryHold.lifting($0.key, tree: $0.tree, of: revision) }
+    }
+}

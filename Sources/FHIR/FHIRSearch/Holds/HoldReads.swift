@@ -1,0 +1,82 @@
+import Primitives
+import RecordModel
+import RecordStore
+
+/// The recovery holds that one run of a view has read. Only a view that has met a group with holds has it.
+package final class HoldReads {
+    private static let cachedMax = 1_024
+
+    /// Whether the view's own group has holds.
+    package let hasOwn: Bool
+    /// A hold has kept a resource from the caller.
+    package var hasWithheld = false
+    private var known: [Bytes: [RecoveryHold]] = [:]
+
+    package init?(of view: SearchView) throws {
+        hasOwn = try view.ownReader?.hasHolds() == true
+        guard hasOwn || view.partitions?.known.holding.isEmpty == false else { return nil }
+    }
+
+    fileprivate func holds(on key: Bytes, in partition: Int?, _ view: SearchView) throws
+        -> [RecoveryHold]
+    {
+        if let found = known[key] { return found }
+        var records = try hasOwn ? view.reader.holdRecords(on: key) : []
+        for other in (view.partitions?.known.holding ?? []).sorted()
+        where partition ?? other == other {
+            records += try view.ask(other, .holds(key))?.versions.compactMap(\.content) ?? []
+        }
+        let found = records.compactMap { RecoveryHold(key: $0.key, value: $0.value) }
+        if known.count >= Self.cachedMax { known = [:] }
+        known[key] = found
+        return found
+    }
+}
+
+extension SearchView {
+    /// The present holds on a key, whatever the view's revision. In a partitioned base the view must also read the key,
+    /// since that reply tells whether its partition has holds.
+    ///
+    /// - Parameter partition: of the key, if it is known.
+    package func holds(on key: Bytes, in partition: Int? = nil) throws -> [RecoveryHold] {
+        try holdReads?.holds(on: key, in: partition, self) ?? []
+    }
+
+    /// When the base was last restored, in microseconds since 1970. In a partitioned base the view must have read a key.
+    package var restoreTime: Int64? { ownReader?.restoreTime ?? partitions?.known.restoreTime }
+}
+
+extension RecordReader {
+    package func hasHolds() throws(RecordReadFailure) -> Bool {
+        try record(RecoveryHold.marker) != nil
+    }
+
+    package func holdRecords(on key: Bytes) throws(RecordReadFailure) -> [Record] {
+        var records: [Record] = []
+        try forEachRecord(in: .prefix(RecoveryHold.prefix(on: key))) {
+            records.append($0)
+            return true
+        }
+        return records
+    }
+
+    /// A restored group resumes at the revision that equals the time (`RevisionJump`).
+    package var restoreTime: Int64? {
+        restoreProgress.phase == .active ? skippedRevisions.gaps.last?.resumed.rawValue : nil
+    }
+}
+
+/// Both are sent as entries of `elsewhere` that earlier releases disregard.
+extension Lookup.Reply {
+    /// The partition that replies has holds.
+    package var hasHolds: Bool {
+        get { elsewhere["$holds"] != nil }
+        set { elsewhere["$holds"] = newValue ? [] : nil }
+    }
+
+    /// Only in a reply to `record`.
+    var restoreTime: Int64? {
+        get { elsewhere["$restored"]?.first.map(Int64.init) }
+        set { elsewhere["$restored"] = newValue.map { [Int($0)] } }
+    }
+}

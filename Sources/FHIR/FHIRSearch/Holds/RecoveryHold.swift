@@ -1,0 +1,119 @@
+import FHIRCore
+import JSON
+import Primitives
+import RecordModel
+
+/// Stands in for one protecting write that a restore or revert has undone (docs/formats/fhir-records.md).
+///
+/// It is a record beside its resource, in the same group. A group that has one also has the record `marker`.
+package struct RecoveryHold: Hashable, Sendable {
+    package enum Reason: String, CaseIterable, Sendable {
+        case release, dispense, claim, cancellation
+        case optOut = "opt-out"
+        case restriction
+        case strictRestriction = "strict-restriction"
+        case death, invalidation, merge
+        /// Another Patient was merged into this one.
+        case mergeTarget = "merge-target"
+        case withdrawal, erasure
+    }
+
+    /// The most that one call lists, places or clears.
+    package static let batchMax = 200
+    package static let marker = Bytes("$holds".utf8)
+    package static let prefix = Bytes("$hold/".utf8)
+
+    /// `Type/id`.
+    package var resource: String
+    /// Of the lost write, like `time` and `actor`.
+    package var revision: Revision
+    package var time: UTCTime
+    package var actor: String?
+    package var reasons: Set<Reason>
+    /// The NHS number of a prescription or Consent, which may not exist after the recovery.
+    package var patient: String?
+    /// The ids of the other Patients of a merge.
+    package var linked: [String] = []
+
+    package init(on resource: String, for lost: RecordVersion, reasons: Set<Reason>) {
+        (self.resource, self.reasons) = (resource, reasons)
+        (revision, actor) = (lost.modRevision, lost.authorship.author)
+        time = UTCTime(microseconds: lost.timestamp.microseconds)
+    }
+
+    /// A value that cannot be read counts as an erasure, so that it withholds until it is cleared.
+    ///
+    /// - Returns: nil if the key is not a hold's.
+    package init?(key: Bytes, value: Bytes) {
+        guard key.starts(with: Self.prefix), let slash = key.lastIndex(of: UInt8(ascii: "/")),
+            slash > Self.prefix.count, case let held = Bytes(key[Self.prefix.count..<slash]),
+            ResourceKey(held) != nil,
+            let number = Int64(String(decoding: key[(slash + 1)...], as: UTF8.self)),
+            key == Self.key(held, Revision(number))
+        else { return nil }
+        let json = (try? JSONParser.parse(value)) ?? .null
+        (resource, revision) = (String(decoding: held, as: UTF8.self), Revision(number))
+        time = (try? UTCTime(parsing: json["time"]?.string ?? "")) ?? UTCTime(microseconds: 0)
+        (actor, patient) = (json["actor"]?.string, json["patient"]?.string)
+        linked = (json["linked"]?.array ?? []).compactMap(\.string)
+        let named = (json["reasons"]?.array ?? []).map {
+            $0.string.flatMap(Reason.init) ?? .erasure
+        }
+        reasons = named.isEmpty ? [.erasure] : Set(named)
+    }
+
+    package var resourceKey: Bytes { Bytes(resource.utf8) }
+    package var key: Bytes { Self.key(resourceKey, revision) }
+
+    package var value: Bytes {
+        var json = JSONObject([
+            "reasons": .array(reasons.names.map(JSONValue.string)), "time": .string("\(time)"),
+        ])
+        if let actor { json["actor"] = .string(actor) }
+        if let patient { json["patient"] = .string(patient) }
+        if !linked.isEmpty { json["linked"] = .array(linked.map(JSONValue.string)) }
+        return JSONValue.object(json).serialized()
+    }
+
+    /// Whether the key is a hold's or the marker.
+    package static func isOwn(_ key: some Collection<UInt8>) -> Bool {
+        key.starts(with: prefix) || key.elementsEqual(marker)
+    }
+
+    package static func prefix(on resource: Bytes) -> Bytes { prefix + resource + "/".utf8 }
+
+    private static func key(_ resource: Bytes, _ revision: Revision) -> Bytes {
+        prefix(on: resource) + "\(revision.rawValue)".utf8
+    }
+
+    /// Deletes the holds that stand in for one write, if there are any.
+    ///
+    /// - Parameter tree: the content that it wrote; nil for a deletion.
+    package static func lifting(_ resource: Bytes, tree: JSONObject?, of revision: Revision)
+        -> [Operation]
+    {
+        let survivor = tree.flatMap(PatientIdentity.successor).map { Bytes("Patient/\($0)".utf8) }
+        return [resource, survivor].compactMap(\.self).map {
+            .deleteRange(DeleteRangeRequest(range: .key(key($0, revision))))
+        }
+    }
+}
+
+extension [RecoveryHold] {
+    package var reasons: Set<RecoveryHold.Reason> { Set(flatMap(\.reasons)) }
+}
+
+extension Set<RecoveryHold.Reason> {
+    package var names: [String] { RecoveryHold.Reason.allCases.filter(contains).map(\.rawValue) }
+
+    package var restriction: Demographics.Confidentiality {
+        contains(.strictRestriction)
+            ? .veryRestricted : contains(.restriction) ? .restricted : .unrestricted
+    }
+
+    /// For a client whose request the holds refuse.
+    package func explanation(for subject: String) -> String {
+        "\(subject) is held after a recovery, which undid a later change (\(names.joined(separator: ", "))). "
+            + "Treat that change as in force. An operator ends the hold with `spinectl backup replay` or `spinectl backup holds clear`"
+    }
+}

@@ -1,0 +1,77 @@
+import JSON
+
+/// The time after a restore in which a prescription may lack steps that no backup has. Times are in milliseconds.
+package struct RecoveryWindow: Sendable {
+    private static let hour: Int64 = 3_600_000
+
+    private let restored: Int64
+    private let end: Int64
+
+    package init(restoredAt restored: Int64, hours: Int) {
+        (self.restored, end) = (restored, restored + Int64(hours) * Self.hour)
+    }
+
+    private func covers(_ prescription: Prescription, at time: Int64) -> Bool {
+        prescription.steps[0].time <= restored && restored <= time && time < end
+    }
+
+    /// - Parameter prescription: as a release left it.
+    package func warning(for prescription: Prescription) -> String? {
+        guard let step = prescription.steps.last, covers(prescription, at: step.time) else {
+            return nil
+        }
+        let (from, until) = (
+            EPSTerms.instant(restored).string ?? "", EPSTerms.instant(end).string ?? ""
+        )
+        return
+            "EPS was restored from a backup at \(from), so an earlier supply or cancellation may be missing. "
+            + "Check with the patient or prescriber before supplying. This warning ends at \(until)"
+    }
+
+    package static func tagged(_ order: JSONValue, with warning: String) -> JSONValue {
+        let tag: JSONValue = [
+            "system": "urn:spine:recovery", "code": "unconfirmed", "display": .string(warning),
+        ]
+        return order.with("meta", (order["meta"] ?? [:]).with("tag", [tag]))
+    }
+
+    /// Adds the lost steps that a resent notification or claim implies: the release, and for a claim the supply. They
+    /// pass the ordinary rules, so an issue that another pharmacy has stays with that one.
+    package func addingLostSteps(
+        to stored: Prescription, before received: Prescription.Received
+    ) throws(ServiceError) -> Prescription {
+        var claim: PrescriptionMessage.Claim?
+        switch received.message.content {
+        case .dispense(_, replaces: nil): break
+        case .claim(let sent) where sent.replaces == nil: claim = sent
+        default: return stored
+        }
+        guard covers(stored, at: received.time),
+            let number = stored.isRepeatDispensing ? received.message.issue : 1,
+            (1...stored.issueCount).contains(number)
+        else { return stored }
+        var prescription = stored
+        func imply(_ content: PrescriptionMessage.Content, _ name: String) throws(ServiceError) {
+            var lost = received
+            // The supply has happened, whatever PDS says now.
+            (lost.message.content, lost.identity) = (content, nil)
+            lost.request.key += "-\(name)"
+            try prescription.apply(lost)
+        }
+        let issue = stored.issue(number, at: received.time)
+        let isWaiting = issue.status == .toBeDispensed
+        if isWaiting { try imply(.release, "release") }
+        let wasHeld = issue.status.isHeld && stored.holder(of: number)?.time ?? .max <= restored
+        guard let claim, isWaiting || wasHeld else { return prescription }
+        let isSupplied = claim.status != .notDispensed
+        let items = zip(stored.items, issue.items).filter { $1.isOpen }.map {
+            item, _ -> (id: String, status: LifeCycle.ItemStatus) in
+            let isClaimed = claim.items.isEmpty || claim.items.contains(item.id)
+            return (item.id, isSupplied && isClaimed ? .dispensed : .notDispensed)
+        }
+        let supply = PrescriptionMessage.Dispense(
+            event: isSupplied ? .dispenseAll : .dispenseNone, items: items)
+        try imply(.dispense(supply, replaces: nil), "dispense")
+        return prescription
+    }
+}

@@ -1,0 +1,133 @@
+import ArgumentParser
+import BackupRepository
+import FHIRCore
+import Primitives
+import RecordModel
+import RecoveryTools
+import SpineClient
+import WireProtocol
+
+/// RPCs: `spine.v1.Reconcile/ListHolds` and `ClearHolds`.
+struct BackupHoldsCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "holds", abstract: "List or clear the holds that a restore or revert placed.",
+        subcommands: [List.self, Clear.self])
+
+    struct List: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list",
+            abstract: "Count the holds by actor and reason, and list the first.",
+            examples: ["spinectl backup holds list --actor intruder"])
+
+        @OptionGroup var selection: Selection
+
+        func run() async throws { try await selection.run(clearing: false) }
+    }
+
+    struct Clear: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "clear", abstract: "End holds without replaying their writes.",
+            discussion:
+                "The records are then served as they were restored: a prescription can be dispensed again.",
+            examples: ["spinectl backup holds clear --actor intruder --endpoints db:2379"])
+
+        @OptionGroup var selection: Selection
+
+        @Flag(help: "Clear every hold.")
+        var all = false
+
+        func validate() throws {
+            guard all == (selection.actors.names.isEmpty && selection.record.isEmpty) else {
+                throw ValidationError(
+                    "choose the holds with --actor or --record, or else give --all")
+            }
+            try selection.connection.requireNamedCluster()
+        }
+
+        func run() async throws { try await selection.run(clearing: true) }
+    }
+
+    struct Selection: ParsableArguments {
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+        @OptionGroup var actors: ActorOptions
+
+        @Option(
+            help: ArgumentHelp("Only the holds on this resource. Repeatable.", valueName: "Type/id")
+        )
+        var record: [String] = []
+
+        @Option(help: "The most holds to list. All are counted, or cleared.")
+        var limit: UInt32 = 20
+
+        func validate() throws {
+            if let wrong = record.first(where: { ResourceKey(Bytes($0.utf8)) == nil }) {
+                throw ValidationError(
+                    "--record takes Type/id, such as Patient/9000000009, and not \(printable(wrong))"
+                )
+            }
+            if let name = connection.namedKeyspace, KeyspaceID(name: name)?.isFHIR != true {
+                throw ValidationError("--keyspace: only a whole FHIR base has holds")
+            }
+        }
+
+        fileprivate func run(clearing: Bool) async throws {
+            try await reportingFailures {
+                let workspace = Workspace { complain($0) }
+                let records: [String?] = record.isEmpty ? [nil] : Set(record).sorted()
+                var survey = HoldSurvey()
+                for base in try await bases(workspace) {
+                    try await connection.run(keyspace: base.name) { client in
+                        for record in records {
+                            try await survey.add(
+                                base, client, actors: actors.names, record: record,
+                                limit: Int(limit),
+                                clearing: clearing, workspace: workspace)
+                        }
+                    }
+                }
+                try print(survey, clearing: clearing)
+            }
+        }
+
+        private func bases(_ workspace: Workspace) async throws -> [KeyspaceID] {
+            if let named = connection.namedKeyspace.flatMap({ KeyspaceID(name: $0) }) {
+                return [named]
+            }
+            var bases: [KeyspaceID] = []
+            try await connection.run(keyspace: "default") { client in
+                guard let listed = try await client.keyspaces() else { return bases = [.fhir] }
+                for keyspace in listed where !keyspace.deleting {
+                    guard let base = KeyspaceID(name: keyspace.name), base.isFHIR else { continue }
+                    let state = try await client.restoreState(
+                        keyspace: keyspace.shards.first?.name ?? base.name)
+                    if !state.isUnfinished {
+                        bases.append(base)
+                    } else {
+                        workspace.warn("\(base) is left out, because it has not been restored")
+                    }
+                }
+            }
+            return bases
+        }
+
+        private func print(_ survey: HoldSurvey, clearing: Bool) throws {
+            var rows = survey.counts.map {
+                [$0.keyspace, printable($0.actor ?? "-"), $0.reason, "\($0.holds)"]
+            }
+            rows += survey.holds.map {
+                [
+                    "\($0.keyspace) \($0.record): \($0.reasons.joined(separator: ", ")) by \(printable($0.actor ?? "no user")) at \($0.time)"
+                ]
+            }
+            let omitted = survey.total - survey.holds.count
+            if omitted > 0 {
+                rows.append(["and \(omitted) more" + (clearing ? "" : "; raise --limit")])
+            }
+            rows.append([survey.total.counting("hold") + (clearing ? " cleared" : "")])
+            try output.print(
+                columns: survey.counts.isEmpty ? [] : ["KEYSPACE", "ACTOR", "REASON", "HOLDS"],
+                rows: rows, json: survey, inSnakeCase: true)
+        }
+    }
+}
