@@ -99,7 +99,8 @@ class KeyValues:
         return self._range(node, prefix, etcd.prefix_end(prefix))
 
     def everything(self, node: Node) -> dict[str, Version]:
-        return self._range(node, b"\0", b"\0")
+        # Keys that start with `$`, such as recovery holds, are the FHIR layer's own.
+        return self._range(node, b"A" if is_fhir(self.keyspace) else b"\0", b"\0")
 
     def _range(self, node: Node, key: bytes, end: bytes) -> dict[str, Version]:
         try:

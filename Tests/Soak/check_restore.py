@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from .model import NEVER, History, Version, parse_time
 
@@ -15,6 +15,8 @@ class Restore:
     moment: int
     keyspaces: dict[str, Contents]
     warnings: str = ""
+    # Found while the restored cluster was running.
+    problems: list[str] = field(default_factory=list)
 
 
 @dataclass
@@ -24,7 +26,7 @@ class Manifest:
 
 
 def check_restore(histories: list[History], manifests: list[Manifest], restore: Restore) -> list[str]:
-    problems = []
+    problems = list(restore.problems)
     for name in sorted({history.name for history in histories} | set(restore.keyspaces)):
         named = [history for history in histories if history.name == name]
         if name not in restore.keyspaces:

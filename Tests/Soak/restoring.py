@@ -9,18 +9,20 @@ from random import Random
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
-from .apis import FHIR, TIME_ZONE, KeyValues, is_fhir, is_partitioned
+from .apis import FHIR, KeyValues, is_fhir, is_partitioned
 from .check_restore import Contents, Manifest, Restore, check_restore
 from .client import MARKER, NAMES, PARTITIONS
 from .connections import Connections
 from .deployment import NHS_BASES
 from .model import format_time, parse_time
+from .nhs_bases import check_bases
+from .replaying import check_replay
 from .waiting import Failure, eventually
 from .world import World
 
 
 def check_restores(world: World, chance: Random, count: int, first: int, last: int) -> Iterator[str]:
-    """Tries `--latest`, which must reach `last`, and `count` random times from `first` on."""
+    """Tries `--latest`, which must reach `last`, and `count` random times from `first` on. The last gets a replay."""
     listing = Spinectl(world.binaries).json("backup", "list", "--all", *world.trust)
     (world.folder / "backup-list.json").write_text(json.dumps(listing, indent=1))
     periods = [(parse_time(period["from"]), parse_time(period["to"])) for period in listing["restorable"]]
@@ -33,7 +35,7 @@ def check_restores(world: World, chance: Random, count: int, first: int, last: i
     edges = [manifest.covered for manifest in manifests if first <= manifest.covered <= last]
     moment, words = periods[-1][1], ["--latest"]
     while count >= 0:
-        restore = _restore(world, moment, words)
+        restore = _restore(world, moment, words, replays=count == 0 and moment < last)
         count -= 1
         if isinstance(restore, Restore):
             world.log(f"restored {' '.join(words)}: {sum(map(len, restore.keyspaces.values()))} records in {', '.join(restore.keyspaces)}")
@@ -47,11 +49,11 @@ def check_restores(world: World, chance: Random, count: int, first: int, last: i
         words = ["--to-time", format_time(moment)]
 
 
-def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
+def _restore(world: World, moment: int, words: list[str], replays: bool) -> Restore | str:
     """Returns the error message if the restore is refused."""
     folder = world.folder / "restored"
     shutil.rmtree(folder, ignore_errors=True)
-    cluster = SecuredCluster(folder, world.binaries, tls=False, nodes=1, flags=["--disk-reserve-bytes", "0", *TIME_ZONE])
+    cluster = SecuredCluster(folder, world.binaries, tls=False, nodes=1, flags=["--disk-reserve-bytes", "0"])
     cluster.prepare()
     result = Spinectl(world.binaries).run(
         "snapshot", "restore", *world.trust[1:], "--identity", world.identity, *words, "--data-dir", cluster.nodes[0].data,
@@ -64,10 +66,16 @@ def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
     cluster.start()
     try:
         cluster.wait_serving()
+        for role in ("spine/eps.tracker", "spine/pds.worker"):
+            cluster.ctl("root").ok("user", "grant-role", "root", role, *cluster.connection)
         connections = Connections(cluster, "root")
         names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection)
                  if row["name"] not in ("system", *NHS_BASES) and not row["name"].startswith("audit_")]
-        return Restore(moment, {name: contents(cluster, connections, name) for name in names}, result.stderr)
+        restore = Restore(moment, {name: contents(cluster, connections, name) for name in names}, result.stderr)
+        restore.problems += check_bases(world.nhs_histories, connections, cluster.nodes[0], moment)
+        if replays:
+            restore.problems += check_replay(world, cluster, connections, moment, partial(contents, cluster, connections))
+        return restore
     finally:
         cluster.kill()
 

@@ -4,6 +4,7 @@ import itertools
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 
 from .administration import ADMINISTRATION
@@ -13,6 +14,7 @@ from .death import lose_member
 from .deployment import NHS_BASES
 from .faults import FAULTS
 from .model import NEVER, Outcome, now
+from .nhs_bases import BaseHistory
 from .restoring import check_restores
 from .timing import POLL_SECONDS
 from .waiting import concurrently, eventually, in_background, require
@@ -112,5 +114,7 @@ class Scenario:
         for workload in workloads:
             workload.stop()
             workload.history.complete_through = NEVER
+        for name in NHS_BASES:
+            world.nhs_histories[name] = eventually(f"the feed of {name}", partial(BaseHistory, world.root_connections, world.deployment.healthy[0], name))
         world.problems += world.deployment.crashes()
         return last

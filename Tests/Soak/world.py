@@ -18,6 +18,7 @@ from .connections import Connections, Unavailable
 from .deployment import NHS_BASES, Deployment
 from .lives import Lives
 from .model import History, format_time, now, parse_time
+from .nhs_bases import BaseHistory
 from .pds_events import PDSEvents
 from .prescriptions import Prescriptions
 from .rest import REST
@@ -49,6 +50,8 @@ class World:
         audit = Random(f"{seed} audit")
         self.audit_groups, self.is_audit_durable = audit.choice((0, 1, 2)), audit.random() < 0.5
         self.histories: list[History] = []
+        # Read once the clients have stopped.
+        self.nhs_histories: dict[str, BaseHistory] = {}
         # Of the keyspaces that exist and are not being deleted.
         self.workloads: dict[str, Workload] = {}
         # The contents of the keyspaces that were restored into the running cluster. Nothing writes to them.
