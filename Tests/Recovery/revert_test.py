@@ -111,6 +111,27 @@ def test_unique_values_stay_unique_and_orphans_are_named(site):
     expect(409, served(lambda: site.server.put("Patient/copy", numbered("copy", "a"))))
 
 
+def test_a_kept_record_gets_its_restriction_back(site):
+    def labelled(name, code, **more):
+        label = {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": code}
+        site.put({"resourceType": "Patient", "id": name, "meta": {"security": [label]}, **more})
+
+    # Before, in and after the period.
+    labels = {"exposed": "RUU", "lowered": "VRR", "lifted": "RRU"}
+    times = []
+    for index, more in enumerate(({}, {"birthDate": "1900"}, {"birthDate": "1900", "gender": "other"})):
+        for name, codes in labels.items():
+            labelled(name, codes[index], **more)
+        times.append(backups.now())
+    revert = site.reverting(*times[:2])
+    lines = site.ctl.json("backup", "impact", *site.archive, "--from", times[0], "--to", times[1])["lines"]
+    assert {line["patient"] for line in lines if line["description"] == "not undone, check the record: patient changed: birthDate"} == set(labels)
+    assert site.cluster.json(*revert)["amended"] == 2
+    found = [expect(200, site.server.get(f"Patient/{name}")) for name in labels]
+    assert [label["code"] for each in found for label in each["meta"]["security"]] == list("RVU")
+    assert {each["gender"] for each in found} == {"other"}
+
+
 def test_a_forged_cancellation_goes_and_later_steps_stay(site):
     eps, pharmacy = eps_client.EPS(site.node), eps_client.pharmacy()
     held, both, finished = (eps_client.new(items=2) for _ in range(3))
@@ -161,7 +182,7 @@ def test_the_impact_is_reported_and_undone_requests_can_be_repeated(site, folder
     dispensed = f"prescription dispensed: {prescription.id}: Amoxicillin 250mg capsules (Item fully dispensed)"
     assert (sent[pharmacy][-1], sent["A12345"][-1]) == (dispensed, "SCR opt-out")
     table = site.ctl.ok(*impact, "--from", start, "--to", end).stdout
-    assert dispensed in table and other not in table
+    assert dispensed in table and {other in line for line in table.splitlines() if "not undone, check" in line} == {True}
 
 
 @pytest.mark.full

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import NHSRecords
 import Primitives
@@ -37,11 +38,47 @@ struct SubscriptionVersion {
     }
 }
 
+/// Follows the label `R` or `V` through the versions of a resource, from the first selected one on.
+struct RestrictionTrail {
+    /// The label that the other writers intend.
+    private var intended: (level: Demographics.Confidentiality, coding: JSONValue?)
+    private var current: Demographics.Confidentiality
+    private var isRemoved = false
+
+    var removed: Bytes { isRemoved ? intended.coding?.serialized() ?? [] : [] }
+
+    init(after value: Bytes?) {
+        intended = Self.label(of: value)
+        current = intended.level
+    }
+
+    mutating func take(_ value: Bytes?, isSelected: Bool) {
+        let label = Self.label(of: value)
+        if isSelected {
+            isRemoved = isRemoved || label.level < intended.level
+        } else if label.level != current {
+            (intended, isRemoved) = (label, isRemoved && label.level == intended.level)
+        }
+        current = label.level
+    }
+
+    private static func label(of value: Bytes?) -> (
+        level: Demographics.Confidentiality, coding: JSONValue?
+    ) {
+        let tree = value.flatMap { try? JSONParser.parse($0) }?.object ?? JSONObject()
+        let labels = tree["meta"]?.items("security") ?? []
+        return (
+            .init(restrictionOf: tree),
+            labels.first { $0["code"] == "V" } ?? labels.first { $0["code"] == "R" }
+        )
+    }
+}
+
 extension RevertPlan.Step {
     /// The change that a kept record still needs; nil if there is none.
     mutating func amendment(of live: Record?) throws -> Record? {
         guard var live else { return nil }
-        guard isOfSubscription else { return try withoutCancellations(live) }
+        guard isOfSubscription else { return try corrected(live) }
         guard let version = SubscriptionVersion(live.value),
             version.exceeds(SubscriptionVersion(earlier?.value))
         else { return nil }
@@ -50,8 +87,31 @@ extension RevertPlan.Step {
         return live
     }
 
+    /// Without `cancellations` and with `restriction`; nil if it is so already.
+    mutating func corrected(_ record: Record) throws -> Record? {
+        let uncancelled = try withoutCancellations(record)
+        return restricted(uncancelled ?? record) ?? uncancelled
+    }
+
+    private func restricted(_ record: Record) -> Record? {
+        guard !restriction.isEmpty, let coding = try? JSONParser.parse(restriction),
+            var tree = (try? JSONParser.parse(record.value))?.object,
+            Demographics.Confidentiality(restrictionOf: tree)
+                < (coding["code"] == "V" ? .veryRestricted : .restricted)
+        else { return nil }
+        let meta: JSONValue = tree["meta"] ?? [:]
+        // A resource has one confidentiality code.
+        let others = meta.items("security").filter {
+            !["U", "L", "M", "N", "R"].contains($0["code"]?.string)
+        }
+        tree.set("meta", to: meta.with("security", items: [coding] + others), after: "id")
+        var record = record
+        (record.value, record.checksum) = (JSONValue.object(tree).serialized(), nil)
+        return RevertScan.asNewFHIRVersion(record)
+    }
+
     /// nil if the record has none of `cancellations`.
-    mutating func withoutCancellations(_ record: Record) throws -> Record? {
+    private mutating func withoutCancellations(_ record: Record) throws -> Record? {
         guard !cancellations.isEmpty, let task = try? JSONParser.parse(record.value),
             let stored = Prescription(task: task)
         else { return nil }

@@ -77,6 +77,10 @@ extension RevertPlan {
                 done[done.count - 1].action = .keepDuplicate
             }
         }
+        for var step in done where !step.restriction.isEmpty {
+            step.action = .restrict
+            _ = try await writer.write(step, nil)
+        }
         while let step = free.popLast() {
             done.append(try await writer.write(step, nil, vacating: free.map(\.key)))
         }

@@ -27,6 +27,8 @@ final class RevertScan {
         var revisions: [Int64] = []
         var forged: [Bytes] = []
         var cancellations: Set<String> = []
+        var builtOn: [Bytes] = []
+        var restriction: RestrictionTrail?
         var hasForgedOrder = false
         /// Of a Subscription: its first suspect version, and the one before.
         var suspect: (row: RowView, clean: RowView?)?
@@ -109,11 +111,22 @@ final class RevertScan {
                 history.suspect = (row, previous)
             }
         }
+        if keyspace.isFHIR, isSelected, history.restriction == nil {
+            history.restriction = RestrictionTrail(after: try previous?.record()?.value)
+        }
+        history.restriction?.take(try row.record()?.value, isSelected: isSelected)
         let endsLease =
             history.isInRun && row.isDeletion && !row.isExpunge && previous?.lease != LeaseID.none
         if isSelected, !history.isInRun {
             (history.before, history.run, history.revisions) = (previous, [], [])
             history.runBytes = 0
+        }
+        // A write that returns to the earlier contents, such as a revert's, builds on nothing.
+        if history.isInRun, !isSelected, !endsLease,
+            history.builtOn.reduce(0, { $0 + $1.count }) < Self.runBytesMax,
+            try row.record()?.value != history.before?.record()?.value
+        {
+            history.builtOn += history.run
         }
         history.isInRun = isSelected || endsLease
         guard history.isInRun else { return }
@@ -182,8 +195,9 @@ final class RevertScan {
             isOutside: isOutside, run: history.run, forged: history.forged,
             archived: last.modRevision.rawValue...max(last.modRevision, newest.modRevision).rawValue
         )
+        (step.builtOn, step.restriction) = (history.builtOn, history.restriction?.removed ?? [])
         // An honest step may lie between two forged ones.
-        if let earlier, let amended = try step.withoutCancellations(earlier) {
+        if let earlier, let amended = try step.corrected(earlier) {
             step.earlier = amended
         }
         if step.isOfSubscription {
@@ -213,7 +227,7 @@ final class RevertScan {
 
     /// A reference to a version from the same transaction is stored relative to the record's own revision
     /// (docs/formats/fhir-records.md).
-    private static func asNewFHIRVersion(_ record: Record) -> Record {
+    static func asNewFHIRVersion(_ record: Record) -> Record {
         guard let resource = ResourceKey(record.key) else { return record }
         var record = record
         record.terms.removeAll { $0.name == fhirMethodTerm }

@@ -22,6 +22,10 @@ extension RevertPlan {
         case switchOff
         /// Take the period's cancellations out of a prescription that has had other steps since.
         case uncancel
+        /// Give a kept resource the label `R` or `V` that the period's writes removed.
+        case restrict
+
+        var isAmendment: Bool { [.switchOff, .uncancel, .restrict].contains(self) }
     }
 
     /// Each ends before the next begins.
@@ -57,16 +61,20 @@ extension RevertPlan {
         var base = ""
         /// A suspect Subscription or a receipt that the selection does not cover.
         var isOutside = false
+        /// The coding, in JSON, of a label `R` or `V` that a selected write removed; empty if none did.
+        var restriction: Bytes = []
 
         // Only known while the plan is made.
         /// The rows of the versions to undo, each followed by that of its predecessor.
         var run: [Bytes] = []
         /// The same for a prescription's selected order and cancellations, which are undone even if the Task is kept.
         var forged: [Bytes] = []
+        /// The same for the selected versions on which other writes have built.
+        var builtOn: [Bytes] = []
         /// The revisions of the key's last selected version, and of its last archived one.
         var archived: ClosedRange<Int64> = 0...0
 
-        package var isWrite: Bool { [.restore, .delete, .switchOff, .uncancel].contains(action) }
+        package var isWrite: Bool { action == .restore || action == .delete || action.isAmendment }
         var isOfResource: Bool { keyspace.isFHIR && ResourceKey(key) != nil }
         var isOfSubscription: Bool { isOfResource && key.starts(with: "Subscription/".utf8) }
         var isOfReceipt: Bool { keyspace.isFHIR && key.starts(with: "$request/".utf8) }
@@ -80,7 +88,18 @@ extension RevertPlan {
 
         func addUndoneVersions(to sorter: TransactionSorter) throws {
             guard !isOutside, action != .none else { return }
-            for pair in forged + (action == .restore || action == .delete ? run : []) {
+            try add(forged + (action == .restore || action == .delete ? run : []), to: sorter)
+        }
+
+        /// The selected versions whose effects may outlast the revert.
+        func addKeptVersions(to sorter: TransactionSorter) throws {
+            guard !isOutside else { return }
+            let kept = builtOn + (action == .keepLeased || action == .keepExpunged ? run : [])
+            try add(kept.filter { !forged.contains($0) }, to: sorter)
+        }
+
+        private func add(_ pairs: [Bytes], to sorter: TransactionSorter) throws {
+            for pair in pairs {
                 var rows = pair[...]
                 let row = try RowView(taking: &rows)
                 try sorter.add(
@@ -108,7 +127,7 @@ extension RevertPlan.Step {
         let planned: RevertPlan.Action =
             switch action {
             case .none: earlier == nil ? .delete : .restore
-            case .switchOff, .uncancel: .keepChangedLater
+            case .switchOff, .uncancel, .restrict: .keepChangedLater
             default: action
             }
         var writer = ByteWriter()
@@ -132,6 +151,7 @@ extension RevertPlan.Step {
         }
         writer.writeLengthPrefixed(row)
         writer.writeLengthPrefixed(isOfSubscription ? undone ?? [] : [])
+        writer.writeLengthPrefixed(restriction)
         for revision in revisions { writer.write(revision) }
         return writer.bytes
     }
@@ -153,6 +173,7 @@ extension RevertPlan.Step {
             leasedPut: numbers[1] == 0 ? nil : numbers[1],
             cancellations: Set(texts[2].split(separator: " ").map(String.init)),
             needsNewPrescription: flags & 1 != 0, base: texts[1], isOutside: flags & 2 != 0)
+        restriction = Bytes(try reader.readLengthPrefixed("label"))
         while reader.remaining > 0 { revisions.append(try reader.read(Int64.self, "revision")) }
     }
 }

@@ -109,7 +109,9 @@ final class RevertWriter: Sendable {
             step.action = newest.isExpunge ? .keepExpunged : .keepChangedLater
         }
         if !step.isWrite, step.action != .none, try step.amendment(of: live) != nil {
-            step.action = step.isOfSubscription ? .switchOff : .uncancel
+            step.action =
+                step.isOfSubscription
+                ? .switchOff : step.cancellations.isEmpty ? .restrict : .uncancel
         }
         return step
     }
@@ -151,7 +153,7 @@ final class RevertWriter: Sendable {
     /// nil if the key-value API has to do it.
     private func writeResource(_ planned: Step, vacating: [Bytes]) async throws -> Step? {
         var start = planned
-        let isAmendment = planned.action == .switchOff || planned.action == .uncancel
+        let isAmendment = planned.action.isAmendment
         if isAmendment { start.action = .keepChangedLater }
         for attempt in 0..<Self.attemptsMax {
             var (step, sent) = (start, start)

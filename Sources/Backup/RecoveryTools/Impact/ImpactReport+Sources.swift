@@ -31,11 +31,16 @@ extension ImpactReport {
     ) async throws {
         try selection.check(source)
         let undone = TransactionSorter(scratch: workspace.scratch)
+        let kept = TransactionSorter(scratch: workspace.scratch)
         for keyspace in selection.keyspaces(of: source) {
             let scan = try RevertScan(source, keyspace, undoing: period, selection)
-            while let step = try await scan.next() { try step.addUndoneVersions(to: undone) }
+            while let step = try await scan.next() {
+                try step.addUndoneVersions(to: undone)
+                try step.addKeptVersions(to: kept)
+            }
         }
         try await undone.forEach { try add($0) }
+        try await kept.forEach { try addKept($0) }
         try await lookUp(in: source) {
             period.contains(UTCTime(microseconds: $0.microseconds))
                 && selection.actors.includes($0.actor)

@@ -33,8 +33,10 @@ package final class ImpactReport {
         package var untrusted = 0
         /// Further transactions, which the operator attributes to the attack.
         package var excluded = 0
-        /// The number of lines.
+        /// The number of lines, other than `kept`.
         package var changes = 0
+        /// The lines about changes that a revert leaves in their records.
+        package var kept = 0
         package var kinds: [String: Int] = [:]
         package var gaps: [LaterTransactions.Gap] = []
     }
@@ -72,6 +74,23 @@ package final class ImpactReport {
         summary.transactions += 1
         summary.changes += lines.count
         if !transaction.isTrusted { summary.untrusted += 1 }
+        try add(lines)
+    }
+
+    /// Selected changes to records that a revert keeps.
+    func addKept(_ transaction: ArchivedTransaction) throws {
+        for (var line, var change) in Self.lines(of: transaction, note: nil) {
+            let prefix =
+                line.kind == "restriction eased"
+                ? "the record is kept, and gets its label back: " : "not undone, check the record: "
+            change?.kind = prefix + line.kind
+            (line.kind, line.description) = ("not undone", prefix + line.description)
+            summary.kept += 1
+            try add([(line, change)])
+        }
+    }
+
+    private func add(_ lines: [(Line, ClinicalChange?)]) throws {
         for (line, change) in lines {
             summary.kinds[line.kind, default: 0] += 1
             guard keepsLines else { continue }

@@ -58,6 +58,10 @@ package struct ClinicalChange: Codable, Equatable, Sendable {
                 after == nil || permission == nil
                 ? "SCR permission \(verb)"
                 : permission == .no ? "SCR opt-out" : "SCR permission set to Ask"
+            // A first upload stores it, and the patient has not chosen it.
+            if permission == .ask, after?["status"] == "proposed" {
+                change.kind = "default SCR permission stored"
+            }
         case "DocumentReference" where id.hasPrefix("scr-"):
             change.kind = after == nil ? "summary \(verb)" : "summary uploaded"
             change.detail = resource["masterIdentifier"]?["value"]?.string

@@ -130,11 +130,15 @@ struct BackupImpactCommand: AsyncParsableCommand {
             rows.append(cells.map(escaped))
         }
         let (summary, totals) = (report.summary, try report.totals())
+        let omitted: Int = summary.changes + summary.kept - rows.count
         let notes: [String?] = [
-            summary.changes > rows.count
-                ? "and \(summary.changes - rows.count) more; raise --limit, or use --csv or --out"
+            omitted > 0
+                ? "and \(omitted) more; raise --limit, or use --csv or --out"
                 : nil,
             "\(summary.changes.counting("change")) would be undone, for \(totals.patients.counting("patient")) and \(totals.organisations.count.counting("organisation"))",
+            summary.kept > 0
+                ? "not undone, because their records are kept: \(summary.kept.counting("change"))"
+                : nil,
             summary.excluded > 0
                 ? "not listed: \(summary.excluded.counting("excluded transaction"))" : nil,
             totals.unassigned > 0

@@ -1,8 +1,42 @@
 import Primitives
 import RecordModel
 import RecoveryTools
+import SpineClient
 
 extension BackupRevertCommand {
+    /// Keeps the reverted records from the named users' Subscriptions. A dry run only names them.
+    ///
+    /// - Returns: a sentence for each.
+    func holdSubscriptions(before plan: RevertPlan) async throws -> [String] {
+        let users = actors.names + holding.excluded.exclusions.rules.compactMap(\.actor)
+        var notices: [String] = []
+        for home in SuspectSubscriptions.homes(among: users.isEmpty ? [] : plan.writtenGroups) {
+            let found = try await repository.connection.run(keyspace: home.name) {
+                client -> SuspectSubscriptions in
+                do {
+                    return try await SuspectSubscriptions(of: users, in: home, client, after: plan)
+                } catch {
+                    complain(
+                        "cannot check the Subscriptions of \(home.whole), which needs permission to read Subscription/; nothing was written"
+                    )
+                    throw error
+                }
+            }
+            guard !found.names.isEmpty else { continue }
+            try await repository.connection.run(keyspace: found.base.name) { client in
+                guard try await client.upgradeStatus().level >= 4 else {
+                    throw refusal(
+                        "the reverted records would be sent to \(escaped(found.names.joined(separator: ", "))) of a named user; below cluster level 4, switch those off first"
+                    )
+                }
+                if !dryRun { try await found.hold(through: client) }
+            }
+            notices += found.notices
+        }
+        for notice in notices { trust.workspace.warn(escaped(notice)) }
+        return notices
+    }
+
     /// Holds the records whose protecting writes the plan undoes. A dry run only counts.
     ///
     /// - Parameter keyspaces: those that the plan covers.
@@ -25,7 +59,7 @@ extension BackupRevertCommand {
             ? Exclusions(actors.names.map { .init(actor: $0.isEmpty ? nil : $0) })
             : holding.excluded.exclusions
         let found = try await LaterHolds(
-            later, excluding: exclusions, until: to, workspace: workspace)
+            later, excluding: exclusions, until: to, carriesOver: false, workspace: workspace)
         guard found.count > 0, !holdsNothing else { return 0 }
         let holds = try await RevertHolds(found, undoneBy: plan, workspace: workspace)
         var count = 0

@@ -77,6 +77,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
         var receipts: Int
         var orphaned: Int
         var orphans: [Orphan]
+        var heldSubscriptions: [String]
     }
 
     private var expectedHash: String? { plan?.lowercased().filter { !$0.isWhitespace } }
@@ -175,6 +176,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
                     keyspace: step.keyspace.name, key: display(step.key), action: step.action.words)
             )
         }
+        let subscriptions = try await holdSubscriptions(before: plan)
         let holds = try await hold(plan)
         if dryRun { try await plan.forEach(note) } else { try await plan.apply(note) }
         if hasSubscriptions {
@@ -196,8 +198,8 @@ struct BackupRevertCommand: AsyncParsableCommand {
             kept: count(.keepChangedLater, .keepLeased, .keepExpunged, .keepDuplicate),
             unchanged: count(.none), holds: holds,
             records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] },
-            amended: count(.switchOff, .uncancel), receipts: plan.revertedReceipts,
-            orphaned: orphaned, orphans: orphans)
+            amended: count(.switchOff, .uncancel, .restrict), receipts: plan.revertedReceipts,
+            orphaned: orphaned, orphans: orphans, heldSubscriptions: subscriptions)
         let rows: [[String]] =
             result.records.map { [$0.action, $0.keyspace, $0.key] }
             + orphans.map { ["orphan of \($0.refersTo)", $0.keyspace, $0.key] }
@@ -230,6 +232,7 @@ extension RevertPlan.Action {
         case .keepExpunged: "keep: expunged"
         case .keepDuplicate: "keep: duplicate"
         case .switchOff: "switch off"
+        case .restrict: "restore restriction"
         case .uncancel: "remove cancellation"
         case .none: "none"
         }
