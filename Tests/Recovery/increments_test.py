@@ -72,8 +72,10 @@ def test_differential_points_outlive_the_archive(site):
         for manifest in manifests(unpruned)[stored:]:
             manifest.unlink()
         assert site.ctl.json("backup", "prune", "--repository", unpruned)["manifests"] == 0
-    with check("bad settings are refused"):
+    with check("a --keep-archive that stays short is named, and bad settings are refused"):
         words = ["backup", "enable", "--repository", repository, "--recipient", site.recipient]
+        cluster.ok(*words, "--keep-archive", "5s")
+        assert "--keep-archive stays at 5s" in cluster.run(*words, "--keep", "40d").stderr
         cluster.refuses(*words, "--keep", "1d", "--keep-archive", "2d", saying="must not exceed")
         assert "such as 6h, or off" in cluster.run(*words, "--differential-every", "6").stderr
 

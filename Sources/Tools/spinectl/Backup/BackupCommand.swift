@@ -170,7 +170,7 @@ struct BackupEnableCommand: AsyncParsableCommand {
 
     @Option(
         help:
-            "How long every moment between the points stays restorable, up to --keep. (default: --keep)"
+            "How long every moment between the points stays restorable, up to --keep. (default: the value given before, or else --keep)"
     )
     var keepArchive: TimeSpan?
 
@@ -218,6 +218,13 @@ struct BackupEnableCommand: AsyncParsableCommand {
             }
             try await BackupCommand.change(
                 MethodPath.Backup.enable, connection, output, settings: settings)
+            if let current, keepArchive == nil, current.keepArchiveSeconds > 0,
+                settings.keepSeconds > current.keepSeconds
+            {
+                complain(
+                    "warning: --keep-archive stays at \(current.keepArchiveSeconds)s, so `prune` still deletes the moments between older points; raise it too, or use `spinectl backup pin`"
+                )
+            }
         }
     }
 }
