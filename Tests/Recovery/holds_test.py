@@ -136,6 +136,12 @@ def test_holds_survive_a_backup_and_a_move_into_partitions(site):
     reverted = moment()
     client(cluster).ok(incident.open.cancel())
     wait_archived(site.ctl, cluster, PATIENCE)
+    with check("a replay of the dispense and of its revert leaves it held"), site.restored(incident.repository, "--to-time", incident.clean) as again:
+        replay = ["backup", "replay", "--repository", incident.repository, *site.identity, "--after", incident.clean, "--until", reverted]
+        again.ok(*replay, "--out", site.path("review"), "--plan", again.json(*replay, "--dry-run")["plan"])
+        incident.assert_held(again)
+        held = again.json("backup", "holds", "list")["holds"]
+        assert sorted(each["reasons"] for each in held) == [["cancellation"], ["release"], ["release", "dispense"]]
     with site.restored(incident.repository, "--to-time", reverted) as restored:
         restored.ok("keyspace", "partition", "fhir", "--into", PARTS, "--partitions", 4, "--replicas", 1)
         restored.ok("settings", "set", "eps-base", PARTS)

@@ -67,8 +67,24 @@ package enum Protection {
         return reasons
     }
 
+    /// Whether new content has one of a resource's held protections, and may therefore be stored. Those of a
+    /// prescription, a withdrawal and an erasure admit none.
+    package static func repeats(_ held: Reasons, _ content: JSONObject, as name: ResourceKey)
+        -> Bool
+    {
+        guard
+            held.isSubset(of: [
+                .optOut, .restriction, .strictRestriction, .death, .invalidation, .merge,
+            ])
+        else { return false }
+        if held.contains(.optOut) { return isOptOut(content, id: name.id) }
+        let label = Demographics.Confidentiality(restrictionOf: content)
+        if held.restriction > .unrestricted, label >= held.restriction { return true }
+        return !held.isDisjoint(with: ofPatient(JSONObject(), content))
+    }
+
     /// A repeated opt-out counts too, because the earlier one may be an attacker's, which gets no hold.
-    package static func isOptOut(_ consent: JSONObject, id: String) -> Bool {
+    private static func isOptOut(_ consent: JSONObject, id: String) -> Bool {
         let number = String(id.suffix(10))
         return id == SummarySubject.resourceID(number)
             && (try? SummaryPermission(consent: .object(consent), of: number)) == .no

@@ -187,7 +187,15 @@ extension FHIRReply {
             gatekeeper.state.withLock { $0.policy = .enforced }
             let released = try await eps.send("release", 1)
             #expect(released.status == 200 && released.says("REDACTED"))
+            let (trusted, path) = (
+                admin.with("system/*.cruds spine/restricted"), "Patient/\(Self.patient)"
+            )
+            #expect(try await trusted.put(path, trusted.get(path).body).status == 200)
             #expect(try await recovery.clear() == ["restriction", "strict-restriction"])
+            let stored = try await admin.get(path)
+            #expect(
+                stored.says("\"R\"") && stored.says("Mill Lane")
+                    && !stored.says("urn:spine:recovery"))
         }
     }
 

@@ -8,7 +8,7 @@ import RecordModel
 /// The holds for the protecting writes among some archived transactions, in a scratch file. For one task at a time.
 package final class LaterHolds {
     package private(set) var count = 0
-    /// The time of the last write that has a hold.
+    /// The time of the last write that affects the holds.
     package private(set) var last = UTCTime(microseconds: 0)
     /// The same for the same holds; nil for none.
     package private(set) var fingerprint: String?
@@ -17,19 +17,24 @@ package final class LaterHolds {
 
     private let sorted: ExternalSorter
 
-    /// - Parameter until: later transactions make no hold.
+    /// - Parameters:
+    ///   - until: later transactions make no hold.
+    ///   - carriesOver: includes the holds that the transactions placed. A revert leaves those where they are.
     package init(
         _ later: LaterTransactions, excluding exclusions: Exclusions, until: UTCTime? = nil,
+        carriesOver: Bool = true,
         workspace: Workspace
     ) async throws {
         sorted = ExternalSorter(scratch: workspace.scratch)
         var done = 0
+        let carried = CarriedHolds(excluding: exclusions, scratch: workspace.scratch)
         var unheld: [String: Int] = [:]
         try await later.forEach { transaction in
             done += 1
             workspace.progress("finding the writes that protect", done, of: later.count)
             guard transaction.keyspace.isFHIR, transaction.time <= until ?? transaction.time
             else { return }
+            if carriesOver, try carried.note(transaction) { last = transaction.time }
             for hold in Protection.holds(
                 of: transaction.changes.map { ($0.before, $0.after) },
                 isPartitioned: transaction.keyspace.isShard)
@@ -41,6 +46,9 @@ package final class LaterHolds {
                 try sorted.add(
                     key: Self.place(transaction.keyspace, hold.key)[...], value: hold.value[...])
             }
+        }
+        try carried.forEach {
+            try sorted.add(key: Self.place($0, $1.key)[...], value: $1.value[...])
         }
         if !unheld.isEmpty {
             let counts = unheld.map { "\($0) \($1)" }.sorted().joined(separator: ", ")
@@ -66,12 +74,19 @@ package final class LaterHolds {
     /// By group, and then by key.
     func forEach(_ body: (KeyspaceID, RecoveryHold) throws -> Void) throws {
         let cursor = try sorted.cursor()
-        var previous: ArraySlice<UInt8>?
-        while let (place, value) = try cursor.next() {
-            // Two pieces of a large transaction may name the same survivor of a merge.
-            if place == previous { continue }
-            previous = place
-            let (group, hold) = try Self.decode(place, value)
+        var entry = try cursor.next()
+        while let (place, value) = entry {
+            var (group, hold) = try Self.decode(place, value)
+            entry = try cursor.next()
+            // Holds that were placed together share a key, as may those of the pieces of a large transaction.
+            while let same = entry, same.key == place {
+                let other = try Self.decode(place, same.value).1
+                hold.reasons.formUnion(other.reasons)
+                hold.linked += other.linked.filter { !hold.linked.contains($0) }
+                // Clearing one actor's holds must not clear another's.
+                if other.actor != hold.actor { hold.actor = nil }
+                entry = try cursor.next()
+            }
             try body(group, hold)
         }
     }

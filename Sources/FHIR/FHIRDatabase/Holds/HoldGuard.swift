@@ -42,7 +42,7 @@ struct HoldGuard {
         }
     }
 
-    /// A client may repeat a withdrawal or an opt-out, which then outlasts the hold.
+    /// A client may repeat the lost protection, which then outlasts the hold.
     private static func check(_ operation: Operation, _ reader: RecordReader) throws {
         let (key, value): (Bytes, Bytes?)
         switch operation {
@@ -51,13 +51,13 @@ struct HoldGuard {
         default: return
         }
         guard let name = ResourceKey(key) else { return }
-        var reasons = try reader.holdRecords(on: key).compactMap {
+        let reasons = try reader.holdRecords(on: key).compactMap {
             RecoveryHold(key: $0.key, value: $0.value)
         }.reasons.subtracting(value == nil ? [.mergeTarget, .withdrawal] : [.mergeTarget])
-        if reasons.contains(.optOut), let value, let consent = try JSONParser.parse(value).object,
-            Protection.isOptOut(consent, id: name.id)
+        if !reasons.isEmpty, let value, let content = try JSONParser.parse(value).object,
+            Protection.repeats(reasons, content, as: name)
         {
-            reasons.remove(.optOut)
+            return
         }
         guard reasons.isEmpty else { throw FHIRFailure.held(key, for: reasons) }
     }

@@ -68,7 +68,11 @@ package struct KeptResource: Sendable {
             let before = members.members.count
             members["versionId"] = nil
             members["lastUpdated"] = nil
-            if members.members.count < before {
+            // A read adds this tag to a held resource.
+            let tags = members["tag"]?.array ?? []
+            let kept = tags.filter { $0["system"] != "urn:spine:recovery" || $0["code"] != "held" }
+            if kept.count < tags.count { members["tag"] = kept.isEmpty ? nil : .array(kept) }
+            if members.members.count < before || kept.count < tags.count {
                 tree["meta"] = members.members.isEmpty ? nil : .object(members)
             }
         }
