@@ -19,6 +19,8 @@ differential-points       -       apart  Tests/Recovery/increments_test.py
 damage                    -       apart  Tests/Recovery/damage_test.py
 revert                    -       apart  Tests/Recovery/revert_test.py
 replay                    -       apart  Tests/Recovery/replay_test.py
+holds                     -       apart  Tests/Recovery/holds_test.py
+restored-settings         -       apart  Tests/Recovery/settings_test.py
 backup-health             -       apart  Tests/Recovery/health_test.py
 restore-kills             -       apart  Tests/Recovery/interrupted_test.py
 keyspace-backups          -       apart  Tests/Recovery/keyspaces_test.py

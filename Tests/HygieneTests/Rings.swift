@@ -30,7 +30,8 @@ enum Rings {
             "RecordModel", "RecordStore",
         ],
         "NHSRecords": [
-            "RecordModel", "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation", "JSON",
+            "RecordModel", "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation",
+            "JSON",
             "Primitives",
         ],
     ]

@@ -42,3 +42,8 @@ def test_moved_and_untracked_files_count(folder):
 def test_an_unknown_commit_is_refused():
     run = subprocess.run([ROOT / "Cluster/run", "test", "--changed", "no-such-commit"], capture_output=True, text=True, check=False)
     assert run.returncode == 2 and "cannot compare with 'no-such-commit'" in run.stderr
+
+
+def test_every_test_file_is_in_an_area():
+    listed = (ROOT / "Cluster/areas.sh").read_text().split()
+    assert [path for path in ROOT.glob("Tests/**/*_test.py") if str(path.relative_to(ROOT)) not in listed] == []
