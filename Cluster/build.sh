@@ -28,7 +28,9 @@ with_frontend() {
     # The driver looks for the toolchain's libraries beside the frontend.
     install -D "$(dirname "${BASH_SOURCE[0]}")/frontend.sh" "$place/bin/swift-frontend" || return
     [ "$place/lib" -ef "$toolchain/lib" ] || ln -sfn "$toolchain/lib" "$place/lib" || return
-    SPINE_SWIFT_FRONTEND="$toolchain/bin/swift-frontend" SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" "$@"
+    # With random hashing, a new build plan can recompile unchanged dependencies.
+    SWIFT_DETERMINISTIC_HASHING=1 SPINE_SWIFT_FRONTEND="$toolchain/bin/swift-frontend" \
+        SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" "$@"
 }
 
 # build_product LOG TITLE OPTION...: runs `swift build`, showing progress, and the end of LOG if it fails.
