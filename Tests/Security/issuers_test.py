@@ -164,6 +164,7 @@ def test_a_patient_learns_who_saw_their_record(site):
         assert {event["source"]["site"] for event in own} == {"fhir", "fhir-nrl"}
         assert not re.search(f"{other}|theirs|neighbour", json.dumps(own))
         assert events("fhir-nrl", issued("nhs-login", nhs_number=new)), "a base without Patients asks PDS"
+        assert "not a valid NHS number" in json.dumps(events("fhir", token(scope="spine/audit"), f"patient={new[:-1]}"))
         by_operation = {event["subtype"][-1]["code"]: event for event in own}
         assert [by_operation[name]["action"] for name in ("FHIR/bundle", "KV/Range")] == ["D", "R"]
         seen = by_operation["FHIR/search-type"]

@@ -46,6 +46,11 @@ extension FHIRService {
                 to: try await auditSubject(patient, withKeys: true, audit))
             found = try await search()
         }
+        if found.entries.isEmpty, (9...11).contains(patient.count), patient.allSatisfy(\.isNumber),
+            !NHSNumber.isValid(patient)
+        {
+            subject.warnings.append("'patient' is not a valid NHS number, and was taken as an id")
+        }
         let report = AuditEventReport(
             subject: subject, patient: patient, mount: db.settings.mount,
             root: FHIRBase.root(of: call.request.base, mount: db.settings.mount),
