@@ -12,15 +12,19 @@ extension BackupRevertCommand {
         var notices: [String] = []
         for home in SuspectSubscriptions.homes(among: users.isEmpty ? [] : plan.writtenGroups) {
             let found = try await repository.connection.run(keyspace: home.name) {
-                client -> SuspectSubscriptions in
+                client -> SuspectSubscriptions? in
                 do {
                     return try await SuspectSubscriptions(of: users, in: home, client, after: plan)
-                } catch {
-                    complain(
-                        "cannot check the Subscriptions of \(home.whole), which needs permission to read Subscription/; nothing was written"
-                    )
-                    throw error
+                } catch let error as SpineError where error.message.contains("permission denied") {
+                    return nil
                 }
+            }
+            guard let found else {
+                // Earlier releases need permission only for the reverted records.
+                notices.append(
+                    "the Subscriptions of \(home.whole) are NOT checked, without permission to read Subscription/; one of a named user would receive the reverted records"
+                )
+                continue
             }
             guard !found.names.isEmpty else { continue }
             try await repository.connection.run(keyspace: found.base.name) { client in
