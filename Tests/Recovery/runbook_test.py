@@ -7,10 +7,14 @@ import shlex
 import subprocess
 
 import pytest
+from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery, wait_for_status, write
 from Harness import ROOT
 from Harness.checks import check, is_full
-from lib import auth
+from Harness.cluster import PARTITIONED
+from lib import auth, fhir
 from lib.backups import endpoints, make_signing_key, now, wait_archived
+from lib.secured import write_secret
+from lib.services import origin
 
 PAGE = ROOT / "docs/reference/recovery.md"
 RUNBOOK = ROOT / "docs/operations/recovery.md"
@@ -168,6 +172,47 @@ def test_recover_reverts(site, incident):
     assert "21 records reverted" in bash(site, site.folder, runbook("Revert in place", "Afterwards", **values))
     assert site.ctl.ok("get", "allergy/", "--prefix", "--count-only", *team).stdout.split()[-1] == "22"
     site.ctl.fails(*plan, saying="has begun")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("method", "base"), [("restore", "fhir"), ("revert", "fhir"), ("revert", PARTITIONED)])
+def test_recover_holds_an_intruders_older_subscription(site, request, method, base):
+    honest, intruder, repository = Receiver(), Receiver(), site.path("repository")
+    for receiver in (honest, intruder):
+        request.addfinalizer(receiver.shutdown)
+    flags = ["--fhir-subscription-hosts", f"{honest.address},{intruder.address}"]
+    cluster = site.cluster(flags=flags).use_base(base)
+    users = auth.Users(cluster, site.binaries)
+    users.add_role("records", auth.READWRITE, b"", base)
+    users.add("mallory", "records")
+    root = users.ctl("root")
+    signer = root.json("backup", "enable", *endpoints(cluster), "--repository", repository, "--recipient", site.recipient,
+                       "--archive-interval", "1s")["signer"]
+
+    def server(name):
+        return fhir.Server(f"{origin(users.cluster.nodes[0])}/{base}", token=users.token(name))
+
+    own, stolen = server("root"), server("mallory")
+    assert write(own, "victim", "Elm")
+    for caller, name, receiver in ((own, "honest", honest), (stolen, "planted", intruder)):
+        assert subscribe(caller, name, receiver, "Elm").status == 201
+        wait_for_status(caller, name, "active")
+    wait_archived(root, cluster)
+    planning, running = ["--exclude", f"mallory@{now()}..", "--exclude", f"mistyped@{now()}.."], []
+    assert stolen.request("DELETE", "Patient/victim").status == 204
+    if method == "restore":
+        wait_archived(root, cluster)
+        cluster.kill()
+        users.cluster = site.cluster(flags=flags)
+        write_secret(password := site.path("password"), users.passwords["root"])
+        planning, running = [*planning, "--new-repository", site.path("repository")], ["--admin-password-file", password]
+    common = [site.path("incident"), *endpoints(users.cluster), *site.identity]
+    plan = root.json("recover", "plan", *common, "--repository", repository, "--signer", signer, *planning)
+    assert "no archived write matches mistyped@" in str(plan["plan"]["warnings"])
+    report = root.json("recover", "run", *common, "--plan", plan["planSha256"], *running)
+    assert write(server("root"), "later", "Elm")
+    wait_for_delivery(honest, "later")
+    assert not intruder.accepted() and report["counts"]["holds"] == 1 and "Subscription/planted" in str(report["steps"])
 
 
 @pytest.mark.full

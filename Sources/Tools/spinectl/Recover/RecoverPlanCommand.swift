@@ -168,7 +168,9 @@ struct RecoverPlanCommand: AsyncParsableCommand {
         }
         let chosen = given ?? current ?? Self.absolute(source)
         guard method == .revert || chosen != Self.absolute(source) else {
-            throw refusal("a restored cluster needs a repository of its own; give --new-repository")
+            throw refusal(
+                "a restored cluster needs a repository of its own; give a --new-repository other than \(chosen)"
+            )
         }
         return chosen
     }
@@ -235,6 +237,15 @@ struct RecoverPlanCommand: AsyncParsableCommand {
         let holds = try await LaterHolds(
             later, excluding: plan.unheld, until: plan.until, workspace: workspace)
         if let warning = holds.warning { plan.warnings.append(warning) }
+        var unmatched = plan.exclusions
+        try await later.forEach { write in
+            unmatched.removeAll { Exclusions([$0]).excludes(actor: write.actor, at: write.time) }
+        }
+        let advice = "check the times and the names; a token's user is jwt:SUBJECT"
+        guard plan.method == .restore || unmatched.count < plan.exclusions.count else {
+            throw refusal("no archived write matches the exclusions; \(advice)")
+        }
+        plan.warnings += unmatched.map { "no archived write matches \($0.argument); \(advice)" }
         guard plan.steps.contains(.replay) else { return }
         let found = try await Replay(
             later, until: plan.until, excluding: Exclusions(plan.exclusions), workspace: workspace
@@ -247,9 +258,6 @@ struct RecoverPlanCommand: AsyncParsableCommand {
         }
         if found.authors.count > Self.authorsMax {
             plan.expected.append("the other authors are in the list of affected patients")
-        }
-        plan.warnings += found.unmatched.map {
-            "no transaction of \($0) is excluded; check the name and the period"
         }
         plan.warnings += found.gaps.map { "\($0)" }
         if found.untrusted > 0 {
@@ -269,10 +277,7 @@ struct RecoverPlanCommand: AsyncParsableCommand {
             identity: trust.identity, scratchDir: trust.scratchDir)
         if plan.method == .revert {
             let found = try await verbs.revert(isDryRun: true)
-            guard found.written + found.kept + found.unchanged > 0 else {
-                throw refusal(
-                    "no archived write matches the exclusions; check their names and times")
-            }
+            plan.warnings += found.heldSubscriptions
             plan.revertPlan = found.plan
             plan.expected.append(
                 "records: \(found.restored) to restore, \(found.deleted) to delete, \(found.amended) to amend, \(found.kept) to keep and review"

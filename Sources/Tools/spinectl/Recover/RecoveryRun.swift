@@ -4,6 +4,7 @@ import Diagnosis
 import ObjectStorage
 import OperatorTools
 import Primitives
+import RecordModel
 import RecoveryTools
 import WireProtocol
 
@@ -131,10 +132,11 @@ struct RecoveryRun {
             .revert,
             "\(reverted.counting("record")) reverted, \(done.kept) kept"
                 + (done.plan == plan.revertPlan ? "" : "; some have changed since the plan"),
-            tasks: done.kept + done.orphaned > 0
-                ? [
-                    "review \(done.kept.counting("kept record")) and \(done.orphaned.counting("orphan")) in \(directory[.kept])"
-                ] : [])
+            tasks: done.heldSubscriptions
+                + (done.kept + done.orphaned > 0
+                    ? [
+                        "review \(done.kept.counting("kept record")) and \(done.orphaned.counting("orphan")) in \(directory[.kept])"
+                    ] : []))
     }
 
     private mutating func replay() async throws -> Outcome {
@@ -146,11 +148,13 @@ struct RecoveryRun {
             .replay,
             "\(done.replayed.counting("transaction")) replayed, \(done.excluded) excluded, \(done.review) set aside",
             tasks: done.review > 0
-                ? ["review \(done.review.counting("transaction")) in \(directory[.review])"] : [])
+                ? [
+                    "review \(done.review.counting("transaction")) in \(directory[.review]), and send each organisation its file from there"
+                ] : [])
     }
 
     private mutating func verify() async throws -> Outcome {
-        var tasks = try await uncoveredWrites()
+        var tasks = try await holdSubscriptions() + uncoveredWrites()
         if plan.method == .revert, !plan.steps.contains(.replay) {
             let left = try await verbs.revert(isDryRun: true)
             guard left.written == 0 else {
@@ -177,6 +181,23 @@ struct RecoveryRun {
         return Outcome(
             .verify, "\(findings.counting("finding")), \(holds.counting("hold")) left", tasks: tasks
         )
+    }
+
+    /// A restored cluster delivers nothing before its release. A revert holds them itself.
+    private func holdSubscriptions() async throws -> [String] {
+        let users = plan.exclusions.compactMap(\.actor)
+        let groups = report.digests.keys.compactMap { KeyspaceID(nameOrShard: $0) }
+        var notices: [String] = []
+        for home in SuspectSubscriptions.homes(among: users.isEmpty ? [] : groups) {
+            let found = try await verbs.connection.run(keyspace: home.name) {
+                try await SuspectSubscriptions(of: users, in: home, $0)
+            }
+            try await verbs.connection.run(keyspace: found.base.name) {
+                try await found.hold(through: $0)
+            }
+            notices += found.notices
+        }
+        return notices
     }
 
     /// Writes after the plan's end: the old cluster's, or those of an attacker who is still at work.

@@ -14,6 +14,7 @@ struct RecoveryVerbs {
     struct Reverted: Decodable {
         var plan: String
         var restored, deleted, amended, kept, unchanged, orphaned: Int
+        var heldSubscriptions: [String]
 
         var written: Int { restored + deleted + amended }
     }
