@@ -73,6 +73,22 @@ def test_a_restore_and_a_revert_hold_what_was_dispensed(site):
 
 
 @pytest.mark.full
+def test_runs_of_one_restore_agree_while_the_archive_grows(site):
+    cluster, target = site.cluster(), site.cluster()
+    incident = Incident(site, cluster)
+    with subprocess.Popen(target.ctl().command(*incident.restore, "--by-members"), stderr=subprocess.PIPE, text=True) as coordinator:
+        try:
+            next(line for line in coordinator.stderr if "waiting for this" in line)
+        finally:
+            coordinator.kill()
+    client(cluster).ok(incident.open.release(OURS))
+    wait_archived(site.ctl, cluster, PATIENCE)
+    for words in (["--member", "n1"], ["--by-members"]):
+        assert "get NO hold" in target.ctl().ok(*incident.restore, *words).stderr
+    incident.assert_held(target)
+
+
+@pytest.mark.full
 def test_every_kind_of_restore_holds_in_a_partitioned_base(site):
     flags = ["--eps-base", PARTS]
     cluster = site.cluster(flags=flags)

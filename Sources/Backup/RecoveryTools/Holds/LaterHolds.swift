@@ -71,6 +71,18 @@ package final class LaterHolds {
         if count > 0 { fingerprint = Hex.encode(try hasher.finish()) }
     }
 
+    /// Ends the ID of a restore with these holds, so that a later run can make the same ones although the archive has grown.
+    var idSuffix: String { count > 0 ? "@\(last.microseconds)" : "" }
+
+    /// The `until` of the holds of a restore; nil for an ID that stands for no backup.
+    package static func end(inRestoreID id: String) -> UTCTime? {
+        let parts = id.split(separator: "@")
+        guard let hash = parts.first, hash.count == 64, hash.allSatisfy(\.isHexDigit) else {
+            return nil
+        }
+        return UTCTime(microseconds: parts.dropFirst().first.flatMap { UInt64($0) } ?? 0)
+    }
+
     /// By group, and then by key.
     func forEach(_ body: (KeyspaceID, RecoveryHold) throws -> Void) throws {
         let cursor = try sorted.cursor()

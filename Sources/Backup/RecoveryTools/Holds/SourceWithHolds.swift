@@ -52,7 +52,7 @@ package final class SourceWithHolds: RestoreSource {
         (self.source, keyspaces) = (source, source.keyspaces)
         id =
             try holds.fingerprint.map {
-                Hex.encode(try Crypto.sha256("\(source.id)\nholds \($0)".utf8))
+                Hex.encode(try Crypto.sha256("\(source.id)\nholds \($0)".utf8)) + holds.idSuffix
             } ?? source.id
         let indices = Dictionary(keyspaces.indices.map { (source.keyspaces[$0].id, $0) }) { $1 }
         var (current, absent) = (Int?.none, [String: Int]())

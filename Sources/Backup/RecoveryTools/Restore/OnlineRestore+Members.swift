@@ -19,12 +19,12 @@ package struct SharedRestore {
         let end = plan.cutTime.map { "\($0)" } ?? plan.segments.last?.sha256 ?? ""
         let revision = plan.cutRevision.map { "\($0.keyspace)=\($0.revision)" } ?? ""
         let held: [String] = holds?.fingerprint.map { [$0] } ?? []
-        id = Hex.encode(
-            try Crypto.sha256(
-                (["members", plan.point.sha256, end, revision] + groups + held).joined(
-                    separator: "\n"
-                )
-                .utf8))
+        id =
+            Hex.encode(
+                try Crypto.sha256(
+                    (["members", plan.point.sha256, end, revision] + groups + held).joined(
+                        separator: "\n"
+                    ).utf8)) + (holds?.idSuffix ?? "")
     }
 
     /// The groups that a member is to load.

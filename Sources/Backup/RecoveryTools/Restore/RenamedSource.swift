@@ -37,7 +37,9 @@ package final class RenamedSource: RestoreSource {
     /// - Parameter replicas: for a built-in keyspace, whose backup states none.
     package init(_ source: any RestoreSource, as target: KeyspaceID, replicas: Int) throws {
         (self.source, self.target, original) = (source, target, source.keyspaces[0].id.whole)
-        id = Hex.encode(try Crypto.sha256("\(source.id)\nas \(target)".utf8))
+        id =
+            Hex.encode(try Crypto.sha256("\(source.id)\nas \(target)".utf8))
+            + source.id.drop { $0 != "@" }
         var map = try source.shardMaps().first
         map?.keyspace = target
         // Under its old name, backups and feeds would otherwise take it for the deleted keyspace.

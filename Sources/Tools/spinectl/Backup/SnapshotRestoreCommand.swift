@@ -374,7 +374,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         let holds = try await LaterHolds(
             later, excluding: exclusions, until: holdsUntil, workspace: workspace)
         guard holds.count > 0 else { return nil }
-        if holdsUntil == nil {
+        if holdsUntil == nil, !dataDir.isEmpty {
             workspace.note(
                 "if the archive is still growing, give --holds-until \(holds.last) to every further run of this restore"
             )
@@ -391,7 +391,27 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             isSupported = try await HoldOptions.areSupported(
                 holds.count, by: $0, within: .seconds(connection.timeout), workspace)
         }
-        return isSupported ? holds : nil
+        guard isSupported else { return nil }
+        guard let end = try await endOfBegunHolds(), end < holds.last else { return holds }
+        let begun = try await LaterHolds(
+            later, excluding: exclusions, until: end, workspace: workspace)
+        workspace.warn(
+            "this continues a restore that began earlier, so the protecting writes after \(max(end, plan.time)) get NO hold; replay them, or start again with --discard-interrupted"
+        )
+        return begun.count > 0 ? begun : nil
+    }
+
+    /// nil unless this run joins or resumes a restore, whose rows it must repeat.
+    @inline(never) private func endOfBegunHolds() async throws -> UTCTime? {
+        guard holdsUntil == nil, !discardInterrupted else { return nil }
+        let target: KeyspaceID? = try newKeyspace()
+        var ids: [String] = []
+        try await connection.run(keyspace: "default") { client in
+            ids = try await InterruptedRestore(in: client, only: target).unfinished.filter {
+                target != nil || !$0.isProvisional
+            }.map(\.state.restoreID)
+        }
+        return ids.compactMap(LaterHolds.end(inRestoreID:)).max()
     }
 
     private func selection() throws -> KeyspaceSelection? {
