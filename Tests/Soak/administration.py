@@ -121,7 +121,8 @@ def drain(world: World, chance: Random) -> None:
 
 def _revert(world: World, history: History, revert: Revert) -> None:
     history.reverts.append(revert)
-    world.ctl("backup", "revert", *world.trust, "--identity", world.identity, "--keyspace", history.name,
+    # The clients' Patients have a date of death, and a hold on one would refuse the writes that race with the revert.
+    world.ctl("backup", "revert", "--no-holds", *world.trust, "--identity", world.identity, "--keyspace", history.name,
               "--from", format_time(revert.start), "--to", format_time(revert.end),
               *(["--prefix", stored_key(history.name, revert.prefix)] if revert.prefix else []))
     revert.returned = now()

@@ -108,6 +108,8 @@ class Scenario:
         eventually("the placement of all keyspaces", is_placed, pause=POLL_SECONDS)
         concurrently(*(workload.read_everywhere for workload in workloads))
         concurrently(*(workload.catch_up for workload in workloads))
+        # A restored copy has holds for the deaths that it lacks, of which doctor warns.
+        world.insist("backup", "holds", "clear", "--all")
         last = now()
         concurrently(lambda: world.await_archive(last), lambda: world.insist("doctor", "--skip", DOCTOR_SKIPS),
                      lambda: world.insist("audit", "verify"))
