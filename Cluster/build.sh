@@ -23,14 +23,14 @@ COMPUTING_OPTIONS=(--scratch-path "$COMPUTING_PLACE"
 with_frontend() {
     local configuration="$1" place="$ROOT/.build/frontend" toolchain
     shift
+    # With random hashing, a new build plan can recompile unchanged dependencies.
+    local -x SWIFT_DETERMINISTIC_HASHING=1
     [ "$configuration" = debug ] || { "$@"; return; }
     toolchain="$(swiftc -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/lib/swift".*|\1|p')"
     # The driver looks for the toolchain's libraries beside the frontend.
     install -D "$(dirname "${BASH_SOURCE[0]}")/frontend.sh" "$place/bin/swift-frontend" || return
     [ "$place/lib" -ef "$toolchain/lib" ] || ln -sfn "$toolchain/lib" "$place/lib" || return
-    # With random hashing, a new build plan can recompile unchanged dependencies.
-    SWIFT_DETERMINISTIC_HASHING=1 SPINE_SWIFT_FRONTEND="$toolchain/bin/swift-frontend" \
-        SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" "$@"
+    SPINE_SWIFT_FRONTEND="$toolchain/bin/swift-frontend" SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" "$@"
 }
 
 # build_product LOG TITLE OPTION...: runs `swift build`, showing progress, and the end of LOG if it fails.
