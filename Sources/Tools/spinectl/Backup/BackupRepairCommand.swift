@@ -13,8 +13,8 @@ struct BackupRepairCommand: AsyncParsableCommand {
             "It reads every pack, and needs no identity. The exit code is 1 if damage remains.",
         examples: [
             #"""
-            spinectl backup repair --repository s3://backups/prod --from s3://vault/prod \
-            --signer signer.txt
+            spinectl backup repair --repository s3://backups/prod \
+            --from s3://vault/prod --signer signer.txt
             """#
         ])
 
