@@ -252,9 +252,18 @@ final class SnapshotFetcher {
         do throws(RecordStoreError) {
             tell(group, try store.install(fetch.incoming))
         } catch {
-            environment.fatal(
-                "group \(group): failed to install a group snapshot: \(error). Restart the "
-                    + "node; it resumes from the old or the new state")
+            let what = "group \(group): failed to install a group snapshot"
+            let reason =
+                "\(what): \(error). Restart the node; it resumes from the old or the new state"
+            guard environment.stateGuard.takesOver(error, what) else {
+                return environment.fatal(reason)
+            }
+            // The group stays held, so the node must end even if the guard finds no member to rebuild from.
+            fetches[group] = nil
+            Task { [fatal = environment.fatal] in
+                try await Task.sleep(for: .seconds(60))
+                fatal(reason)
+            }
             return
         }
         fetches[group] = nil
