@@ -36,6 +36,7 @@ package final class RevertPlan {
     }
 
     /// - Parameter isRestored: the cluster was restored from the backups, and may lack their later versions.
+    @_optimize(none)  // Swift 6.3.1's optimiser crashes on it. The work is in its callees.
     package init(
         undoing period: ClosedRange<UTCTime>, of source: any RestoreSource, selection: RecordScope,
         cluster: UInt64, isRestored: Bool, keyspaces: RevertedKeyspaces,
@@ -113,7 +114,7 @@ package final class RevertPlan {
         hash = Hex.encode(try hasher.finish())
     }
 
-    private func add(_ step: Step) throws {
+    @inline(never) private func add(_ step: Step) throws {
         if step.isWrite {
             try permissions.check(step)
             written.insert(step.keyspace)
@@ -125,7 +126,7 @@ package final class RevertPlan {
         workspace.progress("comparing records with the cluster", steps.count, of: 0)
     }
 
-    private func addReceipt(_ step: Step) throws {
+    @inline(never) private func addReceipt(_ step: Step) throws {
         guard step.isWrite else { return }
         try receipts.add(
             key: Self.receiptKey(step.keyspace, step.archived.lowerBound, rank: 1),
@@ -139,7 +140,7 @@ package final class RevertPlan {
     }
 
     /// Works on several steps at a time, and gives the results in order.
-    static func process<Value: Sendable>(
+    @inline(never) static func process<Value: Sendable>(
         _ next: () async throws -> Step?,
         with work: @escaping @Sendable (Step) async throws -> Value,
         then take: (Step, Value) throws -> Void
