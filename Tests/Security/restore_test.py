@@ -280,7 +280,7 @@ def test_one_offline_restore_fills_several_directories(site):
     cluster.start()
     cluster.wait_serving()
     site.assert_secured(cluster, [*USERS, "backdoor"])
-    assert MISFILED in fhir(cluster, "GET", "Observation/misfiled")[1]
+    assert "held after a recovery" in fhir(cluster, "GET", "Observation/misfiled")[1]
     cluster.kill()
 
 
@@ -430,7 +430,7 @@ def test_a_password_secures_the_restore_of_a_backup_without_users(clusters):
         site.anonymous.ok("snapshot", "create", point, *endpoints(source))
         subprocess.run(["etcdctl", *endpoints(source), "snapshot", "save", database], check=True, capture_output=True, timeout=60)
         source.kill()
-        assert sorted(file.name for file in point.iterdir()) == ["manifest.json", "manifest.sha256", "packs"]
+        assert sorted(file.name for file in point.iterdir()) == [".settings", "manifest.json", "manifest.sha256", "packs"]
         imported = site.cluster()
         site.anonymous.ok("snapshot", "restore", database, *endpoints(imported), *new_root(imported))
         for cluster in (imported, site.offline(point), site.offline(database)):
