@@ -11,6 +11,7 @@ import WireProtocol
 struct BackupHoldsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holds", abstract: "List or clear the holds that a restore or revert placed.",
+        examples: ["spinectl backup holds list"],
         subcommands: [List.self, Clear.self])
 
     struct List: AsyncParsableCommand {
