@@ -38,6 +38,12 @@ package struct Administrator {
         return policy
     }
 
+    package static let rejected = SpineError(
+        code: .refused,
+        message: "authentication is already on in this cluster, and root has another "
+            + "password: replace --admin-password-file with --credentials of a user with "
+            + "the role recovery; nothing was done")
+
     package static let missing = BackupProblem(
         .refused,
         "the backup is of a cluster with authentication, and its credentials are not restored: give "

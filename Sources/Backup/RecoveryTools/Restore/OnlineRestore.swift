@@ -305,11 +305,7 @@ package final class OnlineRestore {
         guard let root else { return true }
         do throws(SpineError) { _ = try await root.client.token() } catch {
             guard error.code == .refused else { throw error }
-            throw SpineError(
-                code: .refused,
-                message: "authentication is already on in this cluster, and root has another "
-                    + "password: replace --admin-password-file with --credentials of a user with "
-                    + "the role recovery; nothing was done")
+            throw Administrator.rejected
         }
         client = root.client
         return true

@@ -384,6 +384,11 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             // An interrupted run has turned authentication on.
             if let administrator, try await client.isAuthenticationEnabled() == true {
                 ConnectionOptions.use(administrator.credentials)
+                try await connection.run(keyspace: "default") { root in
+                    do { _ = try await root.token() } catch let error as SpineError
+                        where error.code == .refused
+                    { throw Administrator.rejected }
+                }
             }
         }
         var isSupported = false
