@@ -281,6 +281,8 @@ def test_one_offline_restore_fills_several_directories(site):
     cluster.wait_serving()
     site.assert_secured(cluster, [*USERS, "backdoor"])
     assert "held after a recovery" in fhir(cluster, "GET", "Observation/misfiled")[1]
+    cluster.ctl("root").ok("backup", "holds", "clear", "--all", *endpoints(cluster))
+    assert MISFILED in fhir(cluster, "GET", "Observation/misfiled")[1]
     cluster.kill()
 
 
