@@ -45,6 +45,16 @@ import Testing
         }
     }
 
+    /// Optimised by Swift 6.3, a task that returns `(index, await value())` can return index 0 (swiftlang/swift#91911).
+    @Test func noTupleIsBuiltAcrossAnAwait() throws {
+        for file in try repository.files(below: "Sources", extensions: ["swift"])
+        where file.text.hasBytes("await ") {
+            #expect(
+                SourceCode(file.text).tuplesAcrossAwait == [],
+                "\(file.path): await into a constant first")
+        }
+    }
+
     @Test func nothingIsLeftOver() throws {
         let files = try everything()
         #expect(files.count > 100)
@@ -159,6 +169,19 @@ import Testing
             findings.map(\.description)
                 == ["A.swift:3: Date: use HybridTimestamp, given as an argument"])
         for ban in Ban.pure + Ban.leftovers { #expect(!ban.instead.isEmpty) }
+    }
+
+    @Test(arguments: [
+        ("return (a, .success(try await b()))", false),
+        ("group.addTask { (a, await b()) }", false),
+        ("return try await (a, b())", false),
+        ("  (\n  a,\n  await b()\n)", false),
+        ("return (await a(b, c)).d", true),
+        ("return f(a, await b())", true),
+        ("  (a, b) = await c()", true),
+    ])
+    func tupleRule(text: String, allowed: Bool) {
+        #expect(SourceCode(text).tuplesAcrossAwait.isEmpty == allowed)
     }
 
     @Test func leftoverRule() {

@@ -70,6 +70,30 @@ struct SourceCode {
         "public", "package", "internal", "fileprivate", "private",
     ]
 
+    /// Lines, counted from 1, on which a result is a tuple that awaits after its first element.
+    var tuplesAcrossAwait: [Int] {
+        lines.indices.filter { number in
+            let line = lines[number]
+            guard line.hasBytes(" ("),
+                lines[number...].prefix(4).contains(where: { $0.hasBytes("await ") })
+            else { return false }
+            let next = lines[(number + 1)...].prefix(8).joined(separator: " ")
+            return line.ranges(of: " (").contains { open in
+                let words = line[..<open.lowerBound].split(separator: " ")
+                let lead = words.last { $0 != "try" && $0 != "await" }
+                guard [nil, "return", "in", "{"].contains(lead) else { return false }
+                var (depth, later) = (1, String?.none)
+                for character in line[open.upperBound...] + next where depth > 0 {
+                    if "([{".contains(character) { depth += 1 }
+                    if ")]}".contains(character) { depth -= 1 }
+                    if character == ",", depth == 1, later == nil { later = "" }
+                    later?.append(character)
+                }
+                return later.map { words.last == "await" || $0.hasBytes("await ") } ?? false
+            }
+        }.map { $0 + 1 }
+    }
+
     /// Lines, counted from 1, on which a call's arguments do not name what they are drawn from:
     /// `.random(in: 1...6)`, but not `.random(in: 1...6, using: &generator)`.
     func callsWithoutGenerator(_ names: [String]) -> [Int] {

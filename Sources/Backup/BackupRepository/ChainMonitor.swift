@@ -91,7 +91,8 @@ package struct ChainMonitor: Sendable {
             ?? known.first { Self.isForeign($0, to: point) }.map {
                 "\(ChainManifest.key($0.link.sequence)) is not the manifest that this cluster wrote"
             }
-        return (damage, try await Self.fork(among: known, in: chain.store))
+        let fork = try await Self.fork(among: known, in: chain.store)
+        return (damage, fork)
     }
 
     private static func firstMissing(in range: ClosedRange<UInt64>, among listed: [ListedManifest])

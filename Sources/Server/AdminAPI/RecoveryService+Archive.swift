@@ -222,7 +222,8 @@ extension Store {
         _ = try await check()
         let reader = try await value(ReadMode(linearizable: linearizable), context, { $0 })
             .get()
-        return (reader, try await check())
+        let checked = try await check()
+        return (reader, checked)
     }
 }
 

@@ -147,7 +147,12 @@ package struct Survey: Sendable {
         _ keys: [Key], _ body: @escaping @Sendable (Key) async -> Value
     ) async -> [Key: Value] {
         await withTaskGroup(of: (Key, Value).self) { tasks in
-            for key in keys { tasks.addTask { (key, await body(key)) } }
+            for key in keys {
+                tasks.addTask {
+                    let value = await body(key)
+                    return (key, value)
+                }
+            }
             var values: [Key: Value] = [:]
             for await (key, value) in tasks { values[key] = value }
             return values

@@ -154,6 +154,19 @@ import Testing
         }
     }
 
+    @Test func aDamagedBlockOfNumbersIsListed() async throws {
+        try await withServices(.shared) { admin, _, bases in
+            var archive = try TestArchive(admin, bases)
+            let block = PutRequest(key: ReplayedRecords.blockPrefix + "a".utf8, value: [1])
+            _ = try admin.service.apply(TxnRequest(success: [.put(block)]))
+            try archive.close()
+            #expect(
+                try await archive.replay() == [
+                    0: .setAside("its block of NHS numbers cannot be read")
+                ])
+        }
+    }
+
     @Test func authorshipsSurviveTheirStoredForm() {
         var random = SeededGenerator(seed: 1)
         func origin() -> Authorship.Origin {

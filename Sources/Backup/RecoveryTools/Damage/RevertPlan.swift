@@ -149,7 +149,10 @@ package final class RevertPlan {
         repeat {
             batch = []
             while batch.count < concurrency, let step = try await next() { batch.append(step) }
-            var results = Prefetcher(batch, countMax: concurrency) { ($0, try await work($0)) }
+            var results = Prefetcher(batch, countMax: concurrency) {
+                let value = try await work($0)
+                return ($0, value)
+            }
             while let (step, value) = try await results.next() { try take(step, value) }
         } while batch.count == concurrency
     }

@@ -18,7 +18,8 @@ extension Trust {
         }
         var (endorsed, isAuditKeyGiven): (Signer?, Bool) = (nil, false)
         var files = Prefetcher(versions.sorted { $0.stored < $1.stored }) {
-            ($0, try await store.read($0.key, version: $0.id, limit: 4_096))
+            let content = try await store.read($0.key, version: $0.id, limit: 4_096)
+            return ($0, content)
         }
         while let (version, content) = try await files.next() {
             guard case .bytes(let file) = content,

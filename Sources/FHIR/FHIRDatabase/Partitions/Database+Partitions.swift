@@ -65,7 +65,10 @@ extension Database {
                     if number >= Self.concurrentCallsMax, let done = try await group.next() {
                         replies.updateValue(done.1, forKey: done.0)
                     }
-                    group.addTask { (partition, try await call(one, in: partition, at: snapshot)) }
+                    group.addTask {
+                        let reply = try await call(one, in: partition, at: snapshot)
+                        return (partition, reply)
+                    }
                 }
                 for try await done in group { replies.updateValue(done.1, forKey: done.0) }
                 return replies

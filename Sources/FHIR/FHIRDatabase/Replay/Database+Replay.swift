@@ -45,19 +45,17 @@ extension Database {
     /// Moves the blocks of NHS numbers past those that the transactions issued, even for one that is set aside. Every
     /// registration changes its block, so comparing blocks would chain them all together.
     private func reserveNumbers(of transactions: [ReplayedTransaction]) async throws {
-        func block(_ record: Record?) -> NumberBlock? {
-            record.flatMap { try? JSONParser.parse($0.value) }.flatMap(NumberBlock.init(stored:))
-        }
+
         let prefix = ReplayedRecords.blockPrefix
         let archived: [(block: NumberBlock, isTrusted: Bool)] = transactions.flatMap {
             transaction in
             transaction.changes.filter { $0.key.starts(with: prefix) }
-                .compactMap { block($0.after.content) }.map { ($0, transaction.isTrusted) }
+                .compactMap(\.after.content?.numberBlock).map { ($0, transaction.isTrusted) }
         }
         guard !archived.isEmpty else { return }
         try await transact { () -> Void? in
             let records = try await call(ScanCall(prefixes: [prefix]), in: PartitionLayout.first)
-            let stored: [NumberBlock] = records.compactMap(block)
+            let stored: [NumberBlock] = records.compactMap(\.numberBlock)
             let changed = NumberBlock.merging(archived, into: stored).filter {
                 !stored.contains($0)
             }
@@ -76,9 +74,22 @@ extension Database {
     }
 }
 
+extension Record {
+    fileprivate var numberBlock: NumberBlock? {
+        (try? JSONParser.parse(value)).flatMap(NumberBlock.init(stored:))
+    }
+}
+
 extension ReplayedTransaction {
+    fileprivate var hasDamagedBlock: Bool {
+        changes.compactMap(\.after.content).contains {
+            $0.key.starts(with: ReplayedRecords.blockPrefix) && $0.numberBlock == nil
+        }
+    }
+
     fileprivate var withoutBookkeeping: ReplayedTransaction {
         var rest = self
+        if hasDamagedBlock { rest.fault = "its block of NHS numbers cannot be read" }
         rest.subscriptionBase =
             changes.first { $0.key.starts(with: SubscriptionCursor.prefix) }?.after.content
             .flatMap(SubscriptionCursor.init)?.base

@@ -27,6 +27,8 @@ package struct ReplayedTransaction: Sendable {
     var doubtfulReferences: Set<ReplayedRecords.Reference>
     /// The URL under which a Subscription was switched on.
     var subscriptionBase: String?
+    /// Why it cannot be replayed in any state.
+    var fault: String?
 
     /// nil unless the changes are those of one revision, each of another key.
     package init?(

@@ -65,11 +65,15 @@ package struct Replayer: Sendable {
 
     /// Walks the history of a key with many changes once, in place of once for each.
     private mutating func skipFinished() async throws {
-        let states = try await probe(Array(batch.indices))
+        let counts = Dictionary(batch.flatMap(\.changes).map { ($0.key, 1) }, uniquingKeysWith: +)
+        let chained = batch.indices.filter { batch[$0].changes.contains { counts[$0.key] != 1 } }
+        guard !chained.isEmpty else { return }
+        let states = try await probe(chained)
         var found: [ReplayTarget.Probed] = []
-        for (index, transaction) in batch.enumerated() {
+        for index in chained {
+            let transaction = batch[index]
             let (standing, missing) = Self.split(transaction, states)
-            guard missing.isEmpty else { continue }
+            guard missing.isEmpty, transaction.fault == nil else { continue }
             outcomes[index] = Self.outcome(ofFinished: transaction, standing)
             found += standing
         }
@@ -123,7 +127,8 @@ package struct Replayer: Sendable {
                 }
                 group.addTask { [target, transaction = batch[index]] in
                     do {
-                        return (index, .success(try await target.write(missing, of: transaction)))
+                        let outcome = try await target.write(missing, of: transaction)
+                        return (index, .success(outcome))
                     } catch {
                         return (index, .failure(error))
                     }
@@ -175,6 +180,7 @@ package struct Replayer: Sendable {
     }
 
     private func decide(_ transaction: ReplayedTransaction, _ states: States) -> Decision {
+        if let fault = transaction.fault { return .done(.setAside(fault)) }
         let (standing, missing) = Self.split(transaction, states)
         guard !missing.isEmpty else {
             return .done(Self.outcome(ofFinished: transaction, standing))

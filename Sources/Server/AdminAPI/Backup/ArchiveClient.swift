@@ -236,7 +236,10 @@ extension [ArchiveGroup] {
             var values: [(Int, Value)] = []
             for (index, keyspace) in enumerated() {
                 if index >= 128, let done = await group.next() { values.append(done) }
-                group.addTask { (index, await transform(keyspace)) }
+                group.addTask {
+                    let value = await transform(keyspace)
+                    return (index, value)
+                }
             }
             for await value in group { values.append(value) }
             return values.sorted { $0.0 < $1.0 }.map(\.1)

@@ -242,7 +242,9 @@ extension ShardClient {
         await withTaskGroup(of: (UInt32, TransferPage?).self) { group in
             for number in shards.map(\.number) {
                 group.addTask {
-                    (number, try? await call(.read(.size), number, timeout: .seconds(1)))
+                    let page: TransferPage? = try? await call(
+                        .read(.size), number, timeout: .seconds(1))
+                    return (number, page)
                 }
             }
             return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }

@@ -28,7 +28,9 @@ enum RosterQuery {
         await withTaskGroup(of: (index: Int, roster: ClusterRoster?)?.self) { tasks in
             for (index, address) in addresses.enumerated() {
                 tasks.addTask {
-                    (index, await ask(at: address, security: security, on: group, logger: logger))
+                    let roster = await ask(
+                        at: address, security: security, on: group, logger: logger)
+                    return (index, roster)
                 }
             }
             var rosters = [ClusterRoster?](repeating: nil, count: addresses.count)

@@ -46,7 +46,8 @@ extension ShardedCall {
                     "\(EtcdError.notAppliedText) this change needs every shard, and shard "
                         + "\(keyspace.shard(shard.number)) has no majority; see spinectl doctor")
             }
-            return (map.shards[0].number, try await attempt(path, map.shards[0]))
+            let response = try await attempt(path, map.shards[0])
+            return (map.shards[0].number, response)
         }
         var done: Set = [first]
         try await retrying { map in
@@ -58,16 +59,11 @@ extension ShardedCall {
                     group.addTask {
                         let trusted = MethodPath.trusted(path)
                         do {
-                            if reach == .all {
-                                return (shard.number, .success(try await attempt(trusted, shard)))
-                            }
-                            return (
-                                shard.number,
-                                .success(
-                                    try await ifAvailable(shard) {
-                                        try await attempt(trusted, shard)
-                                    })
-                            )
+                            let result: Result<ByteBuffer, any Error>? =
+                                try await reach == .all
+                                ? attempt(trusted, shard)
+                                : ifAvailable(shard) { try await attempt(trusted, shard) }
+                            return (shard.number, .success(result))
                         } catch {
                             return (shard.number, .failure(error))
                         }
@@ -99,7 +95,8 @@ extension ShardedCall {
             }
         }
         // No other is left, so it may take all of the call's time.
-        return (last.number, try await body(last))
+        let value = try await body(last)
+        return (last.number, value)
     }
 
     /// nil if the shard has no majority, loses it meanwhile, or takes more than half of the call's remaining time.

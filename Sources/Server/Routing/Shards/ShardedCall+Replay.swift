@@ -33,9 +33,9 @@ extension ShardedCall {
                     group.addTask {
                         var part = request
                         part.transactions = indices.map { request.transactions[$0] }
-                        return (
-                            indices, try await send(MethodPath.Reconcile.replay, part, to: shard)
-                        )
+                        let response: Spine_V1_ReplayResponse = try await send(
+                            MethodPath.Reconcile.replay, part, to: shard)
+                        return (indices, response)
                     }
                 }
                 for try await (indices, part) in group {
