@@ -318,8 +318,24 @@ extension FHIRReply {
         )
         #expect(after(try received("release", .release, minutes: 1), claim) == nil)
         #expect(after(try received("notification", .dispense, minutes: 60)) == nil)
-        #expect(after(rival).flatMap(window.warning) != nil)
-        #expect(
-            after(try received("release", .release, minutes: 60)).flatMap(window.warning) == nil)
+        func warns(ordered: Int64, signed: String, released: Int64) throws -> Bool {
+            var prescription = Prescription(
+                order, id: try #require(sent.message.prescription),
+                try received("nominated", .prescribe, minutes: ordered))
+            try prescription.apply(received("release", .release, minutes: released))
+            let bundle: JSONValue = [
+                "entry": [["resource": ["signature": [["when": .string(signed)]]]]]
+            ]
+            return window.warning(for: prescription, order: bundle) != nil
+        }
+        #expect(try warns(ordered: -10, signed: "2101", released: 5))
+        #expect(try warns(ordered: 1, signed: "2099", released: 5))
+        #expect(try !warns(ordered: 1, signed: "2101", released: 5))
+        #expect(try !warns(ordered: -10, signed: "2099", released: 60))
+        let told = [supply, claim, rival].map {
+            window.explaining(ServiceError(.withAnotherDispenser, "Taken"), of: $0, for: ordered)
+                .diagnostics.contains("twice")
+        }
+        #expect(told == [true, true, false])
     }
 }

@@ -42,7 +42,8 @@ extension PrescriptionsAPI {
                 }
             } catch {
                 guard error.code == .withAnotherDispenser else { throw error }
-                return try await refusal(error, received, prescription, store)
+                return try await refusal(
+                    error, received, prescription, read.window(of: call), store)
             }
             guard
                 try await StoredPrescription.commit(
@@ -126,19 +127,23 @@ extension PrescriptionsAPI {
     /// Tells a pharmacy how to reach the one that has the prescription.
     private func refusal(
         _ error: ServiceError, _ received: Prescription.Received, _ prescription: Prescription,
-        _ store: ResourceStore
+        _ window: RecoveryWindow?, _ store: ResourceStore
     ) async throws -> FacadeResponse {
+        func explained(_ error: ServiceError) -> ServiceError {
+            window?.explaining(error, of: received, for: prescription) ?? error
+        }
         var identity = received.identity
         if !received.message.needsOrder {
             identity = try await store.identity(of: prescription.patient)
         }
         guard !store.hidesLocation(of: identity) else {
-            throw ServiceError(
-                error.code,
-                "Another pharmacy has the prescription. It is not named, because the patient's record is restricted"
-            )
+            throw explained(
+                ServiceError(
+                    error.code,
+                    "Another pharmacy has the prescription. It is not named, because the patient's record is restricted"
+                ))
         }
-        var response = Self.response(for: error)
+        var response = Self.response(for: explained(error))
         guard case .release = received.message.content,
             let holder = prescription.holder(
                 of: prescription.currentIssue(at: received.time).number)

@@ -97,7 +97,9 @@ extension ResourceStore {
         let released =
             hidesLocation(of: identity)
             ? PrescriptionResponses.withoutNomination(shown(whole, of: identity)) : whole
-        guard let warning = window?.warning(for: prescription) else { return released }
+        guard let warning = window?.warning(for: prescription, order: .object(order.tree)) else {
+            return released
+        }
         warn(warning)
         return RecoveryWindow.tagged(released, with: warning)
     }

@@ -1,3 +1,4 @@
+import FHIRCore
 import JSON
 
 /// The time after a restore in which a prescription may lack steps that no backup has. Times are in milliseconds.
@@ -15,11 +16,35 @@ package struct RecoveryWindow: Sendable {
         prescription.steps[0].time <= restored && restored <= time && time < end
     }
 
-    /// - Parameter prescription: as a release left it.
-    package func warning(for prescription: Prescription) -> String? {
-        guard let step = prescription.steps.last, covers(prescription, at: step.time) else {
-            return nil
+    /// An order that was signed before the restore and arrives after it may have been lost together with its supply.
+    private func mayBeResent(_ order: JSONValue, at time: Int64) -> Bool {
+        guard restored <= time, time < end else { return false }
+        return order.items("entry").flatMap { $0["resource"]?.items("signature") ?? [] }.contains {
+            let signed = $0["when"]?.string.flatMap { DateInterval($0, zone: .utc) }
+            return signed.map { $0.lower / 1_000 <= restored } ?? true
         }
+    }
+
+    /// Tells a pharmacy whose resent supply is refused that the patient may get a second one.
+    package func explaining(
+        _ refusal: ServiceError, of received: Prescription.Received, for stored: Prescription
+    ) -> ServiceError {
+        switch received.message.content {
+        case .dispense, .claim: break
+        default: return refusal
+        }
+        guard covers(stored, at: received.time) else { return refusal }
+        return ServiceError(
+            refusal.code,
+            "\(refusal.diagnostics). EPS was restored from a backup. If you have supplied it, the patient may be supplied twice: contact the other pharmacy or the prescriber now"
+        )
+    }
+
+    /// - Parameter prescription: as a release left it.
+    package func warning(for prescription: Prescription, order: JSONValue) -> String? {
+        guard let step = prescription.steps.last,
+            covers(prescription, at: step.time) || mayBeResent(order, at: step.time)
+        else { return nil }
         let (from, until) = (
             EPSTerms.instant(restored).string ?? "", EPSTerms.instant(end).string ?? ""
         )
