@@ -27,6 +27,8 @@ public final class SpineClient: Sendable {
         public var credentials: Credentials?
         /// Marks the client's writes as those of a revert, so that a replay knows which writes they undo.
         package var isReverting = false
+        /// Repeats a request that a limit has refused, within `timeout`. For commands of many steps.
+        package var waitsAtLimits = false
         public init() {}
     }
 
@@ -334,7 +336,8 @@ public final class SpineClient: Sendable {
                     nearest.withLock { $0.answered() }
                 }
                 guard mayAskNext else { throw error }
-                if SpineError.passes(error.message) {
+                if SpineError.passes(error.message) || settings.waitsAtLimits && error.isAtUserLimit
+                {
                     refusedAfter = max(refusedAfter ?? .zero, .now - asked)
                 }
                 last = error
@@ -515,6 +518,13 @@ extension SpineError {
 
     /// Whether it may be otherwise soon.
     static func passes(_ message: String) -> Bool { certainlyNotDone.contains(message) }
+
+    fileprivate var isAtUserLimit: Bool {
+        message.hasPrefix(EtcdError.notAppliedText)
+            && ["requests per second", "bytes in flight"].contains {
+                message.hasSuffix("\($0) on this member")
+            }
+    }
 
     static func isCertainlyNotDone(_ message: String) -> Bool {
         certainlyNotDone.contains(message) || message.hasPrefix(EtcdError.notAppliedText)

@@ -83,6 +83,7 @@ struct ConnectionOptions: ParsableArguments {
         var settings = SpineClient.Settings()
         settings.timeout = .milliseconds(Int64(timeout * 1000))
         settings.isReverting = isReverting
+        settings.waitsAtLimits = true
         settings.credentials = try loadCredentials(selection)
         let security = SpineClient.Security(
             authorities: path(cacert, .cacert), certificate: path(cert, .cert), key: path(key, .key)
