@@ -107,7 +107,8 @@ def test_settings_come_back(restored, backup):
 @pytest.mark.parametrize("name", BASES)
 def test_pollers_are_told(restored, backup, name):
     server = base(restored, name)
-    polls = ["$export?_since=", "_history?_since=", "Patient/a/_history?_since=", "Patient?_lastUpdated=gt", "Patient/a/$everything?_since="]
+    polls = ["$export?_since=", "_history?_since=", "Patient/a/_history?_since=", "Patient?_lastUpdated=gt", "Patient/a/$everything?_since=",
+             "Patient?_filter=_lastUpdated%20gt%20"]
 
     def statuses(paths):
         return {path: server.get(path, Prefer="respond-async" if "$export" in path else "return=minimal").status for path in paths}

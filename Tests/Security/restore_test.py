@@ -449,6 +449,8 @@ def test_chosen_keyspaces_are_restored_only_into_an_empty_cluster(clusters):
     wait_archived(site.team, site.source)
     copy = site.path("copy")
     assert site.team.json("backup", "copy", *site.at, "--to", copy)["manifests"] > 0
+    site.anonymous.ok("backup", "pin", "incident", "--repository", site.repository)
+    assert "pin incident" in site.team.ok("backup", "copy", *site.at, "--to", copy).stderr
     site.source.kill()
     restore = ["snapshot", "restore", copy, *site.identity, "--latest", "--keyspace", "notes", "--first", "notes"]
     live = site.cluster()

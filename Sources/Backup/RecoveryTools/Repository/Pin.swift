@@ -63,6 +63,18 @@ package struct Pin: Codable, Hashable, Sendable, CustomStringConvertible {
         return pins
     }
 
+    /// The role that writes a copy cannot pin it.
+    package static func warnOfUncopied(in source: any ObjectStore, _ workspace: Workspace) async {
+        do {
+            for pin in try await all(in: source) {
+                workspace.warn("\(pin); pins are not copied, so pin the copy too")
+            }
+        } catch {
+            workspace.warn(
+                "cannot tell whether the source has pins, which are not copied: \(error)")
+        }
+    }
+
     /// Does nothing if the repository has a pin with this name and period.
     package func place(in store: any ObjectStore) async throws {
         guard try await !StoredManifest.list(limit: 1, in: store).isEmpty else {

@@ -48,13 +48,31 @@ extension RecordReader {
     }
 }
 
+extension QueryItem {
+    /// A `_filter` as ordinary parameters with prefixes, apart from its negated comparisons.
+    fileprivate var comparisons: [QueryItem] {
+        func items(_ filter: FilterExpression) -> [QueryItem] {
+            switch filter {
+            case .comparison(let path, let relation, let value):
+                [QueryItem(name: path, value: relation.rawValue + value)]
+            case .and(let parts), .or(let parts): parts.flatMap(items)
+            case .not: []
+            }
+        }
+        guard name == "_filter", let filter = try? FilterExpression(parsing: value) else {
+            return [self]
+        }
+        return items(filter)
+    }
+}
+
 extension Database {
     /// - Throws: 410 if a client that follows changes asks for those since an undone time.
     /// - Returns: notices for the values of `_lastUpdated` that name no time of day, which people search by too.
     @discardableResult
     func refuseUndoneTimes(in items: [QueryItem]) async throws(FHIRFailure) -> [String] {
         var notices: [String] = []
-        for item in items {
+        for item in items.flatMap(\.comparisons) {
             let isPoll =
                 item.name == "_lastUpdated" && ["gt", "ge", "sa"].contains(item.value.prefix(2))
             // The request's own parser reports an invalid value.

@@ -78,12 +78,14 @@ struct BackupCopyCommand: AsyncParsableCommand {
             }
             let mode = locking.mode(in: target)
             let workspace = trust.workspace
+            let original = try source.open(reportingTo: workspace.warn)
             let copy = try await RepositoryCopy(
-                from: try source.open(reportingTo: workspace.warn),
+                from: original,
                 to: try await ChainWriter.prepare(
                     target, locking: mode != nil, retries: .patient.reporting(to: workspace.warn)),
                 trust: try trust.trust(), lockMode: mode, now: .now, repairs: repair,
                 workspace: workspace)
+            await Pin.warnOfUncopied(in: original, workspace)
             try output.print(
                 columns: [],
                 rows: [
