@@ -76,7 +76,7 @@ def main() -> int:
             fuzz_fhir.build(options.bin, fuzzer)
         elif options.target == "recovery":
             fuzz_recovery.write_seeds(folder / "corpus")
-            fuzz_fhir.build(options.bin, fuzzer, fuzz_recovery.INSTRUMENTED, fuzz_recovery.HARNESS)
+            fuzz_fhir.build(options.bin, fuzzer, fuzz_recovery.INSTRUMENTED, fuzz_recovery.HARNESS, "spinectl")
         elif options.target == "yaml":
             fuzz_yaml.write_seeds(folder / "corpus")
             fuzz_fhir.build(options.bin, fuzzer, fuzz_yaml.INSTRUMENTED, fuzz_yaml.HARNESS)

@@ -101,7 +101,8 @@ def is_current(product: Path, inputs: Iterable[Path]) -> bool:
     return product.exists() and all(p.stat().st_mtime < product.stat().st_mtime for p in inputs)
 
 
-def build(debug: Path, fuzzer: Path, modules: Sequence[str] = INSTRUMENTED, harness: Sequence[str] = HARNESS) -> None:
+def build(debug: Path, fuzzer: Path, modules: Sequence[str] = INSTRUMENTED, harness: Sequence[str] = HARNESS,
+          program: str = "spined") -> None:
     description = json.loads((debug / "description.json").read_text())
     commands = {c["moduleName"]: c for c in description["swiftCommands"].values()}
     # The last module depends on every C module that the others need.
@@ -120,8 +121,8 @@ def build(debug: Path, fuzzer: Path, modules: Sequence[str] = INSTRUMENTED, harn
             subprocess.run([*compiler, "-c", "-enable-testing", "-module-name", module,
                             *commands[module]["sources"], "-o", str(product)], check=True)
 
-    link_list = debug / "spined.product" / "Objects.LinkFileList"
-    replaced = {f"{module}.build" for module in (*modules, "spined")}
+    link_list = debug / f"{program}.product" / "Objects.LinkFileList"
+    replaced = {f"{module}.build" for module in (*modules, program)}
     objects = [path for path in map(Path, shlex.split(link_list.read_text()))
                if replaced.isdisjoint(path.parts)]
     sources = [ROOT / path for path in harness]

@@ -3,9 +3,8 @@
 import json
 from pathlib import Path
 
-INSTRUMENTED = ("Primitives", "RecordModel", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository")
-HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift",
-           "Sources/Backup/RecoveryTools/Later/Exclusions.swift", "Sources/Backup/RecoveryTools/Later/Exclusions+Parsing.swift")
+INSTRUMENTED = ("Primitives", "RecordModel", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository", "RecoveryTools")
+HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift")
 
 TIME = "2024-02-29T23:30:00.25+01:00"
 PACK = {"sha256": "0" * 64, "bytes": 9, "uncompressedBytes": 9, "rowCount": 1}

@@ -8,10 +8,7 @@ import ObjectStorage
 import Primitives
 import RecordModel
 
-// The fuzzer compiles the few files that it needs of this target.
-#if SWIFT_PACKAGE
-    import RecoveryTools
-#endif
+import RecoveryTools
 import StoreAPI
 
 /// Gives the bytes after the first to the parser that the first selects.
@@ -38,9 +35,10 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
             return (try? AgeRecipient(parsing: "\(recipient)")) == recipient
         }
     case 2:
-        #if SWIFT_PACKAGE
-            _ = try? RecoveryPlan(parsing: bytes, named: "").facts
-        #endif
+        _ = (
+            try? RecoveryPlan(parsing: bytes, named: "").facts,
+            Pin(named: "a", file: bytes).description
+        )
         _ = (
             try? SignedDocument(verifying: bytes, named: ""),
             try? ChainManifest(decoding: bytes, named: ""),
