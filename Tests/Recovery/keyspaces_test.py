@@ -563,4 +563,5 @@ def test_incomplete_backups_are_reported(site):
             refusal = site.ctl.fails(*restore(repository, "--latest"))
             assert f"lacks keyspace {far}" in refusal and "--point" in refusal, refusal
             assert f"lacks keyspace {far}" in site.ctl.ok(*restore(repository, "--point", 2)).stderr
-            assert "lacks" not in site.ctl.ok(*restore(repository, "--point", 1)).stderr
+            older = site.ctl.ok(*restore(repository, "--point", 1)).stderr
+            assert "lacks keyspace" not in older and f"writes to keyspace {far} after" in older, older
