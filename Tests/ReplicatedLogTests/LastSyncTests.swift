@@ -71,6 +71,36 @@ import Testing
         #expect(device.proof(thatSynced: torn + 1, of: segment) == nil)
     }
 
+    /// A batch of a later sync proves that the restart was durable, even if it is the only one left.
+    @Test(arguments: [1, 2], [0, 1, 2])
+    func aLostRestartIsDiscardedOnlyIfNoSyncFollowed(lostBatches: Int, votes: Int) throws {
+        let device = MemoryLogDevice()
+        let first = try Fixture.open(device).log
+        try first.append([Fixture.append(1, entries: 1...2)])
+        try first.seal()
+        lose(device, heads(device, SegmentNumber(1))[1], of: SegmentNumber(1))
+        let settings = LogSettings(segmentBytes: 16 << 10, salvagesDamage: true)
+        let log = try Fixture.open(device, settings: settings).log
+        var state = HardState()
+        for vote in 0..<votes {
+            state = HardState(term: Term(UInt64(5 + vote)), vote: ReplicaID(2))
+            try log.append([GroupAppend(group: group, hardState: state)])
+            try log.sync()
+        }
+        // The restart and the opened marker have one sector each, and one of identifiers.
+        let segment = SegmentNumber(2)
+        #expect(heads(device, segment) == Array(1...2 + votes))
+        for batch in 1...lostBatches {
+            lose(device, batch, of: segment)
+            lose(device, settings.segmentBytes / Sector.size - batch, of: segment)
+        }
+        let opened = try Fixture.open(device, settings: settings)
+        #expect(opened.report.discardedSegment == (votes == 0 ? segment : nil))
+        #expect(opened.groups[group]?.hardState == state)
+        // Nothing says that the second lost batch was only a marker.
+        #expect(opened.groups[group]?.isUntrusted == (votes > 0 && lostBatches == 2))
+    }
+
     /// A new segment opens with its checkpoint, and one sync makes that durable along with the batch
     /// for which it was made.
     @Test func oneSectorOfTheLastSyncMayTakeSeveralBatchesWithIt() throws {

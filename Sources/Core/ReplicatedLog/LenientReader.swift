@@ -83,7 +83,10 @@ extension SegmentSurvey {
         }
         let reading = read(first)
         if reading.isWhole, first.firstSector == 1 { return false }
-        return claim < first.sequence && !reading.isRotten
+        // The first surviving batch is not the checkpoint if that has left no trace. Callers have
+        // already reported an unsupported header.
+        let checkpoint = (try? image.header())?.firstSequence ?? first.sequence
+        return claim < checkpoint && !reading.isRotten
             && (first.firstSector == 1 || image.isZero(1))
     }
 }
