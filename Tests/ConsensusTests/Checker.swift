@@ -74,12 +74,8 @@ struct Checker {
                 "replica \(id) issued ticket \(work.ticket.rawValue)")
             nextTicket[node.id]! += 1
             if let hardState = work.hardState {
-                // The state holds what the log does not; a witness has none, and its log's new beginning
-                // reaches the disk before this does.
-                let begun = (node.queued + [work]).compactMap(\.start?.index).max() ?? .zero
-                let end = max(
-                    node.disk.lastIndex, node.isWitness ? begun : .zero,
-                    node.snapshots.installed?.index ?? .zero)
+                // The state holds what the log does not.
+                let end = max(node.disk.lastIndex, node.snapshots.installed?.index ?? .zero)
                 unless(
                     hardState.commitIndex <= end,
                     "replica \(id) persists commit \(hardState.commitIndex), has \(end)")
@@ -94,9 +90,7 @@ struct Checker {
                 if !start.replacesAll && node.snapshots.installed?.index == start.index {
                     reach("log kept behind a snapshot")
                 }
-                if !node.isWitness && !start.replacesAll
-                    && start.index > LogIndex(UInt64(node.durablyApplied))
-                {
+                if !start.replacesAll && start.index > LogIndex(UInt64(node.durablyApplied)) {
                     violations.append("replica \(id) cuts \(start.index), durably applied less")
                 }
             }
@@ -225,7 +219,7 @@ struct Checker {
         let zones = inForce.map { configuration in
             var zones: [ZoneID] = []
             for member in configuration.members
-            where configuration.voters.contains(member.replica) && !member.isWitness
+            where configuration.voters.contains(member.replica)
                 && holders.contains(member.replica) && member.zone != .unknown
                 && !zones.contains(member.zone)
             {
@@ -311,7 +305,7 @@ struct Checker {
     }
 
     /// "Log Matching: if two logs contain an entry with the same index and term, then the logs are
-    /// identical in all entries up through the given index." A witness' log but for commands.
+    /// identical in all entries up through the given index."
     mutating func checkLogMatching(_ cluster: Cluster) {
         for a in cluster.nodes {
             for b in cluster.nodes where a.id < b.id {
@@ -320,11 +314,7 @@ struct Checker {
                     a.disk.entries[$0].term == b.disk.entries[$0].term
                 }
                 guard let agreed else { continue }
-                let same =
-                    a.isWitness || b.isWitness
-                    ? a.disk.entries[...agreed].map(\.place)
-                        == b.disk.entries[...agreed].map(\.place)
-                    : a.disk.entries[...agreed] == b.disk.entries[...agreed]
+                let same = a.disk.entries[...agreed] == b.disk.entries[...agreed]
                 unless(
                     same,
                     "logs of \(a.id) and \(b.id) agree at \(agreed + 1) and differ before")
@@ -350,15 +340,5 @@ extension Configuration {
         [voters.incoming, voters.outgoing].allSatisfy { set in
             set.isEmpty || 2 * set.count(where: holders.contains) > set.count
         }
-    }
-}
-
-extension LogEntry {
-    /// All of an entry but a command, which witnesses do not get.
-    var place: LogEntry {
-        guard case .command = payload else { return self }
-        var place = self
-        place.payload = .empty
-        return place
     }
 }

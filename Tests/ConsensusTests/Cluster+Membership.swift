@@ -3,24 +3,20 @@ import Primitives
 
 // Replicas that come and go.
 extension Cluster {
-    static func members(_ ids: [Int], zones: [UInt64] = [], witnesses: [Int] = []) -> [Member] {
+    static func members(_ ids: [Int], zones: [UInt64] = []) -> [Member] {
         ids.enumerated().map { position, id in
             Member(
                 ReplicaID(UInt64(id)),
-                zone: position < zones.count ? ZoneID(zones[position]) : .unknown,
-                isWitness: witnesses.contains(id))
+                zone: position < zones.count ? ZoneID(zones[position]) : .unknown)
         }
     }
 
     /// A replica that stands by with an empty log, and the group's settled configuration as its
     /// address book. It is no member before a change makes it one.
     @discardableResult
-    func join(isWitness: Bool = false) -> Int {
+    func join() -> Int {
         let id = nodes.count + 1
-        nodes.append(
-            Node(
-                id: ReplicaID(UInt64(id)), bootstrap: checker.settled.configuration,
-                isWitness: isWitness))
+        nodes.append(Node(id: ReplicaID(UInt64(id)), bootstrap: checker.settled.configuration))
         start(id)
         return id
     }
@@ -52,12 +48,11 @@ extension Cluster {
     }
 
     func voter(_ id: Int, zone: UInt64 = 0) -> MemberChange {
-        .setVoter(Member(ReplicaID(UInt64(id)), zone: ZoneID(zone), isWitness: self[id].isWitness))
+        .setVoter(Member(ReplicaID(UInt64(id)), zone: ZoneID(zone)))
     }
 
     func learner(_ id: Int, zone: UInt64 = 0) -> MemberChange {
-        .setLearner(
-            Member(ReplicaID(UInt64(id)), zone: ZoneID(zone), isWitness: self[id].isWitness))
+        .setLearner(Member(ReplicaID(UInt64(id)), zone: ZoneID(zone)))
     }
 
     func removal(_ id: Int) -> MemberChange { .remove(ReplicaID(UInt64(id))) }

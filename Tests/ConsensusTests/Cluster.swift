@@ -8,7 +8,6 @@ final class Cluster {
         let id: ReplicaID
         /// What it knows of the group without its log: the bootstrap's, or an address book.
         let bootstrap: Configuration
-        let isWitness: Bool
         /// Given up for ever, disk and all.
         var isGone = false
         var disk = SimulatedDisk()
@@ -82,7 +81,7 @@ final class Cluster {
         checker = Checker(configuration)
         let count = configuration.replicas.count
         nodes = configuration.members.map {
-            Node(id: $0.replica, bootstrap: configuration, isWitness: $0.isWitness)
+            Node(id: $0.replica, bootstrap: configuration)
         }
         for (i, disk) in disks.enumerated() { nodes[i].disk = disk }
         for id in 1...count { start(id) }
@@ -120,7 +119,6 @@ final class Cluster {
             incarnation: self[id].incarnation)
         restore(&restored, id)
         restored.starts = self[id].draws
-        restored.isWitness = self[id].isWitness
         restored.peers = self[id].disk.peers
         restored.peersAreIncomplete = self[id].disk.peersAreIncomplete
         var settings = settings
@@ -205,10 +203,7 @@ final class Cluster {
     }
 
     private func write(_ work: AppendWork, _ id: Int) {
-        // A witness may cut what nobody has applied yet.
-        let cutsItsOwn = self[id].isWitness && work.start?.replacesAll == false
-        self[id].disk.write(
-            work, state: cutsItsOwn ? self[id].disk.entries[...] : durableState(id))
+        self[id].disk.write(work, state: durableState(id))
         for entry in self[id].disk.wrongRepairs {
             checker.violations.append("replica \(id) repairs with \(entry)")
         }

@@ -15,7 +15,7 @@ import Testing
             Member(ReplicaID(1), node: NodeID(0x11), zone: ZoneID(0xA)),
             Member(ReplicaID(2), node: NodeID(0x12), zone: ZoneID(0xB), priority: 7),
             Member(ReplicaID(3), node: NodeID(0x13), zone: ZoneID(0xB)),
-            Member(ReplicaID(4), node: NodeID(0x14), zone: ZoneID(0xC), isWitness: true),
+            Member(ReplicaID(4), node: NodeID(0x14), zone: ZoneID(0xC)),
             Member(ReplicaID(0x0102_0304_0506_0708), node: NodeID(0x15)),
         ])
 
@@ -24,7 +24,7 @@ import Testing
         + [3] + word(1) + word(0x11) + word(0xA) + [0]
         + [3] + word(2) + word(0x12) + word(0xB) + [7]
         + [0x0A] + word(3) + word(0x13) + word(0xB) + [0]
-        + [0x11] + word(4) + word(0x14) + word(0xC) + [0]
+        + [1] + word(4) + word(0x14) + word(0xC) + [0]
         + [4, 8, 7, 6, 5, 4, 3, 2, 1] + word(0x15) + word(0) + [0]
 
     static func word(_ byte: UInt8) -> Bytes { [byte, 0, 0, 0, 0, 0, 0, 0] }
@@ -84,10 +84,12 @@ import Testing
         #expect(Self.failure(bytes(member(4, 1))) == .invalid(field: "members", offset: 3))
         #expect(Self.failure(bytes(flags: 1, member(1, 1))) == .invalid(field: "flags", offset: 1))
         // Roles that no sets say.
-        for role: UInt8 in 0...255 where ![1, 2, 3, 4, 10].contains(role & ~16) {
+        for role: UInt8 in 0...255 where ![1, 2, 3, 4, 10].contains(role) {
+            let field: StaticStringName =
+                role & 16 == 0 ? "role" : "role (witnesses are not supported)"
             #expect(
                 Self.failure(bytes(member(1, 1), member(role, 2)))
-                    == .invalid(field: "role", offset: 30))
+                    == .invalid(field: field, offset: 30))
         }
         // Not ascending, twice the same, too many.
         for second: UInt8 in [1, 2] {

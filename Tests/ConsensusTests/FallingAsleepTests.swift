@@ -4,9 +4,8 @@ import Testing
 
 /// What keeps a group awake: whatever ticks or messages would have to finish.
 @Suite struct FallingAsleepTests {
-    private func led(registers: Bool = false, members: [Member] = []) -> Cluster {
-        let cluster = Cluster(
-            3, settings: HibernationTests.settings, registers: registers, members: members)
+    private func led(registers: Bool = false) -> Cluster {
+        let cluster = Cluster(3, settings: HibernationTests.settings, registers: registers)
         cluster.elect(1)
         cluster.propose("a", at: 1)
         cluster.settle()
@@ -98,9 +97,8 @@ import Testing
     }
 
     /// A lullaby may overtake the sync of what its leader has committed with the help of others.
-    @Test(arguments: [false, true])
-    func aFollowerWhoseDiskHasNotWrittenStaysAwake(isWitness: Bool) {
-        let cluster = led(members: [Member(ReplicaID(3), isWitness: isWitness)])
+    @Test func aFollowerWhoseDiskHasNotWrittenStaysAwake() {
+        let cluster = led()
         cluster[3].diskIsStuck = true
         cluster.propose("b", at: 1)
         cluster.settle()

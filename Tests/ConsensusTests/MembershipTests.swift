@@ -132,7 +132,7 @@ import Testing
         cluster.elect(1)
         cluster.settle()
         let four = cluster.join()
-        let witness = cluster.join(isWitness: true)
+        let five = cluster.join()
         func refusal(_ changes: MemberChange..., leave: LeaveMode = .automatic)
             -> ConfigurationRefusal?
         { cluster.request(.change(changes, leave: leave), at: 1).refusal }
@@ -144,14 +144,14 @@ import Testing
             refusal(cluster.removal(1), cluster.removal(2), cluster.removal(3)) == .noVoters)
         #expect(
             refusal(
-                cluster.removal(1), cluster.removal(2), cluster.removal(3), cluster.voter(witness))
+                cluster.removal(1), cluster.removal(2), cluster.removal(3), cluster.learner(five))
                 == .noVoters)
         #expect(
-            refusal(cluster.removal(1), cluster.removal(2), cluster.voter(witness)) == nil)
+            refusal(cluster.removal(1), cluster.removal(2), cluster.learner(five)) == nil)
         cluster.settle()
         cluster.tickAll(times: 1)
         let leader = cluster.running.first {
-            cluster.raft($0).configuration.canLead(cluster[$0].id)
+            cluster.raft($0).configuration.voters.incoming.contains(cluster[$0].id)
         }!
         cluster.elect(leader)
         func second(_ changes: MemberChange...) -> ConfigurationRefusal? {
@@ -166,14 +166,8 @@ import Testing
         #expect(
             second(.setVoter(Member(ReplicaID(3), node: NodeID(9)))) == .contradictory(ReplicaID(3))
         )
-        #expect(
-            second(.setVoter(Member(ReplicaID(5), isWitness: false)))
-                == .contradictory(ReplicaID(5)))
         #expect(second(cluster.voter(3)) == .nothingToDo)
         #expect(second(.setZoneRule(.none)) == .nothingToDo)
-        #expect(
-            second(.setVoter(Member(ReplicaID(6), isWitness: true)))
-                == .tooManyWitnesses(count: 2, limit: 1))
         #expect(
             second(.setZoneRule(ZoneRule(zonesMin: 2)))
                 == .zoneRuleUnsatisfiable(zones: 0, needed: 2))

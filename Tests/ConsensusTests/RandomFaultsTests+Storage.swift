@@ -15,7 +15,7 @@ extension RandomFaultsTests {
 
 extension RandomFaultsTests.Run {
     mutating func disturbStorage(_ id: Int) {
-        if percent(10), !cluster[id].isWitness, !cluster[id].isGone { persist(id) }
+        if percent(10), !cluster[id].isGone { persist(id) }
         // Which replicas could still supply what is lost is not known while members change.
         if cluster.nodes.count > 1 && !reconfigures {
             if percent(4) { rot(percent(50) ? id : anyReplica()) }

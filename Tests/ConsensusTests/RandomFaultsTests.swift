@@ -202,7 +202,7 @@ let isThorough = ProcessInfo.processInfo.environment["THOROUGH"] != nil
             }
             if percent(25) {
                 let id = anyReplica()
-                for _ in 0...upTo(3) where !cluster[id].isWitness {
+                for _ in 0...upTo(3) {
                     nextToken += 1
                     cluster.read(nextToken, at: id)
                 }
@@ -272,11 +272,9 @@ let isThorough = ProcessInfo.processInfo.environment["THOROUGH"] != nil
                         guard let accepted, storageIsWhole, let raft = cluster[id].raft,
                             raft.appliedIndex >= accepted.index, raft.leader != nil
                         else { return false }
-                        // Of a witness there is no more to see.
                         let place = Int(accepted.index.rawValue)
-                        return cluster[id].isWitness
-                            || cluster[id].applied.count >= place
-                                && cluster[id].applied[place - 1].term == accepted.term
+                        return cluster[id].applied.count >= place
+                            && cluster[id].applied[place - 1].term == accepted.term
                     }
             }
             guard isDone else {
@@ -294,7 +292,7 @@ let isThorough = ProcessInfo.processInfo.environment["THOROUGH"] != nil
             }
             // A leader that hands over to a preferred member refuses what it has, and a large group's
             // reads at once exceed its limit: asked again, they are answered.
-            var waiting = members.filter { !cluster[$0].isWitness }
+            var waiting = members
             for _ in 0..<12 where !waiting.isEmpty {
                 var tokens: [Int: UInt64] = [:]
                 for id in waiting {

@@ -2,7 +2,7 @@ import Consensus
 import Primitives
 import Testing
 
-/// Chance changes the members while it hurts them: learners, witnesses, joint configurations, zone
+/// Chance changes the members while it hurts them: learners, joint configurations, zone
 /// rules, replicas that leave for ever; then the group, whatever it has become, must make progress.
 @Suite struct RandomMembershipTests {
     @Test(arguments: [1008] as [UInt64])
@@ -25,7 +25,7 @@ import Testing
     }
 
     static let paths = [
-        "member added", "member removed for ever", "witness added", "joint committed",
+        "member added", "member removed for ever", "joint committed",
         "joint left by itself", "leaveJoint asked for", "configuration rolled back",
         "leader removed", "commit under a zone rule", "commit under an overridden zone rule",
         "zone alarm raised", "zone alarm lowered", "change refused: in progress",
@@ -74,7 +74,7 @@ extension RandomFaultsTests.Run {
         if request == .leaveJoint { cluster.checker.reach("leaveJoint asked for") }
         let after = cluster.raft(id).configuration
         for member in after.members where before.member(member.replica) == nil {
-            cluster.checker.reach(member.isWitness ? "witness added" : "member added")
+            cluster.checker.reach("member added")
         }
         let own = cluster[id].id
         if before.voters.incoming.contains(own) && !after.voters.incoming.contains(own) {
@@ -118,7 +118,7 @@ extension RandomFaultsTests.Run {
         let spare = cluster.ids.filter { !cluster[$0].isGone && !known.contains($0) }
         if percent(50), let seat = spare.first { return (seat, seated(seat)) }
         guard cluster.nodes.count < Self.seatsMax else { return nil }
-        let seat = cluster.join(isWitness: percent(25))
+        let seat = cluster.join()
         return (seat, seated(seat))
     }
 

@@ -6,8 +6,8 @@ import Testing
 /// §5), for those whose log has never seen the entries that brought it.
 @Suite struct SnapshotMembershipTests {
     /// Three voters whose logs have been cut off behind 10 commands.
-    private func cluster(zones: [UInt64] = [], witnesses: [Int] = []) -> Cluster {
-        let members = Cluster.members([1, 2, 3], zones: zones, witnesses: witnesses)
+    private func cluster(zones: [UInt64] = []) -> Cluster {
+        let members = Cluster.members([1, 2, 3], zones: zones)
         let cluster = Cluster(
             Configuration(
                 voters: JointConfiguration(incoming: members.map(\.replica)), members: members),
@@ -18,7 +18,7 @@ import Testing
 
     private func cut(_ cluster: Cluster) {
         cluster.tickAll(times: SnapshotTests.settings.electionTimeoutTicks)
-        for id in cluster.running where !cluster[id].isWitness { cluster.persist(id) }
+        for id in cluster.running { cluster.persist(id) }
         cluster.settle()
     }
 
@@ -88,31 +88,6 @@ import Testing
                 "1 tells 4: at or above 19 from [2, 3, 5, 1]",
                 "2 is asked for one at or above 19",
             ])
-        #expect(cluster.checker.violations == [])
-    }
-
-    @Test func aWitnessTakesTheOffersPlaceAloneAndIsNoSource() {
-        let cluster = cluster(witnesses: [3])
-        SnapshotTests.write(20, to: cluster)
-        // It cuts its own log, which no state stands behind.
-        #expect(cluster.raft(3).firstIndex > LogIndex(10))
-        cluster.isolate(3)
-        SnapshotTests.write(20, to: cluster)
-        cut(cluster)
-        cluster.sent = []
-        cluster.heal()
-        cluster.tickAll(times: 4)
-        #expect(cluster.checker.reached["log replaced by a snapshot"] == 1)
-        #expect(cluster.checker.reached["snapshot installed"] == nil)
-        #expect(cluster[1].snapshots.made.isEmpty && cluster[2].snapshots.made.isEmpty)
-        #expect(cluster.raft(3).lastIndex == cluster.raft(1).lastIndex)
-        cluster.crash(3)
-        cluster.start(3)
-        // With its vote and its place the group goes on.
-        cluster.crash(2)
-        SnapshotTests.write(1, to: cluster)
-        cluster.tickAll(times: 4)
-        #expect(cluster.commands(at: 1).count == 41)
         #expect(cluster.checker.violations == [])
     }
 

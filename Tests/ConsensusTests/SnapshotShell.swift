@@ -71,13 +71,9 @@ extension Cluster {
         self[id].snapshots.fetch = nil
     }
 
-    /// What stands for the entries that a log no longer holds. A witness has no state: what the
-    /// others have says which entries those were.
+    /// What stands for the entries that a log no longer holds.
     func durableState(_ id: Int) -> ArraySlice<LogEntry> {
-        guard self[id].isWitness else {
-            return self[id].applied.prefix(self[id].durablyApplied)
-        }
-        return nodes.map(\.applied).max { $0.count < $1.count }!.map(\.place)[...]
+        self[id].applied.prefix(self[id].durablyApplied)
     }
 
     /// The state machine's own flush.

@@ -95,11 +95,11 @@ import Testing
         #expect(cluster.transfer(to: nil, at: 1) == .refused(.noTarget))
     }
 
-    @Test func learnersWitnessesAndOutgoingVotersAreIneligible() throws {
+    @Test func learnersAndOutgoingVotersAreIneligible() throws {
         let configuration = Configuration(
             voters: JointConfiguration(
                 incoming: [1, 2, 3].map(ReplicaID.init), outgoing: [1, 2, 4].map(ReplicaID.init)),
-            learners: [ReplicaID(5)], members: [Member(ReplicaID(3), isWitness: true)])
+            learners: [ReplicaID(5)])
         var raft = try RaftGroup(
             group: .defaultKeyspace, replica: ReplicaID(1),
             settings: RaftSettings(registersStarts: false),
@@ -123,7 +123,7 @@ import Testing
         _ = raft.appended(try #require(campaign.append).ticket)
         _ = answer(.voteResponse(granted: true), term: 1, &raft)
         #expect(raft.role == .leader)
-        for id in [3, 4, 5] as [UInt64] {
+        for id in [4, 5] as [UInt64] {
             #expect(
                 raft.transferRequested(to: ReplicaID(id)).0
                     == .refused(.ineligible(ReplicaID(id))))

@@ -5,11 +5,10 @@ import Testing
 /// Commit waits until an entry is durable in two zones, and says loudly when it cannot be.
 @Suite struct ZoneRuleTests {
     /// Replicas 1, 2, 3 in zone 1, replica 4 in zone 2, replica 5 in zone 3.
-    static func group(
-        _ rule: ZoneRule = ZoneRule(zonesMin: 2), witnesses: [Int] = []
-    ) -> Cluster {
-        let members = Cluster.members(
-            [1, 2, 3, 4, 5], zones: [1, 1, 1, 2, 3], witnesses: witnesses)
+    static func group(_ rule: ZoneRule = ZoneRule(zonesMin: 2), zones: [UInt64] = [1, 1, 1, 2, 3])
+        -> Cluster
+    {
+        let members = Cluster.members([1, 2, 3, 4, 5], zones: zones)
         return Cluster(
             Configuration(
                 voters: JointConfiguration(incoming: members.map(\.replica)), zoneRule: rule,
@@ -233,14 +232,14 @@ import Testing
         #expect(cluster.checker.violations == [])
     }
 
-    @Test func witnessesAndUnknownZonesDoNotCount() {
-        let cluster = Self.group(witnesses: [5])
+    @Test func unknownZonesDoNotCount() {
+        let cluster = Self.group(zones: [1, 1, 1, 2])
         cluster.elect(1)
         cluster.settle()
         cluster.isolate(4)
         cluster.propose("a", at: 1)
         cluster.settle()
-        // The witness in zone 3 has the entry's place, and not the entry.
+        // Replica 5 has the entry, but its zone is unknown.
         #expect(cluster[5].disk.lastIndex == LogIndex(2))
         #expect(cluster.commands(at: 1) == [])
         cluster.heal()

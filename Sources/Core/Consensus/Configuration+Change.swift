@@ -41,12 +41,7 @@ extension Configuration {
             throw .tooManyMembers(count: members.count, limit: Self.membersMax)
         }
         let incoming = voters.incoming
-        let witnesses = incoming.count { isWitness($0) }
-        guard witnesses < incoming.count else { throw .noVoters }
-        guard witnesses <= Self.witnessesMax(ofVoters: incoming.count) else {
-            throw .tooManyWitnesses(
-                count: witnesses, limit: Self.witnessesMax(ofVoters: incoming.count))
-        }
+        guard !incoming.isEmpty else { throw .noVoters }
         let zones = zoneCount(of: incoming)
         guard !zoneRule.holdsCommit || zones >= zoneRule.zonesNeeded else {
             throw .zoneRuleUnsatisfiable(zones: zones, needed: zoneRule.zonesNeeded)
@@ -93,7 +88,7 @@ extension Configuration {
         private mutating func seat(_ member: Member) throws(ConfigurationRefusal) {
             try touch(member.replica)
             if let known = previous.member(member.replica) {
-                guard known.isSameSeat(as: member) else { throw .contradictory(member.replica) }
+                guard known.node == member.node else { throw .contradictory(member.replica) }
                 members.removeAll { $0.replica == member.replica }
             }
             members.append(member)

@@ -19,9 +19,10 @@ extension Configuration {
         static let outgoing: UInt8 = 1 << 1
         static let learner: UInt8 = 1 << 2
         static let learnerNext: UInt8 = 1 << 3
-        static let witness: UInt8 = 1 << 4
+        /// Marked a witness. No released daemon wrote it, and it must not get another meaning.
+        static let reserved: UInt8 = 1 << 4
 
-        /// Without `witness`: those that the sets allow.
+        /// Those that the sets allow.
         static let combinations = [
             incoming, outgoing, incoming | outgoing, outgoing | learnerNext, learner,
         ]
@@ -52,7 +53,6 @@ extension Configuration {
             | (voters.outgoing.contains(replica) ? Role.outgoing : 0)
             | (learners.contains(replica) ? Role.learner : 0)
             | (learnersNext.contains(replica) ? Role.learnerNext : 0)
-            | (member.isWitness ? Role.witness : 0)
     }
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
@@ -102,7 +102,10 @@ extension Configuration {
         mutating func readMember(_ reader: inout ByteReader) throws(DecodingFailure) {
             let at = reader.offset
             let role = try reader.read(UInt8.self, "role")
-            guard Role.combinations.contains(role & ~Role.witness) else {
+            guard role & Role.reserved == 0 else {
+                throw .invalid(field: "role (witnesses are not supported)", offset: at)
+            }
+            guard Role.combinations.contains(role) else {
                 throw .invalid(field: "role", offset: at)
             }
             let replica = ReplicaID(try reader.read(UInt64.self, "replica"))
@@ -118,8 +121,7 @@ extension Configuration {
                 Member(
                     replica, node: NodeID(try reader.read(UInt64.self, "node")),
                     zone: ZoneID(try reader.read(UInt64.self, "zone")),
-                    priority: try reader.read(UInt8.self, "priority"),
-                    isWitness: role & Role.witness != 0))
+                    priority: try reader.read(UInt8.self, "priority")))
         }
     }
 

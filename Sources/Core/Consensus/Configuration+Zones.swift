@@ -1,13 +1,12 @@
 import Primitives
 
-// In which zones something is: of the voters of both sets that hold what entries say and whose
-// zone is known.
+// In which zones something is: of the voters of both sets whose zone is known.
 extension Configuration {
     /// The zones of those among `replicas` that count for the rule, ascending, each once.
     func zones(of replicas: [ReplicaID]) -> [ZoneID] {
         var zones: [ZoneID] = []
         for replica in replicas {
-            guard let member = member(replica), !member.isWitness, member.zone != .unknown,
+            guard let member = member(replica), member.zone != .unknown,
                 !zones.contains(member.zone)
             else { continue }
             zones.append(member.zone)
@@ -22,7 +21,7 @@ extension Configuration {
     func agreed(inZones zones: Int, _ reached: (ReplicaID) -> LogIndex) -> LogIndex {
         var best: [(zone: ZoneID, index: LogIndex)] = []
         for member in members
-        where voters.contains(member.replica) && !member.isWitness && member.zone != .unknown {
+        where voters.contains(member.replica) && member.zone != .unknown {
             let index = reached(member.replica)
             if let known = best.firstIndex(where: { $0.zone == member.zone }) {
                 best[known].index = max(best[known].index, index)

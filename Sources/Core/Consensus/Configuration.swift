@@ -68,25 +68,20 @@ package struct Member: Hashable, Sendable {
     /// Among replicas that could lead, a higher one is preferred; never at the price of safety or
     /// of availability.
     package var priority: UInt8
-    /// Stores index, term and stamp of entries, not what commands say; votes, never campaigns, never
-    /// counts towards the zone rule. A seat is a witness's from its beginning to its end.
-    package var isWitness: Bool
 
     package init(
-        _ replica: ReplicaID, node: NodeID? = nil, zone: ZoneID = .unknown, priority: UInt8 = 0,
-        isWitness: Bool = false
+        _ replica: ReplicaID, node: NodeID? = nil, zone: ZoneID = .unknown, priority: UInt8 = 0
     ) {
         self.replica = replica
         self.node = node ?? NodeID(replica.rawValue)
         self.zone = zone
         self.priority = priority
-        self.isWitness = isWitness
     }
 }
 
 /// In how many zones an entry must be durable, besides at a quorum, before it is committed.
 package struct ZoneRule: Hashable, Sendable {
-    /// 0 and 1 ask for nothing. Replicas of an unknown zone and witnesses do not count.
+    /// 0 and 1 ask for nothing. Replicas of an unknown zone do not count.
     package var zonesMin: UInt8
     /// Set by an operator, replicated like the rule, alarmed as long as it is set: commit does not
     /// wait for the rule.

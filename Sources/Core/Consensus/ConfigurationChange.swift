@@ -38,15 +38,12 @@ package enum ConfigurationRefusal: Error, Hashable, Sendable {
     /// The term's first entry is not committed (the single-server bug, Ongaro's mail of 2015).
     case termNotCommitted
     case notJoint
-    /// No voter that could lead would be left.
+    /// No voter would be left.
     case noVoters
     /// Not a member.
     case unknownReplica(ReplicaID)
-    /// The same replica twice in one request, a seat given to another node, or a witness made a full
-    /// member or the reverse: that takes a new seat.
+    /// The same replica twice in one request, or a replica given to another node.
     case contradictory(ReplicaID)
-    /// A majority of witnesses alone would commit what no full member holds.
-    case tooManyWitnesses(count: Int, limit: Int)
     /// `Configuration.membersMax`.
     case tooManyMembers(count: Int, limit: Int)
     /// Nothing would change.

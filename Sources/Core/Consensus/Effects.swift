@@ -197,9 +197,6 @@ package enum ContractBreach: Hashable, Sendable {
     case unknownRound(from: ReplicaID, round: UInt64)
     /// A configuration entry that cannot be read, or does not follow from the one before it.
     case unreadableConfiguration(from: ReplicaID, at: LogIndex)
-    /// A message that only a leader sends, from a witness. (A learner may have become a voter by an
-    /// entry that this replica has not seen.)
-    case notALeader(from: ReplicaID)
     /// Contents of damaged entries that contradict each other or the entries around them.
     case malformedRepair(from: ReplicaID, at: LogIndex)
     /// A snapshot whose place contradicts what is committed here.
@@ -226,7 +223,7 @@ package enum TransferOutcome: Hashable, Sendable {
 
 package enum TransferRefusal: Hashable, Sendable {
     case notLeader(leader: ReplicaID?)
-    /// A learner, a witness, an outgoing voter, this replica itself, nobody that the group knows, or a
+    /// A learner, an outgoing voter, this replica itself, nobody that the group knows, or a
     /// voter that lags (`RaftGroup.isLagging`).
     case ineligible(ReplicaID)
     /// Nobody else could lead.

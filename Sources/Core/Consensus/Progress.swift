@@ -25,8 +25,6 @@ struct Progress: Sendable {
     var ackedRound: UInt64 = 0
     /// The highest commit index that it has been told.
     var sentCommitIndex = LogIndex.zero
-    /// Gets no commands, only where they stand.
-    let isWitness: Bool
     /// Set for a replica that is no member any more.
     var leaving: Leaving?
     /// The fetch that must be answered before more entries can go out.
@@ -58,8 +56,7 @@ struct Progress: Sendable {
         var ticks = 0
     }
 
-    init(replica: ReplicaID, nextIndex: LogIndex, isWitness: Bool = false) {
-        self.isWitness = isWitness
+    init(replica: ReplicaID, nextIndex: LogIndex) {
         self.replica = replica
         self.nextIndex = nextIndex
     }

@@ -55,17 +55,11 @@ extension RaftGroup {
         }
     }
 
-    /// Whether this replica may ask for votes. A witness has nothing to lead with, a learner or a
-    /// removed replica no vote. But: "a server that is not part of its own latest configuration
+    /// Whether this replica may ask for votes. A learner or a removed replica has
+    /// no vote. But: "a server that is not part of its own latest configuration
     /// should still start new elections, as it might still be needed until the C_new entry is
     /// committed" (thesis §4.2.2). Its own vote counts only if it is part of it.
     var mayCampaign: Bool {
-        #if PlantedBugs
-            let cannotLead = isWitness && PlantedBug.active != .witnessCampaigns
-        #else
-            let cannotLead = isWitness
-        #endif
-        return !cannotLead
-            && unsettledConfigurations.contains { $0.configuration.voters.contains(replica) }
+        unsettledConfigurations.contains { $0.configuration.voters.contains(replica) }
     }
 }

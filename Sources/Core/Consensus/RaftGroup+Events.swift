@@ -121,7 +121,6 @@ extension RaftGroup {
         concludeTransfer()
         settleMembership()
         announceQuarantined()
-        sendHeldAppendsToWitnesses()
         sendCommitNotices()
         handOut()
         issueWork()
@@ -141,12 +140,6 @@ extension RaftGroup {
     }
 
     private mutating func handOut() {
-        // Of a witness's entries nobody can tell what they said.
-        guard !isWitness else {
-            log.skipHandouts()
-            truncateLog()
-            return
-        }
         while let range = log.nextHandout(settings) { effects.committed.append(range) }
     }
 

@@ -79,7 +79,6 @@ extension RaftGroup {
     }
 
     private func mayFollow(_ next: Configuration, _ previous: ConfigurationEntry) -> Bool {
-        if let own = next.member(replica), own.isWitness != isWitness { return false }
         // Before the first entry of a group stands the bootstrap's configuration, but with a replica
         // that joined any one of the group, as address book: what it says of members is old or new.
         // And one that is damaged may stand between.

@@ -37,14 +37,9 @@ extension RaftGroup {
     }
 
     private mutating func insertProgress(of peer: ReplicaID, nextIndex: LogIndex) {
-        let progress = Progress(
-            replica: peer, nextIndex: nextIndex, isWitness: sitsAsWitness(peer))
+        let progress = Progress(replica: peer, nextIndex: nextIndex)
         let place = leadership!.progress.firstIndex { peer < $0.replica }
         leadership!.progress.insert(progress, at: place ?? leadership!.progress.count)
-    }
-
-    private func sitsAsWitness(_ peer: ReplicaID) -> Bool {
-        unsettledConfigurations.contains { $0.configuration.isWitness(peer) }
     }
 
     /// A removed replica that never learns of it asks for votes for ever. So the leader goes on

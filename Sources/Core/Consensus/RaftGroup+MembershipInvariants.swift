@@ -7,7 +7,6 @@ extension RaftGroup {
         broken.unless(
             role == .follower || mayCampaign, 16,
             "\(role) under \(unsettledConfigurations.map(\.configuration.voters))")
-        if isWitness { checkWitness(&broken) }
         if let led = leadership {
             checkProgress(of: led, &broken)
             checkZones(&broken)
@@ -26,19 +25,6 @@ extension RaftGroup {
                     || later.configuration.follows(earlier.configuration), 15,
                 "\(later) does not follow from \(earlier)")
         }
-    }
-
-    private func checkWitness(_ broken: inout Broken) {
-        var index = log.cache.firstIndex
-        var commands = 0
-        while index < log.cache.nextIndex {
-            if case .command = log.cache[index].payload { commands += 1 }
-            index = index.next
-        }
-        broken.unless(
-            appliedIndex == handedIndex && commands == 0, 18,
-            "a witness handed out \(handedIndex), applied \(appliedIndex), has \(commands) commands"
-        )
     }
 
     private func checkProgress(of led: Leadership, _ broken: inout Broken) {

@@ -15,9 +15,7 @@ extension RaftGroup {
     mutating func drawWait(within ticks: Int, slots total: Int) -> Int {
         var levels: [UInt8] = []
         for member in configuration.members
-        where configuration.voters.contains(member.replica) && !member.isWitness
-            && !levels.contains(member.priority)
-        {
+        where configuration.voters.contains(member.replica) && !levels.contains(member.priority) {
             levels.append(member.priority)
         }
         let chance = generator.next()
@@ -52,7 +50,7 @@ extension RaftGroup {
             let progress = leadership!.progress[i]
             let isStable =
                 progress.isActive && progress.matchIndex >= leadership!.commitIndexAtCheck
-                && !hasSlowLog(progress)
+                && !hasSlowLog(progress) && !isAvoided(progress.replica)
             leadership!.progress[i].stableChecks = isStable ? progress.stableChecks + 1 : 0
         }
         leadership!.commitIndexAtCheck = log.commitIndex

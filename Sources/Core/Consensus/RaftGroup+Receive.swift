@@ -150,10 +150,6 @@ extension RaftGroup {
             effects.faults.append(.secondLeader(from: peer, known: leader, term: term))
             return false
         }
-        guard !configuration.isWitness(peer) else {
-            effects.faults.append(.notALeader(from: peer))
-            return false
-        }
         if leader == nil || candidacy != nil {
             becomeFollower(term: term, leader: peer)
             // That of a campaign which is needless now may be shorter than a heartbeat takes (`loseLeader`).

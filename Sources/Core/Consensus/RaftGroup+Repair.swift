@@ -44,7 +44,7 @@ extension RaftGroup {
     /// The first question, at the start.
     mutating func askForEntries() {
         repair.ticksSinceAsked = 0
-        let peers = otherFullMembers
+        let peers = otherMembers
         guard !peers.isEmpty else { return }
         repair.turn += 1
         askForEntries(peers[repair.turn % peers.count])
@@ -93,8 +93,7 @@ extension RaftGroup {
     /// configuration in force there: where the last damaged entry may be one that nobody has read, the
     /// log begins behind a later one that is known, or with it.
     mutating func dropSettledDamage() {
-        // A witness has no contents to give, and needs but the place of a state.
-        guard settings.makesSnapshots || isWitness else { return }
+        guard settings.makesSnapshots else { return }
         let settled = settledIndex
         let behind = log.damage.wanted.compactMap { $0.part(below: settled.next) }
         for end in behind.reversed().map(\.upperBound) {
@@ -107,8 +106,6 @@ extension RaftGroup {
     // MARK: What others have lost
 
     mutating func receivedEntriesWanted(_ wanted: [WantedEntries], from peer: ReplicaID) {
-        // A witness has nothing to give.
-        guard !isWitness else { return }
         var found: [LogEntry] = []
         var bytes = 0
         for run in wanted.prefix(Repair.runsMax) {
@@ -193,9 +190,6 @@ extension RaftGroup {
     }
 
     private mutating func supply(_ entry: LogEntry) {
-        var entry = entry
-        // A witness stores no commands.
-        if isWitness, case .command = entry.payload { entry.payload = .empty }
         work.repaired.append(entry)
         log.supplied(entry, with: nextTicket)
     }

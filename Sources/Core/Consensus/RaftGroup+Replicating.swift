@@ -8,33 +8,6 @@ extension RaftGroup {
         for i in leadership!.progress.indices { sendAppends(toPosition: i) }
     }
 
-    /// The last entry that a witness may be sent; nil: any. Where every election needs a witness's vote,
-    /// an entry that only witnesses hold would make them refuse every candidate for good. So they get
-    /// only entries that are durable at a full voter.
-    private var witnessLimit: LogIndex? {
-        guard configuration.voters.outcome({ !configuration.isWitness($0) }) != .won else {
-            return nil
-        }
-        return leadership!.progress.reduce(log.durableIndex) { limit, progress in
-            progress.isWitness || !configuration.voters.contains(progress.replica)
-                ? limit : max(limit, progress.matchIndex)
-        }
-    }
-
-    /// Sends the entries that `witnessLimit` no longer holds back. Called at the end of every event.
-    mutating func sendHeldAppendsToWitnesses() {
-        guard leadership?.progress.contains(where: \.isWitness) == true, let limit = witnessLimit
-        else { return }
-        for i in leadership!.progress.indices {
-            let progress = leadership!.progress[i]
-            if progress.isWitness, progress.flow == .replicate,
-                progress.nextIndex >= log.cache.firstIndex, progress.nextIndex <= limit
-            {
-                sendAppends(toPosition: i)
-            }
-        }
-    }
-
     /// All that the follower's window takes.
     private mutating func sendAppends(toPosition i: Int) {
         while sendAppend(toPosition: i, evenEmpty: false) {}
@@ -63,12 +36,7 @@ extension RaftGroup {
         var bytes = 0
         if next <= log.lastIndex && !leadership!.progress[i].inflight.isFull(settings) {
             if next >= log.cache.firstIndex {
-                if leadership!.progress[i].isWitness, let limit = witnessLimit {
-                    (entries, bytes) = log.cache.slice(
-                        from: next, through: limit, maxBytes: settings.maxEntryBytesPerAppend)
-                } else {
-                    (entries, bytes) = slice(from: next)
-                }
+                (entries, bytes) = slice(from: next)
             } else if !isProbing {
                 fetch(forPosition: i)
                 return false
@@ -89,13 +57,11 @@ extension RaftGroup {
         bytes: Int
     ) {
         let end = previousIndex + UInt64(entries.count)
-        let isWitness = leadership!.progress[i].isWitness
         sendNow(
             .appendRequest(
                 AppendRequest(
                     previousIndex: previousIndex, previousTerm: previousTerm,
-                    entries: isWitness ? entries.map(\.withoutCommand) : entries,
-                    commitIndex: log.commitIndex)),
+                    entries: entries, commitIndex: log.commitIndex)),
             to: leadership!.progress[i].replica)
         if leadership!.progress[i].flow == .replicate {
             leadership!.progress[i].nextIndex = end.next

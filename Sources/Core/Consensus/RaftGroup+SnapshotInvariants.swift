@@ -5,7 +5,7 @@ extension RaftGroup {
     func checkSnapshotsAndDamage(_ broken: inout Broken) {
         let base = log.terms.baseIndex
         broken.unless(
-            isWitness || log.needsSnapshot || base <= log.persistedIndex, 30,
+            log.needsSnapshot || base <= log.persistedIndex, 30,
             "begins behind \(base), persisted \(log.persistedIndex)")
         if let making = snapshots.making {
             broken.unless(

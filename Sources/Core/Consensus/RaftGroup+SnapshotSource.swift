@@ -45,11 +45,7 @@ extension RaftGroup {
         guard isSnapshotSource, minIndex <= log.appliedIndex, log.appliedIndex > .zero else {
             return
         }
-        if configuration.member(peer)?.isWitness ?? false {
-            if let metadata = metadata(of: nextSnapshotID(), at: log.appliedIndex) {
-                sendNow(.snapshotOffer(metadata), to: peer)
-            }
-        } else if var making = snapshots.making {
+        if var making = snapshots.making {
             let isNew = !making.requesters.contains { $0.replica == peer }
             guard isNew, making.requesters.count < SnapshotInMaking.requestersMax else { return }
             making.requesters.append((peer, minIndex))
@@ -69,7 +65,7 @@ extension RaftGroup {
 
     /// Whoever has not read an entry may not know the configuration.
     private var isSnapshotSource: Bool {
-        !isWitness && !log.needsSnapshot && knowsConfiguration(at: log.appliedIndex)
+        !log.needsSnapshot && knowsConfiguration(at: log.appliedIndex)
     }
 
     private mutating func nextSnapshotID() -> SnapshotID {
@@ -103,14 +99,14 @@ extension RaftGroup {
             to: peer)
     }
 
-    /// Full members that are in step, those of the follower's zone first, to spare the leader and
+    /// Members that are in step, those of the follower's zone first, to spare the leader and
     /// the lines between zones.
     private func snapshotSources(
         for peer: ReplicaID, atLeast minIndex: LogIndex
     ) -> [ReplicaID] {
         let zone = configuration.member(peer)?.zone ?? .unknown
         func rank(_ source: ReplicaID) -> Int? {
-            guard let member = configuration.member(source), !member.isWitness else { return nil }
+            guard let member = configuration.member(source) else { return nil }
             let isNear = zone != .unknown && member.zone == zone
             return (isNear ? 0 : 2) + (source == replica ? 1 : 0)
         }

@@ -9,8 +9,7 @@ extension RaftGroup {
     /// The state machine's state has been found to be wrong or damaged. What was handed out before need
     /// not be applied any more; a snapshot takes the state's place. Repeated news change nothing.
     package mutating func stateDistrusted() -> Effects {
-        // A witness has no state.
-        if !isWitness, log.distrustedThrough == nil {
+        if log.distrustedThrough == nil {
             let tellsLeader = isAsleep && leadership == nil
             wake()
             if tellsLeader { tellLeaderToWake() }
@@ -66,7 +65,7 @@ extension RaftGroup {
     mutating func searchSnapshot(atLeast minIndex: LogIndex, sources: [ReplicaID] = []) {
         var sources = Array(
             sources.filter { $0 != replica }.prefix(SnapshotSearch.sourcesMax))
-        if sources.isEmpty { sources = otherFullMembers }
+        if sources.isEmpty { sources = otherMembers }
         guard !sources.isEmpty else { return }
         guard let search = snapshots.search else {
             snapshots.search = SnapshotSearch(minIndex: minIndex, sources: sources)
@@ -137,11 +136,6 @@ extension RaftGroup {
             metadata.index >= search.minIndex, isUseful(metadata.index)
         else { return }
         if sourceTerm > term { becomeFollower(term: sourceTerm, leader: nil) }
-        if isWitness {
-            // It needs the place alone.
-            install(metadata)
-            return
-        }
         log.handoutCeiling = metadata.index
         #if PlantedBugs
             if PlantedBug.active == .handsOutBehindASnapshot { log.handoutCeiling = nil }
@@ -188,9 +182,8 @@ extension RaftGroup {
     }
 
     /// Those that could have the state, and contents of entries.
-    var otherFullMembers: [ReplicaID] {
-        var members = configuration.members.filter { !$0.isWitness && $0.replica != replica }
-            .map(\.replica)
+    var otherMembers: [ReplicaID] {
+        var members = configuration.replicas.filter { $0 != replica }
         // A damaged entry may be the configuration that says who they are: then it is whoever has
         // answered this start, or leads. What they have is the same (Log Matching).
         if configurationsMayLack {

@@ -66,7 +66,7 @@ extension RaftGroup {
     /// thresholds are below those of `leaderStall`: where all replicas are equally slow, the followers
     /// decline before the leader looks for a successor.
     var isApplyBehind: Bool {
-        guard settings.detectsStalls, !isWitness else { return false }
+        guard settings.detectsStalls else { return false }
         return log.needsSnapshot || log.commitIndex > log.appliedIndex + Self.applyBacklogMax
             || 2 * stalls.lag.applyWait(at: ticks) >= stallTicks
             || stalls.lag.applyLatency(at: ticks) >= stallTicks
@@ -110,7 +110,7 @@ extension RaftGroup {
     ///
     /// - Returns: whether the campaign waits for the next tick.
     mutating func delayCampaign() -> Bool {
-        guard isApplyBehind, !otherVoters.isEmpty,
+        guard isApplyBehind || isAvoided(replica), !otherVoters.isEmpty,
             stalls.campaignDelay < Self.campaignDelayTimeouts * settings.electionTimeoutTicks
         else { return false }
         stalls.campaignDelay += 1
@@ -154,12 +154,12 @@ extension RaftGroup {
             through: index, at: ticks, limit: Self.speedFactor * stallTicks)
     }
 
-    /// Whether a member declines leadership, or responds to heartbeats while it acknowledges no
+    /// Whether a member is sick, declines leadership, or responds to heartbeats while it acknowledges no
     /// entries. False where this replica does not lead.
     package func isLagging(_ member: ReplicaID) -> Bool {
         guard let i = leadership?.position(of: member) else { return false }
         let progress = leadership!.progress[i]
-        return progress.lag.isDeclining(at: ticks, timeout: stallTicks)
+        return isAvoided(member) || progress.lag.isDeclining(at: ticks, timeout: stallTicks)
             || isLive(progress) && progress.lag.ackWait(at: ticks) >= stallTicks
     }
 

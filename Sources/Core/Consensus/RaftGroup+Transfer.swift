@@ -47,11 +47,10 @@ extension RaftGroup {
         driveTransfer()
     }
 
-    /// Who could lead in this replica's place. Outgoing voters could for a while only; witnesses,
+    /// Who could lead in this replica's place. Outgoing voters could for a while only;
     /// learners and the quarantined never.
     func isEligible(_ voter: ReplicaID) -> Bool {
         voter != replica && configuration.voters.incoming.contains(voter)
-            && !(configuration.member(voter)?.isWitness ?? true)
             && !peerMemory.isQuarantined(voter) && leadership?.position(of: voter) != nil
     }
 
@@ -121,7 +120,7 @@ extension RaftGroup {
         guard leader == peer, mayCampaign, standing == .trusted, !isHinderedByDamage else {
             return
         }
-        guard !isApplyBehind, !isLogStalled, !isShuttingDown else {
+        guard !isApplyBehind, !isLogStalled, !isShuttingDown, !isAvoided(replica) else {
             return sendNow(.declinesLeadership, to: peer)
         }
         campaign(isTransfer: true)

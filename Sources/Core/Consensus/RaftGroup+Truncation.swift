@@ -37,8 +37,7 @@ extension RaftGroup {
     /// What the state machine would not ask for again after a crash.
     var settledIndex: LogIndex {
         guard !log.needsSnapshot else { return .zero }
-        // A witness has no state that could lag.
-        var settled = isWitness ? log.appliedIndex : min(log.persistedIndex, log.appliedIndex)
+        var settled = min(log.persistedIndex, log.appliedIndex)
         #if PlantedBugs
             if PlantedBug.active == .truncatesAheadOfPersisted { settled = log.appliedIndex }
         #endif

@@ -28,11 +28,10 @@ import Primitives
 ///     the next is asked for.
 /// 15. Configurations ascend; the first is in force where the log begins, the others are in the log,
 ///     and each follows from the one before it by one legal step.
-/// 16. Whoever campaigns or leads is no witness, and a voter of the configuration in force or of one
+/// 16. Whoever campaigns or leads is a voter of the configuration in force or of one
 ///     that may yet come back into force.
 /// 17. Leader: there is `Progress` for exactly the other members, and for some that were members and
 ///     are leaving. As soon as the term has committed, at most one change of voters is not committed.
-/// 18. A witness hands nothing out and holds no command.
 /// 19. Leader: what is committed is durable in as many zones as the rule asks for, as soon as the term
 ///     and the configuration that states the rule are committed.
 /// 20. Whoever campaigns or leads is trusted; a quarantined replica follows nobody.
@@ -74,8 +73,6 @@ package struct RaftGroup: Sendable {
     /// Another configuration may be in force than when the event began.
     var configurationsTouched = false
     var announcedConfiguration: ConfigurationEntry
-    /// Stores no commands, leads never (`Member.isWitness`).
-    package let isWitness: Bool
     var zoneAlarms = ZoneAlarms()
 
     package internal(set) var term: Term
@@ -93,6 +90,8 @@ package struct RaftGroup: Sendable {
     var stalls = Stalls()
     /// The process is about to exit: see `shutdownBegan`.
     var isShuttingDown = false
+    /// Nodes that leadership is kept away from; see `isAvoided`.
+    package var sickNodes: [NodeID] = []
 
     package internal(set) var standing: Standing
     var ownStart: OwnStart
@@ -170,7 +169,7 @@ package struct RaftGroup: Sendable {
         guard restored.configurations.allSatisfy({ !$0.configuration.voters.incoming.isEmpty }),
             !restored.configurations.isEmpty
         else { throw .noVoters }
-        var log = try RaftLog(restored)
+        let log = try RaftLog(restored)
         // Who knows to have forgotten something may have forgotten its term.
         guard log.lastTerm <= restored.hardState.term || restored.logIsUntrusted else {
             throw .logAheadOfTerm(lastTerm: log.lastTerm, term: restored.hardState.term)
@@ -185,12 +184,6 @@ package struct RaftGroup: Sendable {
         self.group = group
         self.replica = replica
         self.settings = settings
-        isWitness =
-            restored.isWitness
-            || configurations.contains {
-                $0.configuration.member(replica)?.isWitness ?? false
-            }
-        if isWitness { log.skipHandouts() }
         self.log = log
         self.configurations = configurations
         announcedConfiguration = configurations[configurations.count - 1]

@@ -164,12 +164,6 @@ struct RaftLog: Sendable {
         return range
     }
 
-    /// There is no state machine: what could be handed out counts as applied.
-    mutating func skipHandouts() {
-        handedIndex = max(handedIndex, handoutLimit)
-        appliedIndex = handedIndex
-    }
-
     mutating func applied(through index: LogIndex) {
         precondition(index <= handedIndex, "applied \(index), handed out \(handedIndex)")
         appliedIndex = max(appliedIndex, index)

@@ -46,9 +46,6 @@ package struct RestoredState: Hashable, Sendable {
     /// without it such a replica could not be told from one whose log was lost, or would take what
     /// its log holds in that place for committed. Whoever installs snapshots says it at each start.
     package var installedSnapshot: SnapshotMetadata?
-    /// This seat is a witness's. Said by whoever gave it out, since a replica that joins gets
-    /// entries before the one that names it.
-    package var isWitness = false
 
     package init(
         hardState: HardState, configurations: [ConfigurationEntry], log: LogSummary,

@@ -15,8 +15,6 @@ struct GroupSlot: Sendable {
     var seats: [Seat] = []
     /// Of replicas outside it, the latest last: those that spoke, or were members before.
     var learned: [Seat] = []
-    /// This node's seat is a witness's.
-    var isWitness = false
     /// It is a member without a vote.
     var isLearner = false
     /// Nodes of the configuration but this one, ascending.
@@ -31,6 +29,8 @@ struct GroupSlot: Sendable {
     var termLostByRestart: Term?
     /// The latest term in which this leader began a transfer because it is being removed.
     var removalTransferTerm: Term?
+    /// One for each order that waits for the voters to show progress.
+    var barriers: [OrderBarrier] = []
     /// The latest term in which this leader began a transfer because it is drained.
     var drainTransferTerm: Term?
     /// The latest round that left with a heartbeat, and its term: a later one does not wait.
@@ -67,6 +67,8 @@ struct GroupSlot: Sendable {
         defer { followRaft() }
         return event(&raft)
     }
+
+    mutating func setSickNodes(_ nodes: [NodeID]) { raft.sickNodes = nodes }
 
     private mutating func followRaft() {
         outline.follow(&raft)

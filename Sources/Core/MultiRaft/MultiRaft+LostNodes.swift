@@ -44,8 +44,7 @@ extension MultiRaft {
         let configuration = slots[place].configuration
         let group = UInt64(slots[place].raft.group.rawValue)
         let first = configuration.members.filter { member in
-            guard configuration.voters.incoming.contains(member.replica), !member.isWitness,
-                member.node != lost
+            guard configuration.voters.incoming.contains(member.replica), member.node != lost
             else { return false }
             return member.node == node || peerIndex(member.node).map { peers[$0].isHeard } == true
         }.max { a, b in

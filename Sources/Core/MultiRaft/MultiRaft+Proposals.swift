@@ -11,7 +11,7 @@ import Primitives
 extension MultiRaft {
     /// A client's command. `NodeEffects.proposalsFailed` names it, or an `AppliedReport` does.
     package mutating func propose(_ proposal: NodeProposal) {
-        guard let place = places[proposal.group], !slots[place].isWitness else {
+        guard let place = places[proposal.group] else {
             return fail(proposal.sequence, of: proposal.group, with: .notServing)
         }
         guard pendingProposals < settings.maxPendingProposals else {

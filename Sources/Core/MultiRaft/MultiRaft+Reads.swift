@@ -7,7 +7,7 @@ import Primitives
 extension MultiRaft {
     /// - Parameter token: names the read in `NodeEffects.readsReady` or `readsFailed`; unique.
     package mutating func read(_ token: UInt64, of group: GroupID, deadline: MonotonicTime) {
-        guard let place = places[group], !slots[place].isWitness else {
+        guard let place = places[group] else {
             return fail(token, of: group, with: .notServing)
         }
         guard outstandingReads.count < settings.maxWaitingReads else {

@@ -53,7 +53,6 @@ extension MultiRaft {
         slots[place].configuration = slots[place].raft.configuration
         let members = slots[place].configuration.members
         let own = slots[place].raft.replica
-        slots[place].isWitness = members.contains { $0.replica == own && $0.isWitness }
         slots[place].isLearner = slots[place].configuration.learners.contains(own)
         slots[place].seats = members.map { GroupSlot.Seat(replica: $0.replica, node: $0.node) }
         slots[place].learned.removeAll { seat in members.contains { $0.replica == seat.replica } }

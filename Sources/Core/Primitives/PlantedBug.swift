@@ -10,7 +10,6 @@
         case votesTwiceInATerm
         case votesForAShorterLog
         case asksForVotesBeforeItsOwn
-        case witnessCampaigns
         // Starts
         case rolledBackDiskVotes
         case startsUnregistered
@@ -104,7 +103,6 @@
             case .votesForAShorterLog: "a leader may lack committed entries"
             case .asksForVotesBeforeItsOwn:
                 "a candidate may forget its campaign and vote for another in its term"
-            case .witnessCampaigns: "a leader has no contents to give"
             case .rolledBackDiskVotes:
                 "a replica votes though its disk has forgotten what it acknowledged"
             case .startsUnregistered: "a replica campaigns before its peers have judged its disk"

@@ -86,8 +86,7 @@ extension Membership {
         var wanted = ZoneRule.none
         if zonesMin > 1 { wanted = ZoneRule(zonesMin: zonesMin, isOverridden: isOverridden) }
         let possible = VoterZones(
-            members.filter { configuration.voters.contains($0.replica) && !$0.isWitness }
-                .map(\.zone)
+            members.filter { configuration.voters.contains($0.replica) }.map(\.zone)
         ).count
         if wanted.holdsCommit, possible < wanted.zonesNeeded {
             // The voters of the other zones are still to come.
@@ -149,17 +148,16 @@ extension Membership {
     func checkZonesAnswer(
         after before: Membership, _ health: MembershipHealth
     ) throws(MembershipRefusal) {
-        let needed = Int(zonesWanted(health.zones) ?? 1)
-        guard needed > 1, !health.isOverridden else { return }
-        let left = answeringZones(health)
-        guard left >= needed || left == before.answeringZones(health) else {
+        if case .zones(let left, let needed) = safety(health, counting: health.alive).shortfall(),
+            left < before.answeringZones(health)
+        {
             throw .zonesSilent(needed: needed)
         }
     }
 
     /// Of voters.
     private func answeringZones(_ health: MembershipHealth) -> Int {
-        Self.zoneCount(of: voters.map(\.node).filter(health.alive.contains), health)
+        Self.zoneCount(of: voters.map(\.node).filter(health.healthy.contains), health)
     }
 
     static func zoneCount(of nodes: [NodeID], _ health: MembershipHealth) -> Int {

@@ -24,8 +24,7 @@ extension MultiRaft {
         guard let place = places[group] else { return nil }
         let configuration = slots[place].raft.configuration
         let heard = configuration.members.filter { member in
-            configuration.voters.contains(member.replica) && !member.isWitness
-                && isHeard(member.node)
+            configuration.voters.contains(member.replica) && isHeard(member.node)
         }
         return ZoneStanding(
             rule: configuration.zoneRule, zonesHeard: VoterZones(heard.map(\.zone)).count)

@@ -160,7 +160,6 @@ extension World {
                     \(shownDisks(raft.configuration, seat.group))
                     """)
             }
-            noteWitnesses(index, term, seat.group, raft.configuration)
             noteZoneRule(index, term, seat.group)
             checkPlaced(Checks.EntryName(index: index, term: term), of: seat.group)
             if index == raft.commitIndex {
@@ -206,15 +205,10 @@ extension World {
             let name = Checks.EntryName(index: entry.index, term: entry.term)
             let fingerprint = entry.fingerprint
             guard let known = checks.groups[seat.group].written[name] else {
-                if !seat.isWitness {
-                    checks.groups[seat.group].written[name] = (fingerprint, before)
-                }
+                checks.groups[seat.group].written[name] = (fingerprint, before)
                 continue
             }
-            // A witness has no contents.
-            if known.fingerprint != fingerprint && !seat.isWitness
-                || known.previous != before
-            {
+            if known.fingerprint != fingerprint || known.previous != before {
                 fail(
                     """
                     group \(spec(seat).id): replica \(seat.replica) writes another entry \

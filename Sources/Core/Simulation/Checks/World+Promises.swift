@@ -67,7 +67,7 @@ extension World {
 
     /// The log's front goes only behind what the state machine has on disk.
     func checkTruncation(_ work: AppendWork, _ seat: Seat) {
-        guard let start = work.start, !seat.isWitness else { return }
+        guard let start = work.start else { return }
         let persisted: LogIndex
         do throws(MachineFailure) {
             persisted = try seat.machine.persistedIndex()
@@ -132,7 +132,7 @@ extension World {
     ) -> Int {
         var zones: [ZoneID] = []
         for member in configuration.members
-        where configuration.voters.contains(member.replica) && !member.isWitness
+        where configuration.voters.contains(member.replica)
             && member.zone != .unknown && !zones.contains(member.zone)
         {
             guard let seat = seat(member.replica, group) else { continue }

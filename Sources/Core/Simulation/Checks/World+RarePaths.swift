@@ -46,7 +46,7 @@ extension World {
         reach(.readByLease)
     }
 
-    // MARK: Zones and witnesses
+    // MARK: Zones
 
     func notePaths(of alarms: [InGroup<AlarmChange>]) {
         for change in alarms {
@@ -56,24 +56,6 @@ extension World {
             case .raised, .lowered: break
             }
         }
-    }
-
-    /// An entry is committed first now: what is on witnesses' disks was needed for its quorum.
-    func noteWitnesses(
-        _ index: LogIndex, _ term: Term, _ group: Int, _ configuration: Configuration
-    ) {
-        guard configuration.members.contains(where: \.isWitness) else { return }
-        func isQuorum(_ voters: [ReplicaID]) -> Bool {
-            let full = voters.count { voter in
-                guard !configuration.isWitness(voter), let seat = seat(voter, group) else {
-                    return false
-                }
-                return hasHad(index, term, seat)
-            }
-            return voters.isEmpty || full > voters.count / 2
-        }
-        let voters = configuration.voters
-        if !isQuorum(voters.incoming) || !isQuorum(voters.outgoing) { reach(.witnessInQuorum) }
     }
 
     // MARK: Handovers

@@ -10,14 +10,14 @@ import Primitives
 /// *Loss of a replica*: a volume that comes back empty or as it was at an earlier stop, a log that may
 /// have forgotten something, a quarantine. The replica neither votes nor counts until an operator has
 /// put a new seat in its place. In each set of voters of every configuration that is in force
-/// anywhere, the lost ones stay a minority, and a set with a witness has none: the other full member
-/// may be the last that has the contents. A lost replica counts until no such configuration has it:
+/// anywhere, the lost ones stay a minority.
+/// A lost replica counts until no such configuration has it:
 /// the change that removed it is then committed by a majority of the others, which therefore hold
 /// all that was committed before. And it counts until its seat is taken away: a disk that was rolled
 /// back to before the change may take it for a member again, and is rightly quarantined.
 ///
 /// *Loss of entries*, with index and term known. It may strike several replicas, as long as each
-/// entry that it strikes has an intact copy on a full member that is not lost: in its log, or in its
+/// entry that it strikes has an intact copy on a member that is not lost: in its log, or in its
 /// state.
 ///
 /// *Loss of a state machine's state*. As long as a majority of others that are not lost have theirs, and
@@ -90,28 +90,25 @@ extension World {
             let others = nodes.flatMap(\.seats).filter {
                 $0.group == seat.group && $0 !== seat && !$0.isGivenUp && !budget.isLost($0)
             }
-            guard !seat.isWitness,
+            guard
                 others.allSatisfy({
                     $0.ledger.damaged.isEmpty && !$0.lacksState && $0.covers($0.ledger.base)
                 })
             else { return false }
             return configurations(of: seat.group).allSatisfy { configuration in
                 [configuration.voters.incoming, configuration.voters.outgoing].allSatisfy {
-                    staysMinority($0, configuration, seats, seat.group)
+                    staysMinority($0, seats, seat.group)
                 }
             }
         }
     }
 
-    private func staysMinority(
-        _ voters: [ReplicaID], _ configuration: Configuration, _ seats: [Seat], _ group: Int
-    ) -> Bool {
+    private func staysMinority(_ voters: [ReplicaID], _ seats: [Seat], _ group: Int) -> Bool {
         let count = voters.count { voter in
             budget.lost.contains(.init(group: group, replica: voter))
                 || seats.contains { $0.group == group && $0.replica == voter }
         }
         if count == 0 { return true }
-        if voters.contains(where: { configuration.member($0)?.isWitness == true }) { return false }
         return count <= (voters.count - 1) / 2
     }
 
@@ -121,7 +118,7 @@ extension World {
             var index = range.lowerBound
             while index <= range.upperBound {
                 guard let term = seat.ledger.term(at: index) else { return false }
-                let others = fullMembers(seat.group).filter { $0 !== seat }
+                let others = intactMembers(seat.group).filter { $0 !== seat }
                 let isHeld = others.contains { other in
                     other.ledger.holds(index, term) && !other.lacksState
                 }
@@ -134,17 +131,16 @@ extension World {
 
     /// Whether this replica's state machine may lose its state.
     func mayLoseState(of seat: Seat) -> Bool {
-        if seat.isWitness { return false }
-        let others = fullMembers(seat.group).filter { $0 !== seat && !$0.lacksState }
+        let others = intactMembers(seat.group).filter { $0 !== seat && !$0.lacksState }
         let members = configurations(of: seat.group).map(\.voters.incoming.count).max() ?? 1
         return others.count > members / 2 && others.contains { $0.covers(seat.ledger.base) }
     }
 
     /// Not lost, with a place in a configuration.
-    private func fullMembers(_ group: Int) -> [Seat] {
+    private func intactMembers(_ group: Int) -> [Seat] {
         let known = configurations(of: group)
         return nodes.flatMap(\.seats).filter { seat in
-            seat.group == group && !seat.isGivenUp && !seat.isWitness && !budget.isLost(seat)
+            seat.group == group && !seat.isGivenUp && !budget.isLost(seat)
                 && known.allSatisfy { $0.member(seat.replica) != nil }
         }
     }
@@ -164,8 +160,6 @@ extension World {
 extension Seat {
     /// Whether it durably has all entries up to `base`, in its log or in its state.
     fileprivate func covers(_ base: LogIndex) -> Bool {
-        // A witness has no state that could lag.
-        if isWitness { return true }
         if mustRebuild { return false }
         // A damaged entry that is applied but not flushed is lost at the next restart.
         if ledger.base == .zero, !ledger.damaged.contains(where: { $0.lowerBound <= base }) {

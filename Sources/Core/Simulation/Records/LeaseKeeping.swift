@@ -184,7 +184,7 @@ extension World {
         return true
     }
 
-    func keepsRecords(_ seat: Seat) -> Bool { spec(seat).machine == .records && !seat.isWitness }
+    func keepsRecords(_ seat: Seat) -> Bool { spec(seat).machine == .records }
 
     /// Proposes a command of the record store on a node.
     func propose(
@@ -195,6 +195,7 @@ extension World {
         node.nextSequence += 1
         node.proposals[sequence] = ProposalUnderWay(seat: place, asker: asker, serial: serial)
         let id = ProposalID(node: node.id, incarnation: node.incarnation, sequence: sequence)
+        noteProposed(id, by: asker, serial: serial)
         post(
             .propose(
                 NodeProposal(

@@ -115,7 +115,7 @@ extension World {
 
     private func servingPlace(_ node: Node, _ group: Int) -> Int? {
         guard node.isUp else { return nil }
-        return node.seats.firstIndex { $0.group == group && $0.isRunning && !$0.isWitness }
+        return node.seats.firstIndex { $0.group == group && $0.isRunning }
     }
 
     func submit(_ request: WorkRequest, _ client: Client, _ node: Node, _ place: Int) {
@@ -152,6 +152,7 @@ extension World {
         }
         node.proposals[sequence] = ProposalUnderWay(
             seat: place, asker: .client(client.number), serial: client.serial)
+        noteProposed(id, by: .client(client.number), serial: client.serial)
         if options.sabotage == .earlyAnswers, case .key(let key) = request,
             case .put = key.action, workChance.below(5) == 0
         {

@@ -25,7 +25,7 @@ extension World {
             // daemon replaces a rolled-back node under a new ID; only the simulator gives it new replicas.
             guard node.incarnation > node.incarnationRolledBack else { continue }
             for (place, seat) in node.seats.enumerated()
-            where groups.contains(seat.group) && seat.isRunning && !seat.isWitness {
+            where groups.contains(seat.group) && seat.isRunning {
                 let leader = leadingNode(of: seat.group)?.core?.group(spec(seat).id)
                 guard leader?.configuration.voters.contains(seat.replica) == true else { continue }
                 probes.append(

@@ -41,6 +41,8 @@ final class Node {
     /// Never brought forward while the process lives: what was due meanwhile, its ticks too, has been
     /// put off until then.
     var pausedUntil: UInt64 = 0
+    var ailment: Ailment?
+    var isHung: Bool { ailment?.kind.stall != nil }
 
     // Clocks.
     /// Microseconds by which the wall clock is off.
@@ -65,6 +67,7 @@ final class Node {
     var isDiskDamaged = false
     var syncDelay: UInt64 = 0
     var isFull = false
+    var crashes = CrashHistory()
     var images: [DiskImage] = []
     /// A log has been begun on this disk: an empty device has forgotten it.
     var hasLog = false
@@ -102,6 +105,7 @@ final class Node {
     var leases = LeaseKeeping()
     var watching = Watching()
     var placement = PlacementProcess()
+    var monitor = MonitorProcess()
 
     init(number: Int, zone: ZoneID) {
         self.number = number
@@ -151,6 +155,7 @@ final class Node {
         leases = LeaseKeeping()
         watching = Watching()
         placement = PlacementProcess()
+        monitor = MonitorProcess()
         for seat in seats {
             seat.isRunning = false
             seat.last = nil
@@ -197,7 +202,6 @@ final class Seat {
     /// A lost replica's successor, whom no configuration names yet.
     var isWanted = false
     var givenAt: UInt64 = 0
-    var isWitness = false
     /// The state on the disk is gone or cannot be read.
     var mustRebuild = false
     /// The state was damaged, found or not, or is gone, and no snapshot has taken its place; a log from

@@ -83,6 +83,7 @@ extension World {
         var sequences: [UInt64] = []
         for answer in answers {
             checkOnce(answer, seat)
+            noteEffect(answer)
             if let sequence = answered(answer, node, seat) { sequences.append(sequence) }
         }
         post(
@@ -133,7 +134,7 @@ extension World {
             do throws(MachineFailure) {
                 if diskChance.below(2) == 0 { try seat.machine.flush() }
                 // A log whose state machine makes no snapshots must keep all.
-                guard seat.machine.makesSnapshots, !seat.isWitness else { continue }
+                guard seat.machine.makesSnapshots else { continue }
                 let index = try seat.machine.persistedIndex()
                 post(.persisted(seat: place, through: index), to: node)
             } catch {

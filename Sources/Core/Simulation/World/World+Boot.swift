@@ -184,7 +184,6 @@ extension World {
         state.stateIsLost = seat.mustRebuild
         state.stateIsDistrusted = seat.isDistrusted
         state.installedSnapshot = seat.installed
-        state.isWitness = seat.isWitness
         state.starts = node.starts
         seat.mustRebuild = false
         state.appliedTerm = seat.machine.appliedTerm

@@ -10,8 +10,6 @@ struct Founding {
     var zoneRule = ZoneRule.none
     /// Of each founder.
     var priorities: [UInt8]
-    /// A founder that stores no commands in groups whose machines make snapshots.
-    var witness: Int?
     /// The record store makes no snapshots of its group.
     var recordsKeepTheirLog = false
 
@@ -26,15 +24,14 @@ struct Founding {
         }
         let areRanked = chance.below(2) == 0
         priorities = (0..<founders).map { _ in areRanked ? UInt8(chance.below(3)) : 0 }
-        // It counts for no zone: one that shares its own leaves the rule as it can be met.
-        if chance.below(5) == 0 { witness = 1 }
+        // An unused draw, on which the committed seeds depend.
+        _ = chance.below(5)
         recordsKeepTheirLog = chance.below(6) == 0
     }
 
-    /// As the daemon founds its groups, for which the reconciler is made: without witnesses and zone rules, and
+    /// As the daemon founds its groups, for which the reconciler is made: without zone rules, and
     /// with snapshots for whoever joins.
     mutating func suitReconciler() {
-        witness = nil
         zoneRule = .none
         recordsKeepTheirLog = false
     }
@@ -56,9 +53,7 @@ extension World {
             }
             for node in nodes[..<founders] {
                 let replica = ReplicaID(UInt64(node.number + 1))
-                let seat = newSeat(group, replica: replica, configuration)
-                seat.isWitness = configuration.isWitness(replica)
-                node.seats.append(seat)
+                node.seats.append(newSeat(group, replica: replica, configuration))
             }
         }
     }
@@ -67,8 +62,7 @@ extension World {
         let members = nodes[..<founders].map { node in
             Member(
                 ReplicaID(UInt64(node.number + 1)), node: node.id, zone: node.zone,
-                priority: founding.priorities[node.number],
-                isWitness: founding.witness == node.number && specs[group].machine == .registers)
+                priority: founding.priorities[node.number])
         }
         return Configuration(
             voters: JointConfiguration(incoming: members.map(\.replica)),

@@ -160,7 +160,7 @@ extension World {
         else { return false }
         var zones: [ZoneID] = []
         for member in configuration.members
-        where configuration.voters.contains(member.replica) && !member.isWitness
+        where configuration.voters.contains(member.replica)
             && replicas.contains(where: { $0.replica == member.replica })
             && !zones.contains(member.zone)
         {
@@ -170,8 +170,7 @@ extension World {
         return !rule.holdsCommit || zones.count >= rule.zonesNeeded
     }
 
-    /// Fails the run, unless the majority has become unable to serve: a witness can be left with
-    /// entries that only the faulty node had, and damage can come to light.
+    /// Fails the run, unless the majority has become unable to serve: damage can come to light.
     private func failMinority(_ group: Int, _ what: String) {
         guard let phase = minority, canServe(group, without: phase.faulty) else {
             return endMinority()

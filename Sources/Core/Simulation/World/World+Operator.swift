@@ -62,7 +62,7 @@ extension World {
     private func member(_ seat: Seat, at node: Node) -> Member {
         Member(
             seat.replica, node: node.id, zone: node.zone,
-            priority: UInt8(deedChance.below(3)), isWitness: seat.isWitness)
+            priority: UInt8(deedChance.below(3)))
     }
 
     // MARK: Changes for their own sake
@@ -89,7 +89,7 @@ extension World {
             changes.append(.setVoter(member))
         case 5:
             guard voters.count > 3, let voter = pick(voters),
-                let member = configuration.member(voter), !member.isWitness
+                let member = configuration.member(voter)
             else { return }
             changes.append(.setLearner(member))
         case 6:
@@ -124,22 +124,18 @@ extension World {
         }
         guard !free.isEmpty else { return nil }
         let node = deedChance.pick(free)
-        let isWitness = deedChance.below(5) == 0 && specs[group].machine == .registers
-        guard let seat = addSeat(node, group, configuration, isWitness: isWitness) else {
-            return nil
-        }
+        // An unused draw, on which the committed seeds depend.
+        _ = deedChance.below(5)
+        guard let seat = addSeat(node, group, configuration) else { return nil }
         return member(seat, at: node)
     }
 
     /// - Returns: nil when the node must start anew first: its log still knows an earlier seat.
-    private func addSeat(
-        _ node: Node, _ group: Int, _ configuration: Configuration, isWitness: Bool
-    ) -> Seat? {
+    private func addSeat(_ node: Node, _ group: Int, _ configuration: Configuration) -> Seat? {
         operatorState.nextReplica += 1
         let replica = ReplicaID(operatorState.nextReplica)
         operatorState.places[replica] = node.number
         let seat = newSeat(group, replica: replica, configuration)
-        seat.isWitness = isWitness
         return open(seat, at: node)
     }
 
@@ -149,7 +145,7 @@ extension World {
         seat.givenAt = now
         node.seats.append(seat)
         trace.note(now, "node \(node.id) gets seat \(seat.replica) in group \(spec(seat).id)")
-        guard !hadSeat else {
+        guard !hadSeat || hasSickMembers else {
             stop(node, keeping: .everything)
             restartForSeat(node)
             return nil
@@ -295,7 +291,7 @@ extension World {
         guard placing != nil else { return restartLater(node) }
         schedule(
             .start(node: node.number, life: node.life),
-            in: timeChance.within(20_000...Self.downAfter / 2))
+            in: timeChance.within(20_000...350_000))
     }
 
     private func replaceLost(
@@ -312,7 +308,6 @@ extension World {
                 guard seat.isRunning else { return }
                 var new = old
                 new.replica = seat.replica
-                new.isWitness = seat.isWitness
                 let isVoter = configuration.voters.contains(loss.replica)
                 reach(.seatReplaced)
                 post(
@@ -333,7 +328,7 @@ extension World {
             for seat in node.seats where seat.group == group && seat.replica == loss.replica {
                 seat.isGivenUp = true
             }
-            let seat = addSeat(node, group, configuration, isWitness: old.isWitness)
+            let seat = addSeat(node, group, configuration)
             node.seats.last?.isWanted = true
             seat?.isWanted = true
             return

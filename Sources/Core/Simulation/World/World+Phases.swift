@@ -152,7 +152,6 @@ extension World {
                 wait("group \(id) replica \(replica) is not trusted; " + standing(of: group))
                 continue
             }
-            if seat.isWitness { continue }
             if seat.machine.appliedIndex < raft.commitIndex {
                 wait(
                     "group \(id) replica \(replica) has applied \(seat.machine.appliedIndex) of "

@@ -50,7 +50,7 @@ extension World {
         return nodes.filter { node in
             node.isUp && node.pausedUntil <= now
                 && node.seats.contains { seat in
-                    guard seat.group == group, seat.isRunning, !seat.isWitness,
+                    guard seat.group == group, seat.isRunning,
                         seat.ledger.damaged.isEmpty, !budget.isLost(seat),
                         leader.configuration.member(seat.replica) != nil,
                         let raft = node.core?.group(specs[group].id), raft.standing == .trusted
@@ -77,13 +77,12 @@ extension World {
         return best?.node
     }
 
-    /// Whether a majority of each set of voters runs undamaged and agrees on who they are, and one of
-    /// those that may lead has all that any of them has: they can elect it.
+    /// Whether a majority of each set of voters runs undamaged and agrees on who they are.
     ///
     /// - Parameter countingRegistering: also those that have started anew and still register: where a
     ///   majority runs, nothing but time is needed for that.
     func isWell(_ group: Int, countingRegistering: Bool = false) -> Bool {
-        var well: [(replica: ReplicaID, isWitness: Bool, term: Term, index: LogIndex)] = []
+        var well: [ReplicaID] = []
         var configuration: Configuration?
         for node in nodes where node.isUp && node.pausedUntil <= now {
             for seat in node.seats where seat.group == group && seat.isRunning {
@@ -94,24 +93,15 @@ extension World {
                 else { continue }
                 if let known = configuration, known != raft.configuration { return false }
                 configuration = raft.configuration
-                well.append(
-                    (
-                        seat.replica, seat.isWitness, raft.term(at: raft.lastIndex) ?? .zero,
-                        raft.lastIndex
-                    ))
+                well.append(seat.replica)
             }
         }
         guard let configuration else { return false }
         let voters = configuration.voters
-        well.removeAll { !voters.incoming.contains($0.replica) }
+        well.removeAll { !voters.incoming.contains($0) }
         func isQuorum(_ set: [ReplicaID]) -> Bool {
-            set.isEmpty
-                || set.count { voter in well.contains { $0.replica == voter } } > set.count / 2
+            set.isEmpty || set.count(where: well.contains) > set.count / 2
         }
-        guard isQuorum(voters.incoming), isQuorum(voters.outgoing) else { return false }
-        return well.contains { one in
-            !one.isWitness
-                && well.allSatisfy { ($0.term, $0.index) <= (one.term, one.index) }
-        }
+        return isQuorum(voters.incoming) && isQuorum(voters.outgoing)
     }
 }

@@ -100,7 +100,7 @@ extension World {
         var places: [(Node, Int)] = []
         for node in nodes where node.isUp && node.pausedUntil <= now {
             for (place, seat) in node.seats.enumerated()
-            where spec(seat).machine == .records && seat.isRunning && !seat.isWitness {
+            where spec(seat).machine == .records && seat.isRunning {
                 places.append((node, place))
             }
         }
@@ -111,6 +111,7 @@ extension World {
         let id = ProposalID(node: node.id, incarnation: node.incarnation, sequence: sequence)
         node.proposals[sequence] = ProposalUnderWay(
             seat: place, asker: .session(number), serial: serial)
+        noteProposed(id, by: .session(number), serial: serial)
         let patience = sessionChance.within(100...2_500) * 1_000_000
         trace.mix(8, number, serial)
         trace.note(now, "session \(number) asks node \(node.id) for \(serial)")
