@@ -1,5 +1,7 @@
 """Changing a keyspace's replica count, and creating one already split (docs/operations/keyspaces.md, shards.md)."""
 
+import re
+
 import pytest
 from Harness.calls import eventually
 from Harness.checks import check
@@ -77,6 +79,26 @@ def test_a_keyspace_is_created_split_and_all_its_shards_grow(site):
     write(site, "events", "kept")
     set_count(site, ["events"], 3)
     assert_holds(site, "events", "kept")
+
+
+def test_a_lower_count_does_not_keep_a_replica_that_has_just_stopped(site):
+    eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
+    site.ok("keyspace", "create", "shrunk", "--sharded", *(word for key in "bcdef" for word in ("--split-at", key)))
+    for key in "abcdef":
+        site.ok("put", key, "kept", "--keyspace", "shrunk")
+    planner = site.leader("system")
+    dead = next(node for node in site.nodes if node is not planner)
+    processes.suspend(dead.pid)
+    try:
+        site.ok("keyspace", "set", "shrunk", "--replicas", 1, at=planner)
+        eventually("the plan", lambda: re.search("leaving|retired", site.ok("keyspace", "describe", "shrunk", at=planner)))
+    finally:
+        site.kill([dead])
+    wait_count(site, "shrunk", 1)
+    for key in "abcdef":
+        assert "kept" in site.ok("get", key, "--keyspace", "shrunk")
+        site.ok("put", key, "later", "--keyspace", "shrunk")
+    site.serve([dead])
 
 
 @pytest.mark.full

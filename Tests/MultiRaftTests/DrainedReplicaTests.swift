@@ -16,7 +16,7 @@ import Testing
         let placement = Placement(
             name: "k", group: GroupID(1 << 31), on: replicas.map { NodeID($0) }, revision: 1)
         return PlacementPlanner(nodes: nodes, placements: [placement])
-            .drainedReplicas { node, _ in !down.contains(node.rawValue) }
+            .drainedReplicas()
             .map {
                 ($0.obstacle.map { "\($0)" } ?? "moves")
                     + ($0.isNeededForMajority ? ", needed" : "")

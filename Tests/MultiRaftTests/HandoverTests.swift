@@ -111,10 +111,14 @@ import Testing
     private func orderRemovalOfNode1(in world: World) throws -> OrderOutcome? {
         let leader = try #require(world.leader(of: group))
         var outcome: OrderOutcome?
-        world.event(leader) {
-            outcome = $0.carryOut(
-                GroupOrder(group: group, basis: .zero, change: .remove(ReplicaID(1))),
-                wallClock: 1_000)
+        // The first order only appends the barrier.
+        for _ in 0..<2 where outcome == nil || outcome == .needed {
+            world.settle()
+            world.event(leader) {
+                outcome = $0.carryOut(
+                    GroupOrder(group: group, basis: .zero, change: .remove(ReplicaID(1))),
+                    wallClock: 1_000)
+            }
         }
         return outcome
     }
@@ -135,6 +139,34 @@ import Testing
         world.settle()
         #expect(world[3].answered == [sequence])
         #expect(world.violations == [])
+    }
+
+    @Test func aVoterStaysIfAnotherHasJustStopped() throws {
+        let world = try makeWorld(groups: 1)
+        awaitActiveFollowers(in: world)
+        world.crash(3)
+        let order = GroupOrder(group: group, basis: .zero, change: .remove(ReplicaID(2)))
+        for _ in 0..<30 {
+            var outcome: OrderOutcome?
+            world.event(1) { outcome = $0.carryOut(order, wallClock: 1_000) }
+            #expect(outcome == .needed)
+            world.tickAll()
+        }
+    }
+
+    @Test func anOrderThatIsRepeatedSlowlyIsCarriedOut() throws {
+        let world = try makeWorld(groups: 1)
+        let order = GroupOrder(group: group, basis: .zero, change: .remove(ReplicaID(2)))
+        var outcomes: [OrderOutcome] = []
+        for _ in 0..<3 {
+            for _ in 0..<4 {
+                world.propose(at: 1)
+                world.tickAll(30)
+            }
+            awaitActiveFollowers(in: world)
+            world.event(1) { outcomes.append($0.carryOut(order, wallClock: 1_000)) }
+        }
+        #expect(outcomes == [.needed, .needed, .taken])
     }
 
     @Test func aFailedTransferDoesNotBlockTheRemoval() throws {

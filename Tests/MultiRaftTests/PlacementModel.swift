@@ -87,7 +87,11 @@ struct PlacementModel {
             placements[index].replicas.count != placements[index].replicasWanted
                 || placements[index].replicas.contains { $0.state != .serving }
         }
-        let joining = changing.flatMap { placements[$0].nodes(.joining) }
+        // Small replicas leave a drained node many at a time.
+        let isDraining = usage != nil && nodes.contains { $0.condition == .drained }
+        let joining = changing.map { placements[$0] }.filter {
+            !isDraining || usage?.groups[$0.group]?.bytes ?? 0 > PlacementPlanner.weightMin
+        }.flatMap { $0.nodes(.joining) }
         #expect(joining.count <= PlacementPlanner.joiningMax && Set(joining).count == joining.count)
         var isBusy = !planned.isEmpty
         for index in changing {

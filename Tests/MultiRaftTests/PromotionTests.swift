@@ -33,6 +33,8 @@ import Testing
 
         world.stalledApply = []
         world.tickAll(15)
+        #expect(order(.promote(learner)) == .notInStep, "it has not stored the barrier yet")
+        world.settle()
         #expect(order(.promote(learner)) == .taken)
         #expect(world.violations == [])
     }

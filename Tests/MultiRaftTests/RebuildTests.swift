@@ -21,7 +21,7 @@ import Testing
         let nodes = zip(UInt64(1)..., zones.utf8).map { id, zone in
             PlacementPlanner.Node(
                 NodeID(id), zone: ZoneID(UInt64(zone)), conditions[id] ?? .available,
-                quarantined: id == quarantined ? [Self.group] : [])
+                health: id == quarantined ? NodeHealth(replicas: [Self.group: .quarantined]) : nil)
         }
         var planner = PlacementPlanner(nodes: nodes, placements: [placement])
         return planner.plan(revision: 2).first

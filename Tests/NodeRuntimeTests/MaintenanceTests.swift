@@ -189,6 +189,40 @@ import Testing
                 && next.member(four)?.isStandby == false)
     }
 
+    @Test func aSickVoterCountsForNoMajorityAndIsReplaced() throws {
+        var health = Self.health(up: [1, 2, 3, 4])
+        health.sick = [one]
+        expectRefusal(.quorumNeeded(available: 1, needed: 2), .drain([two]), health)
+        #expect(throws: MembershipRefusal.unhealthy) {
+            try Self.cluster().granting(.remove(two), health)
+        }
+        #expect(try after(.drain([one]), with: health).member(one)?.isDrained == true)
+        let next = try after(
+            standby, .autopilot(deadAfterSeconds: 60), .autopilotReplace(one, by: four),
+            with: health)
+        #expect(next.member(four)?.replaces == one)
+    }
+
+    @Test func autopilotDoesNotWaitForAMemberThatALostKeyspaceKeeps() throws {
+        var health = Self.health(up: [2, 3, 4])
+        let five = Self.id(5)
+        let held = try after(
+            standby, .addStorage(five, addresses: ["http://h:5"]), .autopilot(deadAfterSeconds: 60)
+        ).granting(.remove(five), health)
+        expectRefusal(.autopilotOvertaken, .autopilotReplace(one, by: four), from: held, health)
+        health.stranded = [five]
+        #expect(
+            try after(.autopilotReplace(one, by: four), from: held, with: health).voters.count == 4)
+    }
+
+    @Test func aStorageMembersSuccessorOnAnotherMachineIsNotDrained() throws {
+        let next = try after(
+            .addStorage(four, addresses: ["http://h:4"]), .drain([four]),
+            .replace(four, by: .new(Self.id(5), addresses: ["http://h:5"])))
+        let successor = try #require(next.member(Self.id(5)))
+        #expect(successor.isStorage && !successor.isDrained)
+    }
+
     @Test func aRebuildNeedsEveryOtherVoter() throws {
         let five = Self.health(up: [1, 2, 3, 4, 5], behind: [1, 5])
         expectRefusal(.notCaughtUp(Self.id(5)), .rebuild(one), from: Self.cluster(5), five)

@@ -17,15 +17,22 @@ extension RaftGroup {
             && progress.matchIndex + Self.entriesBehindMax >= log.commitIndex
     }
 
-    /// Whether a majority of the voters that stay is heard without this one.
-    package func canSpare(_ voter: ReplicaID) -> Bool {
-        guard let leadership else { return false }
-        let staying = configuration.voters.incoming.filter { $0 != voter }
-        let heard = staying.count { peer in
-            peer == replica
-                || (leadership.position(of: peer).map { isHeard(leadership.progress[$0]) } ?? false)
+    /// Whether a member has this leader's log on disk up to the index.
+    package func hasStored(_ index: LogIndex, _ member: ReplicaID) -> Bool {
+        leadership != nil && durableIndex(of: member) >= index
+    }
+
+    /// Asks a leader for an empty entry, which shows whose disk works. It appends none while it would refuse a proposal.
+    package mutating func barrierRequested() -> Effects {
+        wake()
+        if let tailBytes = leadership?.tailBytes, transfer == nil,
+            tailBytes == 0 || tailBytes + LogEntry.frameBytes <= settings.maxUncommittedBytes
+        {
+            leadership!.noteRequest()
+            append(.empty, semantics: .first, wallClock: 0)
+            sendAppendsToAll()
         }
-        return heard > staying.count / 2
+        return finishEvent()
     }
 
     /// Since the leader last began to count who answers. While the group sleeps no time passes for it, so

@@ -53,6 +53,8 @@ extension SecuredStore {
     }
 
     package func shards(of keyspace: KeyspaceID) -> ShardMap? { store.shards(of: keyspace) }
+    package var safety: ClusterSafety { store.safety }
+
     package func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? {
         store.availability(of: keyspace)
     }

@@ -201,7 +201,7 @@ package struct KeyspacesService: StoreService {
     )
         -> Spine_V1_KeyspaceReplica.Rebuild
     {
-        guard replica.state == .serving, !report.reachable.contains(replica.node),
+        guard replica.state == .serving, report.health[replica.node].overall != .healthy,
             report.membership.autopilotSeconds != nil, store.clusterLevel >= .three,
             let dead = report.membership.member(replica.node), !dead.isDrained,
             dead.role != .leaving
@@ -209,7 +209,7 @@ package struct KeyspacesService: StoreService {
         func zone(_ node: NodeID) -> String? { report.records.first { $0.id == node }?.zone }
         let hasTarget = report.membership.staying.contains {
             ($0.role == .voter || $0.isStorage) && !$0.isDrained
-                && report.reachable.contains($0.node)
+                && report.health[$0.node].overall == .healthy
                 && zone($0.node) == zone(dead.node)
                 && placement.replica(on: $0.node)?.state != .serving
         }
@@ -248,6 +248,7 @@ package struct KeyspacesService: StoreService {
             record?.clientURLs ?? [], report.reachable.contains(node)
         )
         replica.quarantined = report.quarantined[node]?.contains(group) ?? false
+        replica.health = report.health[node][group].rawValue
         return replica
     }
 }

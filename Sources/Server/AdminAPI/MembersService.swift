@@ -10,6 +10,8 @@ import WireProtocol
 /// `spine.v1.Members` (docs/operations/membership.md).
 package struct MembersService: StoreService {
     private static let deadAfterSeconds: ClosedRange<UInt32> = 5...604_800
+    /// A second apart. Probes take that long to show that a restarted member has caught up.
+    private static let drainRetries = 3
 
     package let store: any Store
 
@@ -52,14 +54,14 @@ package struct MembersService: StoreService {
         }
     }
 
-    /// A drain says that its members can be stopped, so no keyspace may depend on a replica that has to stay there.
-    private func refusal(ofDraining nodes: [NodeID], _ context: RequestContext) async -> EtcdError?
-    {
+    private func refusal(
+        ofDraining nodes: [NodeID], _ context: RequestContext, retries: Int = drainRetries
+    ) async -> EtcdError? {
         switch await store.memberReport(supposing: .maintenance(.drain(nodes)), context) {
         case .failure(let failure): return EtcdError(failure)
         case .success(let report):
             let stuck = report.drainedReplicas.compactMap { replica -> String? in
-                guard nodes.contains(replica.node), replica.isNeededForMajority,
+                guard nodes.contains(replica.node), replica.blocksDrain,
                     let obstacle = replica.obstacle
                 else { return nil }
                 return
@@ -67,6 +69,12 @@ package struct MembersService: StoreService {
                     + "\(replica.node) cannot move: \(obstacle.explanation)"
             }
             guard let first = stuck.first else { return nil }
+            if retries > 0,
+                report.health.nodes.values.contains(where: { $0.replicas.values.contains(.behind) })
+            {
+                try? await Task.sleep(for: .seconds(1))
+                return await refusal(ofDraining: nodes, context, retries: retries - 1)
+            }
             let more = stuck.count > 1 ? " (and \(stuck.count - 1) more replicas)" : ""
             return .precondition(
                 "nothing was drained: \(first)\(more). Start or undrain its other members, or add a storage member"
@@ -124,6 +132,9 @@ package struct MembersService: StoreService {
             response.members = report.membership.members.map { Spine_V1_MemberState($0, report) }
             response.autopilotDeadAfterSeconds = report.membership.autopilotSeconds ?? 0
             response.addedID = added.flatMap(report.membership.member)?.node.rawValue ?? 0
+            let zones = Set(report.records.map(\.zone)).sorted().filter { !$0.isEmpty }
+            response.groups = report.safety.groups.map { Spine_V1_GroupSafety($0, zones: zones) }
+            response.healing = Spine_V1_HealingProgress(report.healing)
             call.succeed(response)
         }
     }
@@ -143,7 +154,7 @@ extension DrainedReplica.Obstacle {
         switch self {
         case .noTarget: "no other running, undrained member has free space and no replica of it yet"
         case .zoneLoss: "no other member of its zone can take it"
-        case .degraded: "a replica of the keyspace is not running"
+        case .degraded: "a replica of the keyspace is not running or not healthy"
         }
     }
 }
@@ -164,6 +175,7 @@ extension Spine_V1_MemberState {
             }
         drained = member.isDrained
         reachable = report.reachable.contains(member.node)
+        health = report.health[member.node].overall.rawValue
         replaces = member.replaces?.rawValue ?? 0
         leads = report.leaders.filter { $0.value == member.node }.map { "\($0.key)" }.sorted()
         quarantined = report.quarantined[member.node]?.map(\.name) ?? []
@@ -171,6 +183,39 @@ extension Spine_V1_MemberState {
             .with {
                 ($0.keyspace, $0.obstacle) = (replica.keyspace, replica.obstacle?.explanation ?? "")
                 $0.neededForMajority = replica.isNeededForMajority
+            }
+        }
+    }
+}
+
+extension Spine_V1_GroupSafety {
+    /// - Parameter zones: the names of all zones.
+    fileprivate init(_ group: ClusterSafety.Group, zones: [String]) {
+        self.init()
+        name = group.name
+        voters = group.safety.voters.map { voter in
+            .with { ($0.memberID, $0.health) = (voter.node.rawValue, voter.health.rawValue) }
+        }
+        zonesRequired = UInt32(group.safety.zonesRequired)
+        available = group.safety.isAvailable
+        neededMembers = group.safety.neededMembers.map(\.rawValue)
+        let needed = group.safety.neededZones
+        neededZones = zones.filter { needed.contains(ZoneID(naming: $0)) }
+    }
+}
+
+extension Spine_V1_HealingProgress {
+    fileprivate init(_ progress: HealingProgress) {
+        self.init()
+        done = UInt32(clamping: progress.done)
+        left = UInt32(progress.left)
+        copying = UInt32(progress.copying)
+        bytesLeft = progress.bytesLeft
+        if let seconds = progress.secondsLeft { secondsLeft = seconds }
+        stalls = progress.stalls.map { stall in
+            .with {
+                ($0.reason, $0.explanation) = (stall.reason.rawValue, stall.reason.explanation)
+                $0.keyspaces = stall.keyspaces
             }
         }
     }

@@ -67,6 +67,8 @@ extension EtcdError {
         case .isStorage: "a storage member cannot become a voter"
         case .onlyReplica(let keyspace):
             "the member has the only replica of keyspace \(keyspace), which cannot move: start the member and another that can take it, or delete the keyspace"
+        case .neededReplica(let keyspace):
+            "keyspace \(keyspace) would lose its majority, and no other member can take the replica: start or remove its unhealthy members first, or add a storage member"
         case .notCaughtUp(let member): "member \(member) is not running or has not caught up"
         case .autopilotOvertaken: "the member has returned, or an operator has intervened"
         case .tooManyStandbys:

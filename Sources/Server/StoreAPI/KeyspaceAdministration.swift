@@ -14,6 +14,9 @@ package protocol KeyspaceAdministration: Sendable {
     /// As this member sees it, with or without a replica. nil unless it is a created keyspace or a shard.
     func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability?
 
+    /// What every group can lose, as this member sees it. It reads no disk, and its cost grows with the groups.
+    var safety: ClusterSafety { get }
+
     /// Whether a transfer has fenced this member's replica.
     func isFenced(_ keyspace: KeyspaceID) -> Bool
 
@@ -36,6 +39,7 @@ extension KeyspaceAdministration {
 
     package func shards(of keyspace: KeyspaceID) -> ShardMap? { nil }
     package func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? { nil }
+    package var safety: ClusterSafety { ClusterSafety() }
     package func isFenced(_ keyspace: KeyspaceID) -> Bool { false }
 
     package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
@@ -116,6 +120,7 @@ package struct KeyspaceReport: Sendable {
     package var records: [MemberRecord] = []
     package var reachable: Set<NodeID> = []
     package var quarantined: [NodeID: Set<GroupID>] = [:]
+    package var health = ClusterHealth()
 
     package init() {}
 

@@ -12,6 +12,9 @@ package struct MemberReport: Sendable {
     /// The keyspaces and shards in which each member's replica is quarantined.
     package var quarantined: [NodeID: [KeyspaceID]] = [:]
     package var drainedReplicas: [DrainedReplica] = []
+    package var health = ClusterHealth()
+    package var safety = ClusterSafety()
+    package var healing = HealingProgress()
 
     package init(
         membership: Membership, records: [MemberRecord], reachable: Set<NodeID>,

@@ -21,6 +21,17 @@ extension Configuration {
         return .exchange(promoting: [learner], demoting: [old])
     }
 
+    /// Of the voters after a change.
+    func safety(adding new: [Member], dropping old: [ReplicaID], isHealthy: (NodeID) -> Bool)
+        -> GroupSafety
+    {
+        GroupSafety(
+            voters: (voters(without: old) + new).map {
+                .init($0.node, zone: $0.zone, isHealthy($0.node) ? .healthy : .behind)
+            },
+            zonesRequired: zoneRule.holdsCommit ? zoneRule.zonesNeeded : 1)
+    }
+
     func voters(without leaving: [ReplicaID]) -> [Member] {
         voters.incoming.filter { !leaving.contains($0) }.compactMap(member)
     }
@@ -28,6 +39,6 @@ extension Configuration {
 
 extension ZoneRule {
     func isMet(by voters: [Member]) -> Bool {
-        !holdsCommit || VoterZones(voters.filter { !$0.isWitness }.map(\.zone)).count >= zonesNeeded
+        !holdsCommit || VoterZones(voters.map(\.zone)).count >= zonesNeeded
     }
 }

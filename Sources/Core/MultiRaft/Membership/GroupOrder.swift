@@ -36,7 +36,7 @@ package enum OrderOutcome: Hashable, Sendable {
     case void
     /// The member to be promoted lacks entries, has too many to apply, or is not heard.
     case notInStep
-    /// Without the voter no majority of the others would be left that is heard, or too few zones for the rule.
+    /// The voters that would remain have not shown yet that they can commit by themselves.
     case needed
     /// The voters in step stand in too few zones: the rule would hold up every entry.
     case zonesMissing
@@ -59,20 +59,20 @@ extension MultiRaft {
         case .seat(let seating): changes = seating
         case .promote(let member):
             guard slots[place].raft.isInStep(member.replica),
-                !slots[place].raft.isLagging(member.replica)
+                !slots[place].raft.isLagging(member.replica),
+                !isolation.sickNodes.contains(member.node),
+                confirmProgress(for: order, at: place, suffice: { $0.contains(member.node) })
             else { return .notInStep }
             changes = [.setVoter(member)]
         case .remove(let voter):
-            let rule = slots[place].raft.configuration.zoneRule
-            guard slots[place].raft.canSpare(voter),
-                !rule.holdsCommit || zonesInStep(without: voter, at: place) >= rule.zonesNeeded
-            else { return .needed }
-            if let successor = transferBeforeRemoval(of: [voter], at: place) {
-                return .refused(.transferInProgress(to: successor))
+            if let obstacle = prepare(order, promoting: [], dropping: [voter], at: place) {
+                return obstacle
             }
             changes = [.remove(voter)]
         case .exchange(let promoted, let demoted):
-            if let obstacle = prepareExchange(promoted, demoted.map(\.replica), at: place) {
+            if let obstacle = prepare(
+                order, promoting: promoted, dropping: demoted.map(\.replica), at: place)
+            {
                 return obstacle
             }
             changes = promoted.map(MemberChange.setVoter) + demoted.map(MemberChange.setLearner)
@@ -88,19 +88,33 @@ extension MultiRaft {
         }
     }
 
-    /// - Returns: nil once the new voters could commit by themselves, and the leader has tried to hand over if it is
-    ///   not among them.
-    private mutating func prepareExchange(
-        _ promoted: [Member], _ demoted: [ReplicaID], at place: Int
+    /// - Returns: nil once the new voters have shown that they can commit by themselves, and the leader has tried to
+    ///   hand over if it is not among them.
+    private mutating func prepare(
+        _ order: GroupOrder, promoting promoted: [Member], dropping dropped: [ReplicaID],
+        at place: Int
     ) -> OrderOutcome? {
         guard promoted.allSatisfy({ isCaughtUp($0.node, at: place) }) else { return .notInStep }
         let configuration = slots[place].raft.configuration
-        let voters = configuration.voters(without: demoted) + promoted
-        let ready = voters.filter { isInStep($0.node, at: place) }
-        guard ready.count > voters.count / 2, configuration.zoneRule.isMet(by: ready) else {
-            return .needed
+        // A lower replica count must not keep a dead replica in place of one that works.
+        let hasChoice =
+            dropped.count > 1
+            && dropped.compactMap(configuration.member).contains { isHeard($0.node) }
+        let required = promoted + (hasChoice ? configuration.voters(without: dropped) : [])
+        // A full or looping member stores an empty entry too. A group that does without it must not come to need it.
+        let sick = isolation.sickNodes
+        let isSound = configuration.safety(adding: [], dropping: []) {
+            isHeard($0) && !sick.contains($0)
+        }.isAvailable
+        let isConfirmed = confirmProgress(for: order, at: place) { stored in
+            let confirmed = isSound ? stored.subtracting(sick) : stored
+            return confirmed.isSuperset(of: required.map(\.node))
+                && configuration.safety(
+                    adding: promoted, dropping: dropped, isHealthy: confirmed.contains
+                ).isAvailable
         }
-        return transferBeforeRemoval(of: demoted, at: place).map {
+        guard isConfirmed else { return .needed }
+        return transferBeforeRemoval(of: dropped, at: place).map {
             .refused(.transferInProgress(to: $0))
         }
     }
@@ -109,7 +123,11 @@ extension MultiRaft {
     /// have each entry, is on a node that is not heard.
     private func lack(for change: GroupOrder.Change, at place: Int) -> OrderOutcome? {
         switch change {
-        case .seat, .remove: return nil
+        case .seat: return nil
+        case .remove(let voter):
+            let rest = slots[place].configuration.safety(
+                adding: [], dropping: [voter], isHealthy: isHeard)
+            return rest.isAvailable ? nil : .needed
         case .promote(let member): return isHeard(member.node) ? nil : .notInStep
         case .exchange(let promoted, _):
             return promoted.allSatisfy { isHeard($0.node) } ? nil : .notInStep
@@ -136,24 +154,20 @@ extension MultiRaft {
 
     /// Zones of the voters that could have the next entry at once.
     ///
-    /// - Parameters:
-    ///   - moved: members as they are to be.
-    ///   - leaving: does not count.
-    private func zonesInStep(
-        _ moved: [Member] = [], without leaving: ReplicaID? = nil, at place: Int
-    ) -> Int {
-        zones(of: moved, without: leaving, at: place) { isInStep($0, at: place) }
+    /// - Parameter moved: members as they are to be.
+    private func zonesInStep(_ moved: [Member], at place: Int) -> Int {
+        zones(of: moved, at: place) { isInStep($0, at: place) }
     }
 
     private func zones(
-        of moved: [Member], without leaving: ReplicaID? = nil, at place: Int,
+        of moved: [Member], at place: Int,
         where counts: (NodeID) -> Bool
     ) -> Int {
         let configuration = slots[place].raft.configuration
         var zones: [ZoneID] = []
         for member in configuration.members
-        where configuration.voters.incoming.contains(member.replica) && !member.isWitness
-            && member.replica != leaving && counts(member.node)
+        where configuration.voters.incoming.contains(member.replica)
+            && counts(member.node)
         {
             zones.append(moved.first { $0.replica == member.replica }?.zone ?? member.zone)
         }
@@ -194,7 +208,7 @@ extension MultiRaft {
     }
 
     /// A group that sleeps may do so through the loss of a node: whether that one lives is known here.
-    private func isInStep(_ member: NodeID, at place: Int) -> Bool {
+    func isInStep(_ member: NodeID, at place: Int) -> Bool {
         guard isHeard(member), let seat = slots[place].raft.configuration.seat(of: member)
         else { return false }
         return slots[place].raft.isInStep(seat.replica)

@@ -59,4 +59,6 @@ package enum MaintenanceRefusal: Hashable, Sendable {
     case isStorage
     /// The member holds a keyspace's only replica, which cannot be moved.
     case onlyReplica(keyspace: String)
+    /// Its replica cannot be moved, and the keyspace's others would have no running majority.
+    case neededReplica(keyspace: String)
 }

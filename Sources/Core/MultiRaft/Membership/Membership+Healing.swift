@@ -1,6 +1,6 @@
 import Primitives
 
-/// How long each member has been unreachable. Each term has its own: a leader that was cut off has heard nobody.
+/// How long each member has been unreachable or sick. Each term has its own: a leader that was cut off has heard nobody.
 package struct SilenceTracker: Sendable {
     private var since: [NodeID: Duration] = [:]
 

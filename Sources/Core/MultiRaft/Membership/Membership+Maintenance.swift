@@ -21,7 +21,7 @@ extension Membership {
         switch request {
         case .drain(let nodes):
             for node in nodes { modify(try stayingMember(node).node) { $0.isDrained = true } }
-            try checkAvailable(voters.filter { !$0.isDrained }.map(\.node), health)
+            try checkSurvives(losing: voters.filter(\.isDrained).map(\.node), health)
         case .undrain(let nodes):
             for node in nodes { modify(try stayingMember(node).node) { $0.isDrained = false } }
         case .addStandby(let node, let addresses):
@@ -41,14 +41,17 @@ extension Membership {
             // The member is about to delete its data, so every other voter must have a copy.
             let old = try unreplacedMember(node)
             let others = voters.map(\.node).filter { $0 != node }
-            if let behind = others.first(where: { !health.caughtUp.contains($0) }) {
+            if let behind = others.first(where: {
+                !health.caughtUp.contains($0) || health.sick.contains($0)
+            }) {
                 throw .maintenance(.notCaughtUp(behind))
             }
-            try checkAvailable(others, health)
+            try checkSurvives(losing: [node], health)
             try swap(old, for: Self.rebuiltID(of: node), addresses: old.addresses)
         case .autopilotReplace(let node, let standby):
-            let allowed = autopilotReplacements(silentSeconds: [node: .max], zones: health.zones)
-            guard !health.alive.contains(node), allowed.contains(where: { $0.standby == standby })
+            let allowed = autopilotReplacements(
+                silentSeconds: [node: .max], zones: health.zones, stranded: health.stranded)
+            guard !health.healthy.contains(node), allowed.contains(where: { $0.standby == standby })
             else { throw .maintenance(.autopilotOvertaken) }
             try replace(try unreplacedMember(node), by: .learner(standby), health)
         case .autopilot(let seconds): autopilotSeconds = seconds
@@ -67,7 +70,11 @@ extension Membership {
         case .new(let node, let addresses):
             guard old.replaces == nil else { throw .maintenance(.isSuccessor) }
             try checkNew(addresses, but: nil)
-            guard old.role == .voter else { return try swap(old, for: node, addresses: addresses) }
+            guard old.role == .voter else {
+                try swap(old, for: node, addresses: addresses)
+                // The drain was of the old machine.
+                return modify(node) { $0.isDrained = false }
+            }
             var member = ClusterMember(node, role: .voter, addresses: addresses)
             member.replaces = old.node
             try insert(member)
@@ -77,7 +84,9 @@ extension Membership {
             }
             guard old.replaces == nil else { throw .maintenance(.isSuccessor) }
             guard member(node)?.isStorage == false else { throw .maintenance(.isStorage) }
-            guard health.caughtUp.contains(node) else { throw .maintenance(.notCaughtUp(node)) }
+            guard health.caughtUp.contains(node), !health.sick.contains(node) else {
+                throw .maintenance(.notCaughtUp(node))
+            }
             set(.voter, of: node)
             try checkSparingZone(of: old.node, health)
             modify(node) { ($0.replaces, $0.isDrained) = (old.node, false) }
@@ -115,19 +124,17 @@ extension Membership {
         return try stayingMember(node)
     }
 
-    /// Whether these voters could commit a write by themselves, now.
-    private func checkAvailable(
-        _ nodes: [NodeID], _ health: MembershipHealth
-    ) throws(MembershipRefusal) {
-        let available = nodes.filter(health.caughtUp.contains)
-        let majority = voters.count / 2 + 1
-        guard available.count >= majority else {
-            throw .maintenance(.quorumNeeded(available: available.count, needed: majority))
-        }
-        let needed = Int(zonesWanted(health.zones) ?? 1)
-        let zones = Self.zoneCount(of: available, health)
-        guard needed < 2 || zones >= needed || health.isOverridden else {
-            throw .maintenance(.zonesNeeded(available: zones, needed: needed))
+    private func checkSurvives(losing nodes: [NodeID], _ health: MembershipHealth)
+        throws(MembershipRefusal)
+    {
+        switch safety(health, counting: health.caughtUp).shortfall(losing: {
+            nodes.contains($0.node)
+        }) {
+        case nil: break
+        case .voters(let available, let needed):
+            throw .maintenance(.quorumNeeded(available: available, needed: needed))
+        case .zones(let available, let needed):
+            throw .maintenance(.zonesNeeded(available: available, needed: needed))
         }
     }
 
@@ -157,13 +164,16 @@ extension Membership {
     /// The replacement that autopilot makes now. It makes one at a time, within a zone, and leaves drained voters
     /// alone, because an operator has stopped them on purpose.
     ///
-    /// - Parameter silentSeconds: for how long each unreachable member has been so.
+    /// - Parameter silentSeconds: for how long each unreachable or sick member has been so.
+    /// - Parameter stranded: leaving members that it does not wait for.
     /// - Returns: the candidates, best first. `granting` refuses a standby that has not caught up.
     package func autopilotReplacements(
-        silentSeconds: [NodeID: UInt64], zones: [NodeID: ZoneID]
+        silentSeconds: [NodeID: UInt64], zones: [NodeID: ZoneID], stranded: Set<NodeID> = []
     ) -> [(dead: NodeID, standby: NodeID)] {
         guard let autopilotSeconds,
-            !members.contains(where: { $0.role == .leaving || $0.replaces != nil })
+            !members.contains(where: {
+                $0.role == .leaving && !stranded.contains($0.node) || $0.replaces != nil
+            })
         else { return [] }
         let standbys = members.filter {
             $0.isStandby && !$0.isDrained && silentSeconds[$0.node] == nil

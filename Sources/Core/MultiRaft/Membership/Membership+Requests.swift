@@ -29,6 +29,12 @@ package struct MembershipHealth: Hashable, Sendable {
     package var isOverridden: Bool
     /// Members that every group's leader has found caught up. Known only for a `MaintenanceRequest`.
     package var caughtUp: Set<NodeID> = []
+    /// Members that respond, but are full, hung or in a crash loop.
+    package var sick: Set<NodeID> = []
+    /// `Membership.stranded`.
+    package var stranded: Set<NodeID> = []
+
+    var healthy: Set<NodeID> { alive.subtracting(sick) }
 
     package init(
         started: Set<NodeID>, alive: Set<NodeID>, isInStep: Bool = false,
@@ -169,10 +175,27 @@ extension Membership {
     ) throws(MembershipRefusal) {
         let all = voters.map(\.node)
         try checkStarted(all.filter { $0 != node }, health)
-        // One that is down is no part of any majority that there is.
-        guard health.alive.contains(node) else { return }
-        let alive = all.count { health.alive.contains($0) }
-        guard alive - 1 >= 1 + (all.count - 1) / 2 else { throw .unhealthy }
+        // One that is down or sick is no part of any majority that there is.
+        guard health.healthy.contains(node) else { return }
+        var next = self
+        next.set(.leaving, of: node)
+        if case .voters = next.safety(health, counting: health.alive).shortfall() {
+            throw .unhealthy
+        }
+    }
+
+    /// Of the built-in groups once they have these voters.
+    ///
+    /// - Parameter responding: the members that count, unless they are sick.
+    func safety(_ health: MembershipHealth, counting responding: Set<NodeID>) -> GroupSafety {
+        let healthy = responding.subtracting(health.sick)
+        return GroupSafety(
+            voters: voters.map {
+                .init(
+                    $0.node, zone: health.zones[$0.node] ?? .unknown,
+                    healthy.contains($0.node) ? .healthy : .behind)
+            },
+            zonesRequired: health.isOverridden ? 1 : Int(zonesWanted(health.zones) ?? 1))
     }
 
     private func checkStarted(

@@ -7,6 +7,8 @@ package struct ClusterUsage: Sendable {
         /// Of the largest replica. It rises at once and falls slowly, because a compaction, or a new replica whose rows
         /// are still in memory, makes a group look smaller than it is.
         package var bytes: UInt64 = 0
+        /// False if no member has reported a replica lately.
+        var isMeasured = false
         /// Of all replicas together.
         package var requestsPerSecond = 0.0
         package var leader: NodeID?
@@ -54,6 +56,7 @@ package struct ClusterUsage: Sendable {
                 guard var group = next[replica.group] ?? (replica.group.isPlaced ? nil : Group())
                 else { continue }
                 group.bytes = max(group.bytes, replica.bytes)
+                group.isMeasured = true
                 group.requestsPerSecond += replica.requestsPerSecond
                 // A deposed leader may not know it yet.
                 if let term = replica.leaderTerm, term > group.term {

@@ -16,9 +16,10 @@ extension Placement {
     /// - Parameters:
     ///   - isOverridden: whether group 0's zone rule is.
     ///   - exchanges: whether voters come and go in one joint change, which needs cluster level 3.
+    ///   - health: nil below cluster level 4, where a leaving replica never serves again.
     package func nextSteps(
         seeing view: GroupView, in cluster: Membership, zones: [NodeID: ZoneID], isOverridden: Bool,
-        exchanges: Bool = true
+        exchanges: Bool = true, health: ClusterHealth? = nil
     ) -> [PlacementStep] {
         guard !isDeleted else { return [] }
         let configuration = view.configuration
@@ -31,6 +32,9 @@ extension Placement {
         var steps = lack.map { [order($0)] } ?? []
         guard view.isSettled else { return steps }
         if let record = acknowledging(configuration) { return steps + [.record(record)] }
+        if let health, let record = reinstating(configuration, in: cluster, zones, health) {
+            return steps + [.record(record)]
+        }
 
         let staying = replicas.filter { $0.state == .joining || $0.state == .serving }
         func member(_ replica: Replica) -> Member {
@@ -74,11 +78,61 @@ extension Placement {
                 {
                     next.set(.leaving, of: old.id)
                 }
-            } else if replica.state == .leaving, configuration.member(replica.id) == nil {
+            } else if replica.state != .joining, configuration.member(replica.id) == nil {
                 next.set(.retired, of: replica.id)
             }
         }
+        // A late write has reinstated a replica that the group had removed meanwhile. The voters serve instead.
+        if next.nodes(.serving).isEmpty {
+            for voter in configuration.voters.incoming { next.set(.serving, of: voter) }
+        }
         return next == self ? nil : next
+    }
+
+    /// The record once a healthy voter that was to leave has taken the place of a replica that has failed since.
+    private func reinstating(
+        _ configuration: Configuration, in cluster: Membership, _ zones: [NodeID: ZoneID],
+        _ health: ClusterHealth
+    ) -> Placement? {
+        func votes(_ replica: Replica) -> Bool {
+            configuration.voters.incoming.contains(replica.id)
+        }
+        func isHealthy(_ replica: Replica) -> Bool { health[replica.node][group] == .healthy }
+        func zoneCount(_ placement: Placement) -> Int {
+            VoterZones(placement.nodes(.serving).map { zones[$0] ?? .unknown }).count
+        }
+        // A member that is being removed keeps its replica only if no other could serve.
+        let spare = replicas.filter {
+            $0.state == .leaving && votes($0) && isHealthy($0)
+                && (cluster.isStaying($0.node)
+                    || !nodes(.serving).contains { health[$0][group].mayVote })
+        }
+        guard !spare.isEmpty else { return nil }
+        let serving = replicas.filter { $0.state == .serving }
+        // After a move that was given up, the choice is only between its two replicas.
+        guard
+            let failed = serving.first(where: { !votes($0) })
+                ?? serving.first(where: { !isHealthy($0) }),
+            !isHealthy(failed)
+        else { return nil }
+        let zonesMin = min(zoneCount(self), Int(cluster.zonePolicy.zonesMin ?? 0))
+        return spare.map { replica in
+            var next = self
+            next.set(.leaving, of: failed.id)
+            next.set(.serving, of: replica.id)
+            return next
+        }.filter { zoneCount($0) >= zonesMin }.max { zoneCount($0) < zoneCount($1) }
+    }
+
+    /// Of these of its replicas, of which only the running ones count.
+    fileprivate static func safety(of nodes: [NodeID], running: Set<NodeID>) -> GroupSafety {
+        GroupSafety(voters: nodes.map { .init($0, running.contains($0) ? .healthy : .unreachable) })
+    }
+
+    fileprivate func hasMajority(running: Set<NodeID>) -> Bool {
+        [nodes(.serving), nodes(.serving, .leaving)].allSatisfy {
+            Self.safety(of: $0, running: running).isAvailable
+        }
     }
 
     /// The group as a cluster of its own, to which the rules for zones and drains apply.
@@ -94,19 +148,38 @@ extension Placement {
 }
 
 extension Membership {
-    /// Refuses a change that removes the member with a keyspace's only replica, unless the replica can move.
+    /// Refuses a change that removes a replica that a keyspace cannot do without, unless the replica can move.
     package func checkOnlyReplicas(
         since before: Membership, placements: [Placement], running: Set<NodeID>
     )
         throws(MembershipRefusal)
     {
-        let hasTarget = staying.contains {
+        let holders = staying.filter {
             ($0.role == .voter || $0.isStorage) && !$0.isDrained && running.contains($0.node)
         }
-        for old in before.staying
-        where member(old.node)?.role == .leaving && !(hasTarget && running.contains(old.node)) {
-            if let stranded = placements.first(where: { $0.nodes(.serving) == [old.node] }) {
-                throw .maintenance(.onlyReplica(keyspace: stranded.name))
+        for old in before.staying.map(\.node) where member(old)?.role == .leaving {
+            for placement in placements where placement.replica(on: old)?.state == .serving {
+                let serving = placement.nodes(.serving)
+                let isAvailable = Placement.safety(of: serving, running: running).isAvailable
+                if isAvailable, holders.contains(where: { !serving.contains($0.node) }) { continue }
+                guard serving.count > 1 else {
+                    throw .maintenance(.onlyReplica(keyspace: placement.name))
+                }
+                if isAvailable,
+                    !Placement.safety(of: serving.filter { $0 != old }, running: running)
+                        .isAvailable
+                {
+                    throw .maintenance(.neededReplica(keyspace: placement.name))
+                }
+            }
+        }
+    }
+
+    /// The leaving members that stay for a keyspace without a majority, perhaps for good.
+    package func stranded(placements: [Placement], running: Set<NodeID>) -> Set<NodeID> {
+        Set(members.filter { $0.role == .leaving }.map(\.node)).filter { node in
+            placements.contains {
+                $0.nodes(.serving, .leaving).contains(node) && !$0.hasMajority(running: running)
             }
         }
     }
@@ -123,10 +196,9 @@ extension Membership {
         let waiting = members.filter { member in
             member.role == .leaving
                 && placements.contains { placement in
-                    let voters = placement.nodes(.serving, .leaving)
-                    return voters.contains(member.node)
+                    placement.nodes(.serving, .leaving).contains(member.node)
                         && (reachable.contains(member.node)
-                            || voters.count(where: reachable.contains) <= voters.count / 2)
+                            || !placement.hasMajority(running: reachable))
                 }
         }.map(\.node)
         var held = self

@@ -5,7 +5,8 @@ import Primitives
 ///
 /// Invariants:
 /// 1. A node has at most one replica in the record, and a replica ID is never used again.
-/// 2. A replica's state only advances, in the order of `State`'s cases.
+/// 2. A replica's state only advances, in the order of `State`'s cases. But a `leaving` voter serves again if a replica
+///    that was to stay has failed.
 /// 3. Unless the keyspace is being deleted, at least one replica is `serving`.
 package struct Placement: Hashable, Sendable {
     package enum State: UInt8, Sendable {

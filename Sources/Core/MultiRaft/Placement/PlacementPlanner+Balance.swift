@@ -31,7 +31,7 @@ extension PlacementPlanner {
         while hasCapacity, let source = available.last(where: { !exhausted.contains($0) }) {
             guard let move = bestMove(from: source, among: held[source]),
                 let next = adding(
-                    move.target, to: placements[move.index], replacing: move.old, revision)
+                    move.target, to: move.index, replacing: move.old, revision)
             else {
                 exhausted.insert(source)
                 continue
@@ -66,7 +66,7 @@ extension PlacementPlanner {
                 usage.map({ $0.groups[placement.group] != nil }) ?? true,
                 let old = placement.replica(on: host.node.id),
                 let target = balancingTarget(for: index, replacing: old),
-                hosts[target].isMeasured, hosts[target].joining < Self.joiningPerNodeMax,
+                hosts[target].isMeasured, isFree(target),
                 let gain = gain(to: hosts[target]), gain > toBeat, mayMove(index)
             else { continue }
             best = Move(index: index, old: old, target: target, gain: gain)

@@ -5,9 +5,9 @@ package struct DrainedReplica: Hashable, Sendable {
     package enum Obstacle: Sendable {
         /// Every available node has a replica of the keyspace already, or lacks the free space.
         case noTarget
-        /// The keyspace would be in fewer zones.
+        /// The keyspace would be spread less evenly over the zones.
         case zoneLoss
-        /// Another replica of the keyspace is not running.
+        /// Another replica of the keyspace is not healthy.
         case degraded
     }
 
@@ -15,33 +15,31 @@ package struct DrainedReplica: Hashable, Sendable {
     package var node: NodeID
     /// nil if it is moving, or will move.
     package var obstacle: Obstacle?
-    /// The keyspace has a majority now, and would have none with the drained nodes stopped.
+    /// The keyspace cannot lose the drained nodes.
     package var isNeededForMajority: Bool
+
+    /// A drain says that its members can be stopped, so no keyspace may depend on a replica that has to stay there.
+    package var blocksDrain: Bool { isNeededForMajority && obstacle != nil }
 }
 
 extension PlacementPlanner {
     /// What `relocated` will do with each replica on a drained node, if nothing else changes.
-    ///
-    /// - Parameter isRunning: whether a node's replica of a group can vote now.
-    package consuming func drainedReplicas(isRunning: (NodeID, GroupID) -> Bool) -> [DrainedReplica]
-    {
+    package consuming func drainedReplicas() -> [DrainedReplica] {
+        let drained = Set(hosts.filter { $0.node.condition == .drained }.map(\.node.id))
         var found: [DrainedReplica] = []
         for index in placements.indices {
             let original = placements[index]
             let serving = original.replicas.filter { $0.state == .serving }
-            let running = serving.filter { isRunning($0.node, original.group) }
-            let staying = running.count { condition(of: $0.node) != .drained }
             for old in serving where condition(of: old.node) == .drained {
                 let isMoving = original.replicas.contains { $0.replaces == old.id }
                 let obstacle =
-                    running.count < serving.count
+                    isDegraded(original)
                     ? .degraded : isMoving ? nil : suppose(moving: old, of: index)
                 found.append(
                     DrainedReplica(
                         keyspace: original.name, node: old.node, obstacle: obstacle,
-                        isNeededForMajority: running.contains(old)
-                            && running.count > serving.count / 2
-                            && staying <= serving.count / 2))
+                        isNeededForMajority: health(of: old.node, in: original.group).mayVote
+                            && safety(of: original).needs(drained)))
             }
         }
         return found

@@ -3,17 +3,20 @@ import Primitives
 // Autopilot's moves off a lost node (docs/decisions/0037-self-healing.md). The lost replica keeps its vote until the new
 // one has caught up, so the group is never worse off, and the node may return at any step.
 extension PlacementPlanner {
-    /// The start of a move off a lost node, within its zone. nil without a running majority or a target.
+    /// The start of a move off a lost node, within its zone. nil without a target.
     func rebuilding(_ index: Int, _ revision: UInt64) -> Placement? {
         let placement = placements[index]
         let serving = placement.replicas.filter { $0.state == .serving }
-        guard placement.nodes(.leaving).isEmpty,
-            serving.count(where: { canVote($0, in: placement) }) > serving.count / 2
+        // A healthy replica that is leaving may take the lost one's place without a copy.
+        guard
+            !placement.nodes(.leaving).contains(where: {
+                condition(of: $0) != .leaving && health(of: $0, in: placement.group) == .healthy
+            })
         else { return nil }
-        for old in serving where isLost(old) {
+        for old in serving where isLost(old, of: placement) {
             guard let host = offset(of: old.node),
                 let target = target(for: index, replacing: old, in: hosts[host].node.zone),
-                let next = adding(target, to: placement, replacing: old, revision)
+                let next = adding(target, to: index, replacing: old, revision)
             else { continue }
             return next
         }
@@ -23,28 +26,41 @@ extension PlacementPlanner {
     /// The move off a lost node that is in flight.
     package func rebuild(in placement: Placement) -> (from: NodeID, to: NodeID)? {
         guard let new = placement.replicas.first(where: { $0.state == .joining }),
-            let old = placement.replicas.first(where: { $0.id == new.replaces }), isLost(old)
+            let old = placement.replicas.first(where: { $0.id == new.replaces }),
+            isLost(old, of: placement)
         else { return nil }
         return (old.node, new.node)
     }
 
-    /// A rebuild whose group has lost its majority cannot end, and the throttle would make other groups wait for it.
-    func isStalledRebuild(_ joining: Placement.Replica, of placement: Placement) -> Bool {
-        let serving = placement.replicas.filter { $0.state == .serving }
-        return rebuild(in: placement)?.to == joining.node
-            && serving.count(where: { !isLongSilent($0) }) <= serving.count / 2
+    /// Whether a copy is given up: its target is gone, it has timed out, or its group has long had no majority.
+    func cannotFinish(_ joining: Placement.Replica, of placement: Placement) -> Bool {
+        if isGoing(joining) || isLongSilent(joining)
+            || failures[placement.group]?.replica == joining.id
+        {
+            return true
+        }
+        if condition(of: joining.node) == .drained,
+            !health(of: joining.node, in: placement.group).mayVote
+        {
+            return true
+        }
+        let outlook = placement.safety(zonesMin: 1) { node in
+            let mayReturn = [.idle, .drained, .leaving].contains(condition(of: node))
+            return .init(node, mayReturn ? .healthy : health(of: node, in: placement.group))
+        }
+        return !outlook.isRepairable
     }
 
-    func isLost(_ replica: Placement.Replica) -> Bool { condition(of: replica.node) == .lost }
+    /// Its member is being removed, or has been.
+    func isGoing(_ replica: Placement.Replica) -> Bool {
+        condition(of: replica.node) ?? .leaving == .leaving
+    }
+
+    func isLost(_ replica: Placement.Replica, of placement: Placement) -> Bool {
+        condition(of: replica.node) == .lost || stuck[placement.group] == replica.node
+    }
 
     func isLongSilent(_ replica: Placement.Replica) -> Bool {
-        condition(of: replica.node) == .down || isLost(replica)
-    }
-
-    func canVote(_ replica: Placement.Replica, in placement: Placement) -> Bool {
-        guard let host = offset(of: replica.node) else { return false }
-        let node = hosts[host].node
-        return (node.condition == .available || node.condition == .drained)
-            && !node.quarantined.contains(placement.group)
+        condition(of: replica.node) == .down || condition(of: replica.node) == .lost
     }
 }

@@ -2,53 +2,67 @@ import Primitives
 
 // Moves that do not depend on balance: for lost replicas, removed and drained members, and zones.
 extension PlacementPlanner {
+    /// The placements that may need a repair. Those that can lose the fewest voters come first, but one whose copies
+    /// fail must not take the turn of all others.
+    var repairOrder: [Int] {
+        placements.indices.compactMap { index -> (Int, Int, Int64, Int)? in
+            let placement = placements[index]
+            if placement.replicas.count == placement.replicasWanted,
+                placement.replicas.allSatisfy({
+                    $0.state == .serving && !isGoing($0) && !isLost($0, of: placement)
+                })
+            {
+                return nil
+            }
+            return (
+                failures[placement.group]?.count ?? 0, safety(of: placement).spareVoters,
+                weights[index], index
+            )
+        }.sorted(by: <).map(\.3)
+    }
+
     func repaired(_ index: Int, _ revision: UInt64) -> Placement? {
         let placement = placements[index]
-        func isGoing(_ replica: Placement.Replica) -> Bool {
-            condition(of: replica.node) ?? .leaving == .leaving
-        }
-        if placement.replicas.count == placement.replicasWanted,
-            placement.replicas.allSatisfy({ $0.state == .serving && !isGoing($0) && !isLost($0) })
-        {
-            return nil
-        }
         var next = placement
         // No node is left to erase these.
         next.replicas.removeAll { $0.state == .retired && offset(of: $0.node) == nil }
         for replica in placement.replicas where replica.state == .joining {
-            if isGoing(replica) || isLongSilent(replica) || isStalledRebuild(replica, of: placement)
-            {
-                next.set(.leaving, of: replica.id)
-            }
+            if cannotFinish(replica, of: placement) { next.set(.leaving, of: replica.id) }
         }
         guard next == placement else { return next }
         guard !placement.isDeleted, placement.nodes(.joining).isEmpty else { return nil }
 
         let serving = placement.replicas.filter { $0.state == .serving }
-        guard let old = serving.first(where: isGoing) else {
-            if serving.count > placement.replicasWanted { return shrunk(placement) }
-            if let next = rebuilding(index, revision) { return next }
-            guard serving.count < placement.replicasWanted, let target = target(for: index) else {
-                return nil
+        let going = serving.filter(isGoing)
+        if going.isEmpty, serving.count > placement.replicasWanted { return shrunk(placement) }
+        guard safety(of: placement).isRepairable else { return nil }
+        for old in going {
+            // The automatic zone rule may hold every entry until a removed member's replica has left.
+            let leavesFirst =
+                offset(of: old.node) == nil && VoterZones(zones(of: placement)).count == 1
+            if !leavesFirst, let target = target(for: index, replacing: old) {
+                return adding(target, to: index, replacing: old, revision)
             }
-            return adding(target, to: placement, revision)
+            // As in the built-in groups, a member can be removed without a successor, if the others can do without it.
+            next = placement
+            next.set(.leaving, of: old.id)
+            if safety(of: next).isRepairable { return next }
         }
-        if offset(of: old.node) != nil, let target = target(for: index, replacing: old) {
-            return adding(target, to: placement, replacing: old, revision)
+        if let next = rebuilding(index, revision) { return next }
+        guard serving.count < placement.replicasWanted, let target = target(for: index) else {
+            return nil
         }
-        // As in the built-in groups, a member can be removed without a successor. The last replica stays.
-        guard serving.count > 1 else { return nil }
-        next.set(.leaving, of: old.id)
-        return next
+        return adding(target, to: index, revision)
     }
 
     /// An operator has lowered the count, or an offline restore has started the keyspace on every founding member.
     private func shrunk(_ placement: Placement) -> Placement? {
         var next = placement
         func worth(_ replica: Placement.Replica) -> (Int, Int, Int64) {
-            (
-                !canVote(replica, in: placement)
-                    ? 0 : condition(of: replica.node) == .available ? 2 : 1,
+            let health = health(of: replica.node, in: placement.group)
+            return (
+                health != .healthy
+                    ? (health.mayVote ? 1 : 0) : condition(of: replica.node) == .available ? 3 : 2,
                 -Set(zones(of: next, without: replica)).count, -weight(of: replica.node)
             )
         }
@@ -82,8 +96,8 @@ extension PlacementPlanner {
         for old in heaviestFirst {
             guard let target = target(for: index, replacing: old) else { continue }
             let gain = zoneGain(of: placement, moving: old, to: target)
-            if gain > 0 || gain == 0 && isDrained(old),
-                let next = adding(target, to: placement, replacing: old, revision)
+            if isDrained(old) ? gain >= 0 : gain > 0 && isFree(target),
+                let next = adding(target, to: index, replacing: old, revision)
             {
                 return next
             }
@@ -91,7 +105,7 @@ extension PlacementPlanner {
         return nil
     }
 
-    /// A move needs the group's quorum at every step, so it waits while a replica is silent.
+    /// A move needs the group's quorum at every step, so it waits while a replica is unhealthy.
     func mayMove(_ index: Int) -> Bool {
         let placement = placements[index]
         var serving = 0
@@ -103,13 +117,23 @@ extension PlacementPlanner {
             serving += 1
         }
         return serving == placement.replicasWanted && !changed.contains(index)
+            && !isDegraded(placement)
     }
 
-    /// By how many the placement's zones grow: -1, 0 or 1.
+    /// A replica is unhealthy, other than those that a drain takes off a sick member.
+    func isDegraded(_ placement: Placement) -> Bool {
+        let safety = safety(of: placement)
+        return !safety.isRepairable
+            || safety.voters.contains {
+                $0.health != .healthy && condition(of: $0.node) != .drained
+            }
+    }
+
+    /// Positive if the move spreads the replicas more evenly over the zones, and negative if less.
     func zoneGain(of placement: Placement, moving old: Placement.Replica, to target: Int) -> Int {
         let others = zones(of: placement, without: old)
-        let loses = offset(of: old.node).map { !others.contains(hosts[$0].node.zone) } ?? false
-        return (others.contains(hosts[target].node.zone) ? 0 : 1) - (loses ? 1 : 0)
+        let from = offset(of: old.node).map { hosts[$0].node.zone }
+        return others.count { $0 == from } - others.count { $0 == hosts[target].node.zone }
     }
 
     private func weight(of node: NodeID) -> Int64 { offset(of: node).map { hosts[$0].weight } ?? 0 }

@@ -4,16 +4,16 @@ import Primitives
 /// Decides which nodes hold the replicas of created keyspaces, and which lead them (docs/operations/capacity.md). It
 /// keeps no state: every move is in the placements, so any leader of group 0 can continue.
 ///
-/// A voluntary move adds a zone to its keyspace, or empties a drained node, or keeps the zones and lowers the sum of
+/// A voluntary move spreads its keyspace more evenly over the zones, or empties a drained node, or keeps the zones and lowers the sum of
 /// the squares of the nodes' weights. Each of these makes progress that no later one undoes, so the planner ends.
 package struct PlacementPlanner: Sendable {
     package struct Node: Hashable, Sendable {
         package enum Condition: Sendable {
             /// May get replicas.
             case available
-            /// Keeps its replicas, and gets none: it has been silent for a moment, or is a standby or a learner.
+            /// Keeps its replicas, and gets none: it has been silent or sick for a moment, or is a standby or a learner.
             case idle
-            /// Silent for long. A replica that is joining there is given up.
+            /// Silent or sick for long. A replica that is joining there is given up.
             case down
             /// As `down`, and autopilot rebuilds its replicas on other nodes of its zone.
             case lost
@@ -26,13 +26,17 @@ package struct PlacementPlanner: Sendable {
         package var id: NodeID
         package var zone: ZoneID
         package var condition: Condition
-        /// The groups in which its replica cannot vote.
-        package var quarantined: Set<GroupID>
+        private let knownHealth: NodeHealth?
 
-        package init(
-            _ id: NodeID, zone: ZoneID, _ condition: Condition, quarantined: Set<GroupID> = []
-        ) {
-            self.quarantined = quarantined
+        var health: NodeHealth {
+            knownHealth
+                ?? NodeHealth([.idle, .down, .lost].contains(condition) ? .unreachable : .healthy)
+        }
+
+        /// - Parameter health: nil takes an idle, down or lost node for unreachable, and any other for healthy.
+        package init(_ id: NodeID, zone: ZoneID, _ condition: Condition, health: NodeHealth? = nil)
+        {
+            knownHealth = health
             self.id = id
             self.zone = zone
             self.condition = condition
@@ -48,21 +52,56 @@ package struct PlacementPlanner: Sendable {
         var measuredWeight: Int64 = 0
         /// Requests per second of the groups that it has replicas of, whoever leads them.
         var traffic = 0.0
-        var joining = 0
+        var joining = Copies()
         /// False if it has not reported lately. Its weight is then a guess.
         var isMeasured = true
         /// The size of the largest replica that it can take; negative if it can take none.
         var roomBytes = Int64.max
     }
 
+    /// The replicas that are joining.
+    struct Copies: Sendable {
+        var small = 0
+        var large = 0
+        var bytes: Int64 = 0
+        var smallBytes: Int64 = 0
+
+        var count: Int { small + large }
+
+        mutating func add(_ sign: Int, bytes: UInt64, isSmall: Bool) {
+            if isSmall { small += sign } else { large += sign }
+            self.bytes += Int64(sign) * Int64(bytes)
+            if isSmall { smallBytes += Int64(sign) * Int64(bytes) }
+        }
+    }
+
+    /// The latest copy of a group that made no progress.
+    struct FailedCopy: Sendable {
+        var replica: ReplicaID
+        var node: NodeID
+        /// Failures in a row.
+        var count: Int
+    }
+
     /// Replicas that may be joining at once. Each takes a snapshot's worth of disk and network.
     package static let joiningMax = 4
     /// The same for one node.
     static let joiningPerNodeMax = 1
+    /// Further replicas of at most `weightMin` that may be joining for a repair or a drain. Their time goes on round
+    /// trips and not on data.
+    package static let smallJoiningMax = 64
+    package static let smallJoiningPerNodeMax = 32
+    /// Bounds the bytes of a node's small copies.
+    static let smallJoiningBytesMax: Int64 = 128 << 20
     /// The weight of a smaller replica, so that empty keyspaces are spread by their number.
     package static let weightMin: Int64 = 32 << 20
 
     let usage: ClusterUsage?
+    /// `ZonePolicy.zonesMin`, or 1 during an override.
+    var zonesMin: UInt8?
+    var failures: [GroupID: FailedCopy] = [:]
+    /// Replicas on healthy nodes that autopilot rebuilds, because they are behind and apply nothing.
+    var stuck: [GroupID: NodeID] = [:]
     /// In ascending order of their IDs.
     private(set) var hosts: [Host]
     private(set) var placements: [Placement]
@@ -75,7 +114,7 @@ package struct PlacementPlanner: Sendable {
     /// The offsets of the placements that `plan` has changed.
     private(set) var changed: [Int] = []
     private let offsets: [NodeID: Int]
-    private var joining = 0
+    private var joining = Copies()
 
     /// - Parameters:
     ///   - nodes: the members. A replica on any other node is lost.
@@ -162,11 +201,11 @@ package struct PlacementPlanner: Sendable {
     /// - Parameter revision: of group 0, at which the placements were read.
     package mutating func plan(revision: UInt64) -> [Placement] {
         changed = []
-        for index in placements.indices {
+        for index in repairOrder {
             if let next = repaired(index, revision) { change(index, to: next) }
         }
         let zones = Set(available.map { hosts[$0].node.zone }).count
-        for index in placements.indices where hasCapacity {
+        for index in placements.indices where hasCapacity || isSmall(index) {
             if let next = relocated(index, zones: zones, revision) { change(index, to: next) }
         }
         balance(revision)
@@ -183,7 +222,27 @@ package struct PlacementPlanner: Sendable {
 
     // MARK: - Targets
 
-    var hasCapacity: Bool { joining < Self.joiningMax }
+    var hasCapacity: Bool { joining.count < Self.joiningMax }
+
+    func bytes(of index: Int) -> UInt64 { usage?.groups[placements[index].group]?.bytes ?? 0 }
+
+    /// False while its size is unknown.
+    private func isSmall(_ index: Int) -> Bool {
+        weights[index] <= Self.weightMin
+            && usage?.groups[placements[index].group]?.isMeasured == true
+    }
+
+    func health(of node: NodeID, in group: GroupID) -> ReplicaHealth {
+        offsets[node].map { hosts[$0].node.health[group] } ?? .unreachable
+    }
+
+    package func safety(of placement: Placement) -> GroupSafety {
+        placement.safety(zonesMin: zonesMin) { node in
+            .init(
+                node, zone: offsets[node].map { hosts[$0].node.zone } ?? .unknown,
+                health(of: node, in: placement.group))
+        }
+    }
 
     func offset(of node: NodeID) -> Int? { offsets[node] }
 
@@ -191,13 +250,28 @@ package struct PlacementPlanner: Sendable {
         offsets[node].map { hosts[$0].node.condition }
     }
 
+    private func admitsCopy(of index: Int, to host: Host) -> Bool {
+        let bytes = Int64(bytes(of: index))
+        guard host.joining.bytes + bytes <= host.roomBytes else { return false }
+        guard isSmall(index) else {
+            return joining.large < Self.joiningMax && host.joining.large < Self.joiningPerNodeMax
+        }
+        return joining.small < Self.smallJoiningMax
+            && host.joining.small < Self.smallJoiningPerNodeMax
+            && host.joining.smallBytes + bytes <= Self.smallJoiningBytesMax
+    }
+
+    /// Whether a move that can wait may begin.
+    func isFree(_ target: Int) -> Bool {
+        hasCapacity && hosts[target].joining.count < Self.joiningPerNodeMax
+    }
+
     /// nil if the throttle makes the move wait.
     func adding(
-        _ target: Int, to placement: Placement, replacing old: Placement.Replica? = nil,
-        _ revision: UInt64
+        _ target: Int, to index: Int, replacing old: Placement.Replica? = nil, _ revision: UInt64
     ) -> Placement? {
-        guard hasCapacity, hosts[target].joining < Self.joiningPerNodeMax else { return nil }
-        var next = placement
+        guard admitsCopy(of: index, to: hosts[target]) else { return nil }
+        var next = placements[index]
         next.replicas.append(
             .init(
                 Placement.replicaID(revision), on: hosts[target].node.id, .joining,
@@ -215,11 +289,17 @@ package struct PlacementPlanner: Sendable {
         -> Int?
     {
         let placement = placements[index]
-        let bytes = usage?.groups[placement.group]?.bytes ?? 0
-        return best(beside: zones(of: placement, without: old)) {
-            bytes <= $0.roomBytes && (zone == nil || $0.node.zone == zone)
-                && placement.replica(on: $0.node.id) == nil
+        let (bytes, zones) = (bytes(of: index), zones(of: placement, without: old))
+        func fits(_ host: Host) -> Bool {
+            bytes <= host.roomBytes && (zone == nil || host.node.zone == zone)
+                && placement.replica(on: host.node.id) == nil
         }
+        guard let first = best(beside: zones, where: fits) else { return nil }
+        let node = hosts[first].node
+        guard failures[placement.group]?.node == node.id else { return first }
+        return best(beside: zones) {
+            fits($0) && $0.node.id != node.id && $0.node.zone == node.zone
+        } ?? first
     }
 
     /// One for each serving replica.
@@ -249,9 +329,15 @@ package struct PlacementPlanner: Sendable {
     private mutating func count(_ index: Int, by sign: Int) {
         let (replicas, weight) = (placements[index].replicas, weights[index])
         for replica in replicas {
-            if replica.state == .joining { joining += sign }
+            // Without a majority nothing is copied, so it must not hold up other groups.
+            if replica.state == .joining, safety(of: placements[index]).isRepairable {
+                let (bytes, isSmall) = (bytes(of: index), isSmall(index))
+                joining.add(sign, bytes: bytes, isSmall: isSmall)
+                if let offset = offsets[replica.node] {
+                    hosts[offset].joining.add(sign, bytes: bytes, isSmall: isSmall)
+                }
+            }
             guard let offset = offsets[replica.node] else { continue }
-            if replica.state == .joining { hosts[offset].joining += sign }
             let isReplaced = replicas.contains { $0.replaces == replica.id }
             guard replica.state == .joining || replica.state == .serving && !isReplaced else {
                 continue

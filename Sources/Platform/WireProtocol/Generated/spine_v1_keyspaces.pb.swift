@@ -331,6 +331,9 @@ package nonisolated struct Spine_V1_KeyspaceReplica: Sendable {
   /// Of a serving replica of a created keyspace.
   package var rebuild: Spine_V1_KeyspaceReplica.Rebuild = .unspecified
 
+  /// As in GroupSafety.Voter. Empty up to release 0.3.0.
+  package var health: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum State: SwiftProtobuf.Enum, Swift.CaseIterable {
@@ -390,7 +393,7 @@ package nonisolated struct Spine_V1_KeyspaceReplica: Sendable {
   package nonisolated enum Rebuild: SwiftProtobuf.Enum, Swift.CaseIterable {
     package typealias RawValue = Int
 
-    /// Its member is reachable or drained, or autopilot is off.
+    /// Its member is healthy or drained, or autopilot is off.
     case unspecified // = 0
 
     /// Autopilot rebuilds it after its delay, given a running majority and free space.
@@ -981,7 +984,7 @@ nonisolated extension Spine_V1_DeleteKeyspaceRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspaceReplica"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{3}member_name\0\u{1}zone\0\u{3}client_urls\0\u{1}state\0\u{1}reachable\0\u{1}quarantined\0\u{1}rebuild\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{3}member_name\0\u{1}zone\0\u{3}client_urls\0\u{1}state\0\u{1}reachable\0\u{1}quarantined\0\u{1}rebuild\0\u{1}health\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -997,6 +1000,7 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
       case 6: try { try decoder.decodeSingularBoolField(value: &self.reachable) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.quarantined) }()
       case 8: try { try decoder.decodeSingularEnumField(value: &self.rebuild) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self.health) }()
       default: break
       }
     }
@@ -1027,6 +1031,9 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
     if self.rebuild != .unspecified {
       try visitor.visitSingularEnumField(value: self.rebuild, fieldNumber: 8)
     }
+    if !self.health.isEmpty {
+      try visitor.visitSingularStringField(value: self.health, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1039,6 +1046,7 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
     if lhs.reachable != rhs.reachable {return false}
     if lhs.quarantined != rhs.quarantined {return false}
     if lhs.rebuild != rhs.rebuild {return false}
+    if lhs.health != rhs.health {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -186,6 +186,9 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
   /// Of a drained member: the replicas of created keyspaces and shards that it still serves.
   package var remaining: [Spine_V1_RemainingReplica] = []
 
+  /// healthy, full, hung, looping or unreachable (docs/operations/health.md). Empty up to release 0.3.0.
+  package var health: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum Role: SwiftProtobuf.Enum, Swift.CaseIterable {
@@ -273,9 +276,118 @@ package nonisolated struct Spine_V1_MembersResponse: Sendable {
   /// The member that the change has added, if any.
   package var addedID: UInt64 = 0
 
+  /// The built-in keyspaces, then the other groups by name. Empty up to release 0.3.0.
+  package var groups: [Spine_V1_GroupSafety] = []
+
+  package var healing: Spine_V1_HealingProgress {
+    get {_healing ?? Spine_V1_HealingProgress()}
+    set {_healing = newValue}
+  }
+  /// Returns true if `healing` has been explicitly set.
+  package var hasHealing: Bool {self._healing != nil}
+  /// Clears the value of `healing`. Subsequent reads from it will return its default value.
+  package mutating func clearHealing() {self._healing = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _healing: Spine_V1_HealingProgress? = nil
+}
+
+/// What a keyspace, shard or partition can lose now.
+package nonisolated struct Spine_V1_GroupSafety: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  package var voters: [Spine_V1_GroupSafety.Voter] = []
+
+  /// Zones that a write must reach; 1 if any majority is enough.
+  package var zonesRequired: UInt32 = 0
+
+  /// Its healthy voters can commit a write.
+  package var available: Bool = false
+
+  /// The loss of any one of these stops its writes. Both are empty unless it is available.
+  package var neededMembers: [UInt64] = []
+
+  package var neededZones: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated struct Voter: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var memberID: UInt64 = 0
+
+    /// Its member's health, or behind or quarantined.
+    package var health: String = String()
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
+
+  package init() {}
+}
+
+/// Counts the replicas of created keyspaces that are missing, or on members that are unreachable, sick or being removed.
+package nonisolated struct Spine_V1_HealingProgress: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Rebuilt since `left` was last 0.
+  package var done: UInt32 = 0
+
+  /// Includes those that are being copied, and the stalled ones.
+  package var left: UInt32 = 0
+
+  package var copying: UInt32 = 0
+
+  package var bytesLeft: UInt64 = 0
+
+  /// For those that are not stalled. Not set until a copy has finished.
+  package var secondsLeft: UInt64 {
+    get {_secondsLeft ?? 0}
+    set {_secondsLeft = newValue}
+  }
+  /// Returns true if `secondsLeft` has been explicitly set.
+  package var hasSecondsLeft: Bool {self._secondsLeft != nil}
+  /// Clears the value of `secondsLeft`. Subsequent reads from it will return its default value.
+  package mutating func clearSecondsLeft() {self._secondsLeft = nil}
+
+  package var stalls: [Spine_V1_HealingProgress.Stall] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated struct Stall: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    /// no_majority, zone_rule, autopilot_off, no_target, no_space, delay or copy_failed.
+    package var reason: String = String()
+
+    /// The cause and the remedy, for an operator.
+    package var explanation: String = String()
+
+    /// The group of each replica that waits for this reason.
+    package var keyspaces: [String] = []
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
+
+  package init() {}
+
+  fileprivate var _secondsLeft: UInt64? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -560,7 +672,7 @@ nonisolated extension Spine_V1_ChangeMembersRequest.Autopilot: SwiftProtobuf.Mes
 
 nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}name\0\u{1}zone\0\u{3}peer_urls\0\u{1}role\0\u{1}drained\0\u{1}reachable\0\u{1}replaces\0\u{1}leads\0\u{1}quarantined\0\u{1}remaining\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}name\0\u{1}zone\0\u{3}peer_urls\0\u{1}role\0\u{1}drained\0\u{1}reachable\0\u{1}replaces\0\u{1}leads\0\u{1}quarantined\0\u{1}remaining\0\u{1}health\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -579,6 +691,7 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
       case 9: try { try decoder.decodeRepeatedStringField(value: &self.leads) }()
       case 10: try { try decoder.decodeRepeatedStringField(value: &self.quarantined) }()
       case 11: try { try decoder.decodeRepeatedMessageField(value: &self.remaining) }()
+      case 12: try { try decoder.decodeSingularStringField(value: &self.health) }()
       default: break
       }
     }
@@ -618,6 +731,9 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
     if !self.remaining.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.remaining, fieldNumber: 11)
     }
+    if !self.health.isEmpty {
+      try visitor.visitSingularStringField(value: self.health, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -633,6 +749,7 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.leads != rhs.leads {return false}
     if lhs.quarantined != rhs.quarantined {return false}
     if lhs.remaining != rhs.remaining {return false}
+    if lhs.health != rhs.health {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -684,7 +801,7 @@ nonisolated extension Spine_V1_RemainingReplica: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Spine_V1_MembersResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MembersResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}members\0\u{3}autopilot_dead_after_seconds\0\u{3}added_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}members\0\u{3}autopilot_dead_after_seconds\0\u{3}added_id\0\u{1}groups\0\u{1}healing\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -695,12 +812,18 @@ nonisolated extension Spine_V1_MembersResponse: SwiftProtobuf.Message, SwiftProt
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.members) }()
       case 2: try { try decoder.decodeSingularUInt32Field(value: &self.autopilotDeadAfterSeconds) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.addedID) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.groups) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._healing) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.members.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.members, fieldNumber: 1)
     }
@@ -710,6 +833,12 @@ nonisolated extension Spine_V1_MembersResponse: SwiftProtobuf.Message, SwiftProt
     if self.addedID != 0 {
       try visitor.visitSingularUInt64Field(value: self.addedID, fieldNumber: 3)
     }
+    if !self.groups.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.groups, fieldNumber: 4)
+    }
+    try { if let v = self._healing {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -717,6 +846,197 @@ nonisolated extension Spine_V1_MembersResponse: SwiftProtobuf.Message, SwiftProt
     if lhs.members != rhs.members {return false}
     if lhs.autopilotDeadAfterSeconds != rhs.autopilotDeadAfterSeconds {return false}
     if lhs.addedID != rhs.addedID {return false}
+    if lhs.groups != rhs.groups {return false}
+    if lhs._healing != rhs._healing {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_GroupSafety: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".GroupSafety"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}voters\0\u{3}zones_required\0\u{1}available\0\u{3}needed_members\0\u{3}needed_zones\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.voters) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.zonesRequired) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.available) }()
+      case 5: try { try decoder.decodeRepeatedUInt64Field(value: &self.neededMembers) }()
+      case 6: try { try decoder.decodeRepeatedStringField(value: &self.neededZones) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if !self.voters.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.voters, fieldNumber: 2)
+    }
+    if self.zonesRequired != 0 {
+      try visitor.visitSingularUInt32Field(value: self.zonesRequired, fieldNumber: 3)
+    }
+    if self.available != false {
+      try visitor.visitSingularBoolField(value: self.available, fieldNumber: 4)
+    }
+    if !self.neededMembers.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.neededMembers, fieldNumber: 5)
+    }
+    if !self.neededZones.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.neededZones, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_GroupSafety, rhs: Spine_V1_GroupSafety) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.voters != rhs.voters {return false}
+    if lhs.zonesRequired != rhs.zonesRequired {return false}
+    if lhs.available != rhs.available {return false}
+    if lhs.neededMembers != rhs.neededMembers {return false}
+    if lhs.neededZones != rhs.neededZones {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_GroupSafety.Voter: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Spine_V1_GroupSafety.protoMessageName + ".Voter"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{1}health\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.memberID) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.health) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.memberID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.memberID, fieldNumber: 1)
+    }
+    if !self.health.isEmpty {
+      try visitor.visitSingularStringField(value: self.health, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_GroupSafety.Voter, rhs: Spine_V1_GroupSafety.Voter) -> Bool {
+    if lhs.memberID != rhs.memberID {return false}
+    if lhs.health != rhs.health {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_HealingProgress: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".HealingProgress"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}done\0\u{1}left\0\u{1}copying\0\u{3}bytes_left\0\u{3}seconds_left\0\u{1}stalls\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.done) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.left) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.copying) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.bytesLeft) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self._secondsLeft) }()
+      case 6: try { try decoder.decodeRepeatedMessageField(value: &self.stalls) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.done != 0 {
+      try visitor.visitSingularUInt32Field(value: self.done, fieldNumber: 1)
+    }
+    if self.left != 0 {
+      try visitor.visitSingularUInt32Field(value: self.left, fieldNumber: 2)
+    }
+    if self.copying != 0 {
+      try visitor.visitSingularUInt32Field(value: self.copying, fieldNumber: 3)
+    }
+    if self.bytesLeft != 0 {
+      try visitor.visitSingularUInt64Field(value: self.bytesLeft, fieldNumber: 4)
+    }
+    try { if let v = self._secondsLeft {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 5)
+    } }()
+    if !self.stalls.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.stalls, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_HealingProgress, rhs: Spine_V1_HealingProgress) -> Bool {
+    if lhs.done != rhs.done {return false}
+    if lhs.left != rhs.left {return false}
+    if lhs.copying != rhs.copying {return false}
+    if lhs.bytesLeft != rhs.bytesLeft {return false}
+    if lhs._secondsLeft != rhs._secondsLeft {return false}
+    if lhs.stalls != rhs.stalls {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_HealingProgress.Stall: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Spine_V1_HealingProgress.protoMessageName + ".Stall"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reason\0\u{1}explanation\0\u{1}keyspaces\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.reason) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.explanation) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.keyspaces) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.reason.isEmpty {
+      try visitor.visitSingularStringField(value: self.reason, fieldNumber: 1)
+    }
+    if !self.explanation.isEmpty {
+      try visitor.visitSingularStringField(value: self.explanation, fieldNumber: 2)
+    }
+    if !self.keyspaces.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.keyspaces, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_HealingProgress.Stall, rhs: Spine_V1_HealingProgress.Stall) -> Bool {
+    if lhs.reason != rhs.reason {return false}
+    if lhs.explanation != rhs.explanation {return false}
+    if lhs.keyspaces != rhs.keyspaces {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -15,6 +15,7 @@ struct PeerProber: NodeComponent {
     let transport: PeerTransport
     let roster: PeerRoster
     let health: PeerHealth
+    let monitor: HealthMonitor
     /// Called when a member's offered level has changed.
     let offerChanged: @Sendable () -> Void
     let progress = ProgressTracker()
@@ -29,6 +30,8 @@ struct PeerProber: NodeComponent {
             let members = Set(membership.members.map(\.node))
             progress.retain(members)
             health.retain(members)
+            let positions = positions
+            monitor.received(positions, from: id)
             for member in membership.members where member.node != id {
                 var request = probe()
                 if level.clusterLevel >= .two { request.positions = positions }
@@ -43,19 +46,21 @@ struct PeerProber: NodeComponent {
 
     /// A request, or the response to `request`.
     func probe(respondingTo request: PeerProbe? = nil) -> PeerProbe {
-        PeerProbe(
+        var probe = PeerProbe(
             supported: .latest, offered: configuration.levelMax, level: level.levels.committed,
             wallClock: wallClockMicroseconds(), isResponse: request != nil,
             incarnation: request?.incarnation ?? context.incarnation,
             requestedAt: request?.requestedAt ?? ClusterClock.monotonic)
+        probe.sickness = context.conditions.sickness
+        return probe
     }
 
     /// Of this member's replicas.
     var positions: [PeerProbe.Position] {
-        stores.keyspaces.compactMap { keyspace in
-            board.status(of: keyspace.group).map {
+        stores.keys.compactMap { group in
+            board.status(of: group).map {
                 PeerProbe.Position(
-                    group: keyspace.group, commitIndex: $0.commitIndex,
+                    group: group, commitIndex: $0.commitIndex,
                     appliedIndex: $0.appliedIndex)
             }
         }
@@ -68,9 +73,12 @@ struct PeerProber: NodeComponent {
         if !probe.isResponse || probe.incarnation == context.incarnation {
             clock.received(probe, from: peer)
         }
-        progress.received(probe.positions, from: peer, own: positions, at: .now)
+        let own = probe.positions.isEmpty ? [] : positions
+        progress.received(probe.positions, from: peer, own: own, at: .now)
+        monitor.received(probe.positions, from: peer)
         health.receivedProbe(
-            from: peer, quarantined: probe.positions.isEmpty ? nil : probe.quarantined, at: .now)
+            from: peer, quarantined: probe.positions.isEmpty ? nil : probe.quarantined,
+            sickness: probe.sickness, at: .now)
         if level.levels.offered(probe.offered, by: peer) { offerChanged() }
         level.adopt(probe.level)
     }

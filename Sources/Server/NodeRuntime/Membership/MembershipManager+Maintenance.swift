@@ -18,7 +18,12 @@ extension MembershipManager {
         return Set(members.filter(isReachable))
     }
 
-    func isReachable(_ node: NodeID) -> Bool { node == id || levels.offer(of: node) != nil }
+    func isReachable(_ node: NodeID) -> Bool { monitor.isReachable(node) }
+
+    var stranded: Set<NodeID> {
+        roster.current.membership.stranded(
+            placements: roster.allPlacements, running: monitor.health.members(where: \.mayVote))
+    }
 
     var leaders: [KeyspaceID: NodeID] {
         var leaders: [KeyspaceID: NodeID] = [:]

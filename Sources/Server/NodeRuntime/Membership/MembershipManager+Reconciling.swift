@@ -122,16 +122,25 @@ extension MembershipManager {
             || membership.staying != membership.members
     }
 
-    func carryOut(_ order: GroupOrder) async {
-        let outcome = await mailboxes.withGroups { [clock] in
-            $0.carryOut(order, wallClock: clock.now())
+    func carryOut(_ order: GroupOrder) async { _ = await carryOut([order]) }
+
+    /// In one turn of consensus, so that they share a sync.
+    ///
+    /// - Returns: the orders that wait for a replica's response.
+    func carryOut(_ orders: [GroupOrder]) async -> [GroupOrder] {
+        let outcomes = await mailboxes.withGroups { [clock] multi in
+            orders.map { multi.carryOut($0, wallClock: clock.now()) }
         }
-        guard let outcome, outcome != .void else { return }
-        logger.debug(
-            "membership: configuration change requested",
-            metadata: [
-                "group": "\(order.group)", "change": "\(order.change)", "outcome": "\(outcome)",
-            ])
+        var waiting: [GroupOrder] = []
+        for (order, outcome) in zip(orders, outcomes ?? []) where outcome != .void {
+            if outcome == .needed || outcome == .notInStep { waiting.append(order) }
+            logger.debug(
+                "membership: configuration change requested",
+                metadata: [
+                    "group": "\(order.group)", "change": "\(order.change)", "outcome": "\(outcome)",
+                ])
+        }
+        return waiting
     }
 
     /// What another member says; called on an event loop.

@@ -59,10 +59,12 @@ extension MembershipManager {
         seen.started = Set(records.members.map(\.id))
         seen.zones = records.zones
         seen.isOverridden = await zoneRuleIsOverridden()
+        let replicas = monitor.health
+        (seen.sick, seen.stranded) = (replicas.sick, stranded)
         let before = records.membership ?? founding
         let next = try before.granting(request, seen)
         // A member that rebuilds itself cannot be trusted to hand its replicas over.
-        var running = reachable
+        var running = replicas.members(where: \.mayVote)
         if case .maintenance(.rebuild(let node)) = request { running.remove(node) }
         try next.checkOnlyReplicas(
             since: before, placements: roster.allPlacements, running: running)
@@ -95,14 +97,10 @@ extension MembershipManager {
             } ?? false
         case .requireZones, .preferZone: return await zonesAreArranged()
         case .maintenance(.drain(let nodes)):
-            let leaders = leaders
+            let (leaders, safety) = (leaders, monitor.safety)
             return stores.keyspaces.allSatisfy { keyspace in
                 // Without a majority, or another voter, a created keyspace has nobody to transfer leadership to.
-                let voters = roster.voters(of: keyspace.group)
-                let running = voters.filter(isReachable)
-                if keyspace.isPlaced,
-                    running.count <= voters.count / 2 || running.allSatisfy(nodes.contains)
-                {
+                if keyspace.isPlaced, !Self.hasSuccessor(safety[keyspace.group], beside: nodes) {
                     return true
                 }
                 return leaders[keyspace].map { !nodes.contains($0) } ?? false
@@ -110,6 +108,11 @@ extension MembershipManager {
         case .maintenance(.replace(let node, by: .learner)): return await isDone(.remove(node))
         case .maintenance: return true
         }
+    }
+
+    private static func hasSuccessor(_ group: GroupSafety?, beside drained: [NodeID]) -> Bool {
+        guard let group, group.isRepairable else { return false }
+        return group.voters.contains { $0.health == .healthy && !drained.contains($0.node) }
     }
 
     // MARK: Health

@@ -18,6 +18,7 @@ final class MembershipManager: NodeComponent {
     let clock: ClusterClock
     let roster: PeerRoster
     let levels: LevelTracker
+    let monitor: HealthMonitor
     let directory: DataDirectory
     let directories: MemberDirectories
     let eventLoops: any EventLoopGroup
@@ -30,6 +31,7 @@ final class MembershipManager: NodeComponent {
     init(
         _ context: NodeContext, proposer: Proposer, reads: ReadCoordinator,
         transport: PeerTransport, clock: ClusterClock, roster: PeerRoster, levels: LevelTracker,
+        monitor: HealthMonitor,
         directory: DataDirectory, directories: MemberDirectories, eventLoops: any EventLoopGroup,
         removed: @escaping @Sendable (String) -> Void
     ) {
@@ -40,6 +42,7 @@ final class MembershipManager: NodeComponent {
         self.clock = clock
         self.roster = roster
         self.levels = levels
+        self.monitor = monitor
         self.directory = directory
         self.directories = directories
         self.eventLoops = eventLoops

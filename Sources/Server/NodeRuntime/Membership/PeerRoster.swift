@@ -63,6 +63,8 @@ final class PeerRoster: Sendable {
 
     func placement(of group: GroupID) -> Placement? { placements.withLock { $0.byGroup[group] } }
 
+    var placementRevision: UInt64 { placements.withLock { $0.revision } }
+
     var allPlacements: [Placement] {
         placements.withLock { $0.byGroup.values.sorted { $0.name < $1.name } }
     }
@@ -70,6 +72,8 @@ final class PeerRoster: Sendable {
     func shardMap(of keyspace: KeyspaceID) -> ShardMap? {
         placements.withLock { $0.shardMaps[keyspace.name] }
     }
+
+    var zones: [NodeID: ZoneID] { placements.withLock { $0.zones } }
 
     func zone(of node: NodeID) -> ZoneID? { placements.withLock { $0.zones[node] } }
 

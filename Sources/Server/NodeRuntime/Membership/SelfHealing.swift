@@ -9,7 +9,7 @@ import Threading
 import WireProtocol
 
 /// Replaces members without an operator while this node leads group 0: quarantined members that ask for it, and dead
-/// voters when autopilot is on (docs/decisions/0037-self-healing.md).
+/// or sick voters when autopilot is on (docs/decisions/0037-self-healing.md).
 final class SelfHealing: NodeComponent {
     private static let interval: Duration = .seconds(1)
     /// Between two log lines about a replacement that must wait.
@@ -37,7 +37,8 @@ final class SelfHealing: NodeComponent {
         await loop.run(remembering: SilenceTracker()) { silence in
             let (requests, now) = (membership.keeper.takeRebuildRequests(), .now - start)
             let silentSeconds = silence.observe(
-                membership.roster.current.membership, reachable: membership.reachable, at: now)
+                membership.roster.current.membership, reachable: membership.monitor.health.healthy,
+                at: now)
             var waiting: [(member: NodeID, reason: String)] = []
             for node in requests {
                 if let reason = await rebuild(node) { waiting.append((node, reason)) }
@@ -84,7 +85,7 @@ final class SelfHealing: NodeComponent {
         else { return [] }
         var refused: [(NodeID, String)] = []
         let candidates = (records.membership ?? membership.founding).autopilotReplacements(
-            silentSeconds: silentSeconds, zones: records.zones)
+            silentSeconds: silentSeconds, zones: records.zones, stranded: membership.stranded)
         for (dead, standby) in candidates {
             if case .failure(let failure) = await membership.change(
                 .maintenance(.autopilotReplace(dead, by: standby)))
@@ -95,7 +96,7 @@ final class SelfHealing: NodeComponent {
             replacements.add()
             context.decisions.record("ReplaceMember", "\(dead) by \(standby)")
             logger.warning(
-                "autopilot is replacing an unreachable voter with a standby",
+                "autopilot is replacing \(membership.isReachable(dead) ? "a sick" : "an unreachable") voter with a standby",
                 metadata: ["member": "\(dead)", "standby": "\(standby)"])
             return []
         }

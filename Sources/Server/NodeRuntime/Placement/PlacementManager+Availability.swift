@@ -9,7 +9,7 @@ import Threading
 /// keyspaces that it has no replica of, and of idle groups, whose followers do not notice a lost leader.
 extension PlacementManager {
     private func quarantined(on node: NodeID) -> [GroupID] {
-        node == id ? board.quarantined : health.quarantined(on: node)
+        membership.monitor.quarantined(on: node)
     }
 
     func isQuarantined(_ node: NodeID, in group: GroupID) -> Bool {
@@ -25,7 +25,9 @@ extension PlacementManager {
         membership.isReachable(node) && !isQuarantined(node, in: group)
     }
 
-    /// nil unless it is a created keyspace or a shard that exists.
+    /// For calls that fail at once without a majority, so a replica that is slow or sick still counts.
+    ///
+    /// - Returns: nil unless it is a created keyspace or a shard that exists.
     func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? {
         guard let placement = membership.roster.placement(of: keyspace.group), !placement.isDeleted,
             placement.name == keyspace.name
@@ -33,7 +35,7 @@ extension PlacementManager {
         return KeyspaceAvailability(placement) { isRunning($0, in: placement.group) }
     }
 
-    /// Adds the quarantined replicas, and the replicas of the drained members.
+    /// Adds the health and safety of all groups, and the replicas of the drained members.
     func completing(_ report: MemberReport) async -> Result<MemberReport, NodeError> {
         var report = report
         var quarantined = quarantinedReplicas
@@ -49,44 +51,76 @@ extension PlacementManager {
         report.quarantined = quarantined.mapValues { groups in
             keyspaces.filter { groups.contains($0.group) }
         }
+        await membership.monitor.followZoneRule()
+        var seen = membership.monitor.observation
+        seen.membership = report.membership
+        (report.health, report.safety) = (seen.health, seen.safety)
+        report.healing = membership.monitor.healing
         guard report.membership.members.contains(where: \.isDrained) else {
             return .success(report)
         }
         return await refresh(linearizable: false).map { records in
             var records = records
             records.cluster.membership = report.membership
-            report.drainedReplicas = planner(records).drainedReplicas(isRunning: isRunning)
+            report.drainedReplicas = planner(records).drainedReplicas()
             return report
         }
     }
 
     /// In Prometheus's text format.
     var availabilityMetrics: String {
-        let all = membership.roster.allPlacements.compactMap { availability(of: $0.keyspace) }
-        var text = ""
-        func gauge(_ name: String, _ help: String, _ value: (KeyspaceAvailability) -> Int) {
+        let (safety, healing) = (membership.monitor.safety, membership.monitor.healing)
+        func gauge(_ name: String, _ help: String, _ value: (ClusterSafety.Group) -> Int)
+            -> MetricLine
+        {
             MetricLine(
                 name: name, help: help, type: "gauge",
-                samples: all.map { ("keyspace=\"\($0.name)\"", "\(value($0))") }
-            ).write(into: &text)
+                samples: safety.groups.filter(\.id.isPlaced).map {
+                    ("keyspace=\"\($0.name)\"", "\(value($0))")
+                })
         }
-        gauge(
-            "spine_keyspace_has_majority",
-            "1 if this member reaches a majority of the voters of a created keyspace or shard."
-        ) { $0.hasMajority ? 1 : 0 }
-        gauge(
-            "spine_keyspace_replicas_running",
-            "Voters of a created keyspace or shard that this member reaches and that are not quarantined.",
-            \.running)
-        gauge(
-            "spine_keyspace_replicas_wanted",
-            "The configured replica count of a created keyspace or shard.", \.wanted)
-        return text
-            + MetricLine.text([
-                .counter(
-                    "spine_autopilot_replica_rebuilds_total",
-                    "Replicas of dead members that this member has begun to rebuild elsewhere.",
-                    rebuilds.value)
-            ])
+        let atRisk = safety.groups.map(\.safety).count {
+            $0.healthyCount < $0.voters.count && !$0.neededMembers.isEmpty
+        }
+        let stalled = HealingProgress.Reason.allCases.map { reason in
+            (
+                "reason=\"\(reason.rawValue)\"",
+                "\(healing.stalls.first { $0.reason == reason }?.keyspaces.count ?? 0)"
+            )
+        }
+        return MetricLine.text([
+            gauge(
+                "spine_keyspace_has_majority",
+                "1 if a majority of the voters of a created keyspace or shard is healthy."
+            ) { $0.safety.spareVoters >= 0 ? 1 : 0 },
+            gauge(
+                "spine_keyspace_replicas_running", "Healthy voters of a created keyspace or shard.",
+                \.safety.healthyCount),
+            gauge(
+                "spine_keyspace_replicas_wanted",
+                "The configured replica count of a created keyspace or shard."
+            ) { membership.roster.placement(of: $0.id)?.replicasWanted ?? 0 },
+            .gauge(
+                "spine_groups_unavailable", "Groups whose healthy voters cannot commit a write.",
+                safety.groups.count { !$0.safety.isAvailable }),
+            .gauge(
+                "spine_groups_at_risk",
+                "Groups that have an unhealthy voter, and that the loss of another could stop.",
+                atRisk),
+            .gauge(
+                "spine_groups_needing_member", "Groups whose writes stop if this member stops.",
+                safety.stopped(byLosing: [id]).count),
+            .gauge(
+                "spine_healing_replicas_left",
+                "Replicas that are missing, or on members that are unreachable, sick or being removed.",
+                healing.left),
+            MetricLine(
+                name: "spine_healing_replicas_stalled",
+                help: "Replicas whose repair waits, by reason.", type: "gauge", samples: stalled),
+            .counter(
+                "spine_autopilot_replica_rebuilds_total",
+                "Replicas of dead or sick members that this member has begun to rebuild elsewhere.",
+                rebuilds.value),
+        ])
     }
 }

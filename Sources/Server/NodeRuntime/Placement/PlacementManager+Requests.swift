@@ -20,6 +20,7 @@ extension PlacementManager {
             report.membership = records.cluster.membership ?? membership.founding
             (report.records, report.reachable) = (records.cluster.members, membership.reachable)
             report.quarantined = quarantinedReplicas
+            report.health = membership.monitor.health
             return report
         }
     }
@@ -169,7 +170,8 @@ extension PlacementManager {
             throw .precondition(
                 "keyspace \(keyspace) is being restored; its replica count cannot change yet")
         }
-        if count > before, case let found = planner(records).nodes(forNew: count).count,
+        let planner = planner(records)
+        if count > before, case let found = planner.nodes(forNew: count).count,
             found < count
         {
             throw Self.tooFewMembers(found, for: count)
@@ -183,23 +185,20 @@ extension PlacementManager {
             )
         }
         for index in own.indices {
-            if count < before { try checkMayShrink(own[index], to: count) }
+            let safety = planner.safety(of: own[index])
+            if count < before,
+                case .voters(let running, let needed) = safety.shortfall(shrinkingTo: count)
+            {
+                throw .precondition(
+                    "keyspace \(own[index].name) has \(running) of \(safety.voters.count) replicas running, and needs \(needed) to go down to \(count); start the missing members first"
+                )
+            }
             own[index].replicasWanted = count
         }
         let old = records.shardMaps.first { $0.keyspace.name == keyspace.name }
         var new = old
         new?.replicas = count
         return records.writing(new, over: old, with: own)
-    }
-
-    /// The replicas that stay must all be running, and the group needs a majority to remove the others.
-    private func checkMayShrink(_ placement: Placement, to count: Int) throws(EtcdError) {
-        let state = KeyspaceAvailability(placement) { isRunning($0, in: placement.group) }
-        let needed = max(count, state.voters / 2 + 1)
-        guard state.voters > count, state.running < needed else { return }
-        throw .precondition(
-            "keyspace \(placement.name) has \(state.running) of \(state.voters) replicas running, and needs \(needed) to go down to \(count); start the missing members first"
-        )
     }
 
     private static func tooFewMembers(_ found: Int, for replicas: Int) -> EtcdError {

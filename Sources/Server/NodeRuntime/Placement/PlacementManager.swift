@@ -13,8 +13,10 @@ import Threading
 final class PlacementManager: NodeComponent {
     private static let idleInterval: Duration = .seconds(1)
     private static let busyInterval: Duration = .milliseconds(50)
-    /// A member that has been silent for this long loses the replicas that are joining there.
-    private static let downAfter: Duration = .seconds(30)
+    /// Placement writes in flight. They share their syncs, and each member reads the placements once for all.
+    private static let writesMax = 64
+    /// A change of voters needs a round trip first. Repeating its order costs less than another look at all groups.
+    private static let orderAttempts = 3
     /// How long a promoted replica has to apply its log and find that it lacks the space.
     private static let spaceCheckTime: Duration = .seconds(1)
 
@@ -26,14 +28,12 @@ final class PlacementManager: NodeComponent {
     let health: PeerHealth
     let rebuilds = Counter()
     private let keeper: MembershipKeeper
-    private let startedAt = ContinuousClock.now
-    /// For autopilot, in the term in which this member last led group 0.
-    private let lostSilence = Mutex<(term: Term?, tracker: SilenceTracker)>((nil, SilenceTracker()))
-    private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
     /// A backup asks for all placements once for each group.
     private let lastRead = Mutex<(index: LogIndex, records: PlacementRecords)?>(nil)
     /// The revision of the records that were last made known.
     private let announced = Mutex<UInt64?>(nil)
+    /// The last inputs from which no step followed.
+    private let settled = Mutex<StepInputs?>(nil)
     private let promotions = Mutex<
         [GroupID: (replicas: [ReplicaID], seenAt: ContinuousClock.Instant)]
     >([:])
@@ -49,7 +49,7 @@ final class PlacementManager: NodeComponent {
         self.gauge = gauge
         self.keeper = keeper
         self.health = health
-        usage = UsageBoard(roster: membership.roster)
+        usage = membership.monitor.usage
     }
 
     /// Until the task is cancelled.
@@ -70,15 +70,16 @@ final class PlacementManager: NodeComponent {
 
     func location(of keyspace: KeyspaceID) -> KeyspaceLocation {
         let roster = membership.roster
+        let isPaused = context.conditions.isPaused(keyspace.group)
         guard keyspace.isPlaced else {
             let isHere = !context.origin.isStorage || keyspace == .system
-            return isHere
+            return isHere && !isPaused
                 ? .here : .elsewhere(ordered(roster.voters(of: keyspace.group), in: keyspace.group))
         }
         guard let placement = roster.placement(of: keyspace.group), !placement.isDeleted,
             placement.name == keyspace.name
         else { return .unknown }
-        if let own = placement.replica(on: id), own.state == .serving,
+        if let own = placement.replica(on: id), own.state == .serving, !isPaused,
             host.isOpen(own.id, of: keyspace.group)
         {
             return .here
@@ -93,7 +94,7 @@ final class PlacementManager: NodeComponent {
         return nodes.filter { $0 != id }.map { node in
             let isRunning =
                 membership.transport.reaches(node) && !health.isSuspected(node)
-                && !isQuarantined(node, in: group)
+                && !isQuarantined(node, in: group) && context.conditions.sick[node] == nil
             let rank =
                 (isRunning ? 0 : 2)
                 + (roster.zone(of: node) == zone ? 0 : 1)
@@ -141,33 +142,23 @@ final class PlacementManager: NodeComponent {
         }
     }
 
-    /// - Parameter lost: the members whose replicas autopilot rebuilds.
-    func planner(_ records: PlacementRecords, lost: Set<NodeID> = []) -> PlacementPlanner {
-        let quarantined = quarantinedReplicas
-        let (now, reachable, zones) = (
-            ContinuousClock.now, membership.reachable, records.cluster.zones
-        )
-        let members = (records.cluster.membership ?? membership.founding).members
-        let silence = silentSince.withLock { since in
-            let silent = members.map(\.node).filter { !reachable.contains($0) }
-            since = Dictionary(uniqueKeysWithValues: silent.map { ($0, since[$0] ?? now) })
-            return since.mapValues { now - $0 }
+    func planner(_ records: PlacementRecords) -> PlacementPlanner {
+        let monitor = membership.monitor
+        return monitor.planner(
+            monitor.observation(
+                of: records.cluster.membership ?? membership.founding, records.placements,
+                records.cluster.zones))
+    }
+
+    private func forEach(
+        _ placements: [Placement], _ body: @escaping @Sendable (Placement) async -> Void
+    ) async {
+        await withTaskGroup(of: Void.self) { tasks in
+            for (number, placement) in placements.enumerated() {
+                if number >= Self.writesMax { await tasks.next() }
+                tasks.addTask { await body(placement) }
+            }
         }
-        let nodes = members.map { member in
-            let isHolder = (member.role == .voter || member.isStorage) && zones[member.node] != nil
-            let condition: PlacementPlanner.Node.Condition =
-                if member.role == .leaving {
-                    .leaving
-                } else if let silent = silence[member.node] {
-                    lost.contains(member.node) ? .lost : silent >= Self.downAfter ? .down : .idle
-                } else {
-                    member.isDrained ? .drained : isHolder ? .available : .idle
-                }
-            return PlacementPlanner.Node(
-                member.node, zone: zones[member.node] ?? .unknown, condition,
-                quarantined: quarantined[member.node] ?? [])
-        }
-        return PlacementPlanner(nodes: nodes, placements: records.placements, usage: usage.current)
     }
 
     /// - Returns: whether there is more to do soon.
@@ -250,34 +241,62 @@ final class PlacementManager: NodeComponent {
         return !retired.isEmpty
     }
 
+    /// Everything on which the steps of the led groups depend.
+    private struct StepInputs: Equatable {
+        var revision: UInt64
+        var views: [GroupView]
+        var isOverridden: Bool
+        var level: ClusterLevel
+        var health: ClusterHealth?
+    }
+
     private func reconcileLedGroups(_ known: PlacementRecords) async -> Bool {
         let led = known.placements.map(\.group).filter { board.status(of: $0)?.role == .leader }
         guard !led.isEmpty else { return false }
         let found = await mailboxes.withGroups { multi in led.compactMap { multi.view(of: $0) } }
         guard let views = found else { return false }
         let isOverridden = await membership.zoneRuleIsOverridden()
+        let health = membership.levels.durable >= .four ? membership.monitor.health : nil
         func steps(_ records: PlacementRecords) -> [PlacementStep] {
-            views.flatMap {
-                records.placement(of: $0.group)?.nextSteps(
+            let placements = Dictionary(records.placements.map { ($0.group, $0) }) { first, _ in
+                first
+            }
+            return views.flatMap {
+                placements[$0.group]?.nextSteps(
                     seeing: $0, in: records.cluster.membership ?? membership.founding,
                     zones: records.cluster.zones,
-                    isOverridden: isOverridden, exchanges: membership.levels.durable >= .three)
+                    isOverridden: isOverridden, exchanges: membership.levels.durable >= .three,
+                    health: health)
                     ?? []
             }
         }
-        guard !steps(known).isEmpty else { return !views.allSatisfy(\.isSettled) }
+        let inputs = StepInputs(
+            revision: known.revision, views: views, isOverridden: isOverridden,
+            level: membership.levels.durable, health: health)
+        if settled.withLock({ $0 == inputs }) || steps(known).isEmpty {
+            settled.withLock { $0 = inputs }
+            return !views.allSatisfy(\.isSettled)
+        }
         // The steps are taken from a record that is newer than the views.
         guard case .success(let records) = await refresh(linearizable: true) else { return true }
+        var changed: [Placement] = []
+        var orders: [GroupOrder] = []
         for step in steps(records) {
             switch step {
-            case .order(let order): await membership.carryOut(order)
+            case .order(let order): orders.append(order)
             case .record(let placement):
-                guard hasHadSpaceCheck(placement, records),
-                    let view = views.first(where: { $0.group == placement.group }),
-                    await isCurrent(view)
-                else { continue }
-                _ = await write(records.writing(placement))
+                if hasHadSpaceCheck(placement, records) { changed.append(placement) }
             }
+        }
+        for attempt in 0..<Self.orderAttempts where !orders.isEmpty {
+            if attempt > 0 { try? await Task.sleep(for: Self.busyInterval / 2) }
+            orders = await membership.carryOut(orders)
+        }
+        await forEach(changed) { [self] placement in
+            guard let view = views.first(where: { $0.group == placement.group }),
+                await isCurrent(view)
+            else { return }
+            _ = await write(records.writing(placement))
         }
         return true
     }
@@ -294,7 +313,9 @@ final class PlacementManager: NodeComponent {
                 if let known = seen[next.group], known.replicas == promoted {
                     return .now - known.seenAt >= Self.spaceCheckTime
                 }
-                seen = seen.filter { records.placement(of: $0.key) != nil }
+                seen = seen.filter {
+                    membership.roster.placement(of: $0.key)?.nodes(.joining).isEmpty == false
+                }
                 seen[next.group] = (promoted, .now)
                 return false
             }
@@ -312,15 +333,12 @@ final class PlacementManager: NodeComponent {
     }
 
     private func plan(_ records: PlacementRecords) async -> Bool {
-        guard board.status(of: .system)?.role == .leader else {
-            silentSince.withLock { $0 = [:] }
-            return false
-        }
-        var planner = planner(records, lost: lostMembers(records))
+        guard board.status(of: .system)?.role == .leader else { return false }
+        var planner = planner(records)
         let changes = planner.plan(revision: records.revision)
-        for placement in changes {
+        await forEach(changes) { [self, planner] placement in
             guard case .success(true) = await write(records.writing(placement, addsReplicas: true))
-            else { continue }
+            else { return }
             let replicas = placement.replicas.map { "\($0.node) \($0.state)" }.joined(
                 separator: ", ")
             context.decisions.record(
@@ -337,27 +355,13 @@ final class PlacementManager: NodeComponent {
         return !changes.isEmpty
     }
 
-    /// None below level 3, where a group would pass through an even number of voters with one of them dead.
-    private func lostMembers(_ records: PlacementRecords) -> Set<NodeID> {
-        guard let term = board.status(of: .system)?.ledTerm, membership.levels.durable >= .three
-        else { return [] }
-        let (cluster, reachable) = (
-            records.cluster.membership ?? membership.founding, membership.reachable
-        )
-        return lostSilence.withLock { state in
-            if state.term != term { state = (term, SilenceTracker()) }
-            return state.tracker.observeLost(
-                cluster, reachable: reachable, zones: records.cluster.zones, at: .now - startedAt)
-        }
-    }
-
     private func recordRebuild(of placement: Placement, from dead: NodeID, to target: NodeID) {
         rebuilds.add()
         context.decisions.record(
             "RebuildReplica", in: placement.keyspace.whole,
             "\(placement.name): \(dead) on \(target)")
         logger.warning(
-            "autopilot is rebuilding a replica of an unreachable member",
+            "autopilot is rebuilding a replica of \(membership.isReachable(dead) ? "a sick" : "an unreachable") member",
             metadata: ["keyspace": "\(placement.name)", "member": "\(dead)", "target": "\(target)"])
     }
 }

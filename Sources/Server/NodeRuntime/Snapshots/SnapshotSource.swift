@@ -1,5 +1,6 @@
 import Consensus
 import Logging
+import MultiRaft
 import PeerProtocol
 import Primitives
 import RecordStore
@@ -13,7 +14,7 @@ import WireProtocol
 final class SnapshotSource: Sendable {
     /// Group snapshots that are kept. Beyond it the one that has waited longest goes, and whoever was
     /// fetching it begins anew.
-    static let keptMax = 8
+    static let keptMax = 8 + PlacementPlanner.smallJoiningMax
     /// How long one is kept without being asked for: above an election timeout, as consensus wants it
     /// (`Effects.snapshotRequests`), and above what a receiver may be busy with another group.
     static let patience: UInt64 = 60_000_000_000

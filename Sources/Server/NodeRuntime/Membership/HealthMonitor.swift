@@ -1,0 +1,142 @@
+import Consensus
+import MultiRaft
+import PeerProtocol
+import Primitives
+import RecordModel
+import StoreAPI
+import Synchronization
+
+/// This member's view of every replica's health, of what each group can lose, and of the repairs
+/// (docs/operations/health.md). It reads no disk and needs no quorum. Any thread.
+final class HealthMonitor: NodeComponent {
+    private typealias Positions = [GroupID: ProgressWatch.Position]
+
+    let context: NodeContext
+    let usage: UsageBoard
+    private let roster: PeerRoster
+    private let levels: LevelTracker
+    private let peers: PeerHealth
+    private let reports = Mutex<[NodeID: [PeerProbe.Position]]>([:])
+    private let watch = Mutex(ProgressWatch())
+    private let tracker = Mutex(HealingTracker())
+    private let isOverridden = Atomic(false)
+
+    init(_ context: NodeContext, roster: PeerRoster, levels: LevelTracker, peers: PeerHealth) {
+        self.context = context
+        self.roster = roster
+        self.levels = levels
+        self.peers = peers
+        usage = UsageBoard(roster: roster)
+    }
+
+    /// - Parameter positions: of all the member's replicas; empty if the probe has none.
+    func received(_ positions: [PeerProbe.Position], from node: NodeID) {
+        if !positions.isEmpty { reports.withLock { $0[node] = positions } }
+    }
+
+    /// It has an open connection to this member and, unless it runs release 0.1.0, has probed it lately.
+    func isReachable(_ node: NodeID) -> Bool { node == id || levels.offer(of: node) != nil }
+
+    func quarantined(on node: NodeID) -> [GroupID] {
+        node == id ? board.quarantined : peers.quarantined(on: node)
+    }
+
+    var health: ClusterHealth {
+        let (watch, sick) = (watch.withLock { $0 }, context.conditions.sick)
+        var health = ClusterHealth()
+        health.stuckChanges = watch.stuckChanges
+        for node in roster.current.membership.members.map(\.node) where isReachable(node) {
+            health.nodes[node] = watch.health(
+                of: node, reported: ReplicaHealth(sick[node]), quarantined: quarantined(on: node),
+                infersHang: levels.committed < .four)
+        }
+        return health
+    }
+
+    var observation: ClusterObservation {
+        observation(of: roster.current.membership, roster.allPlacements, roster.zones)
+    }
+
+    func observation(
+        of membership: Membership, _ placements: [Placement], _ zones: [NodeID: ZoneID]
+    ) -> ClusterObservation {
+        var seen = ClusterObservation(
+            membership: membership, placements: placements, zones: zones,
+            isOverridden: isOverridden.load(ordering: .relaxed), health: health,
+            usage: usage.current)
+        seen.mayRebuild = levels.durable >= .three
+        return seen
+    }
+
+    var safety: ClusterSafety { observation.safety }
+    var healing: HealingProgress { tracker.withLock { $0.progress } }
+
+    func planner(_ seen: ClusterObservation) -> PlacementPlanner {
+        tracker.withLock { $0 }.planner(seen)
+    }
+
+    /// Until the task is cancelled.
+    func run() async {
+        let start = ContinuousClock.now
+        var settled: Inputs?
+        repeat {
+            await followZoneRule()
+            let inputs = currentInputs()
+            if inputs != settled { settled = observe(inputs, at: .now - start) ? inputs : nil }
+        } while (try? await Task.sleep(for: PeerProber.probeInterval)) != nil
+    }
+
+    func followZoneRule() async {
+        let found = await mailboxes.withGroups {
+            $0.view(of: .system)?.configuration.zoneRule.isOverridden == true
+        }
+        if let found { isOverridden.store(found, ordering: .relaxed) }
+    }
+
+    /// While these stay the same and no timer runs, an observation would find nothing new.
+    private struct Inputs: Equatable {
+        var reports: [NodeID: [PeerProbe.Position]]
+        var membership: Membership
+        var revision: UInt64
+        var health: ClusterHealth
+    }
+
+    private func currentInputs() -> Inputs {
+        let (membership, health) = (roster.current.membership, health)
+        let reports = reports.withLock { reports in
+            reports = reports.filter { membership.member($0.key) != nil }
+            return reports.filter { health.nodes[$0.key] != nil }
+        }
+        return Inputs(
+            reports: reports, membership: membership, revision: roster.placementRevision,
+            health: health)
+    }
+
+    /// - Returns: whether no timer runs.
+    private func observe(_ inputs: Inputs, at now: Duration) -> Bool {
+        // Only this task changes the two, so it works on copies and holds no lock meanwhile.
+        var (watch, tracker) = (watch.withLock { $0 }, tracker.withLock { $0 })
+        let positions = inputs.reports.mapValues { list in
+            Positions(
+                list.map { ($0.group, .init(commit: $0.commitIndex, applied: $0.appliedIndex)) }
+            ) { $1 }
+        }
+        var seen = observation
+        watch.retain(Set(inputs.membership.members.map(\.node)))
+        watch.observe(positions, placements: seen.placements, at: now)
+        self.watch.withLock { [watch] in $0 = watch }
+        let term = board.status(of: .system).flatMap { $0.leader == nil ? nil : $0.term }
+        seen.health = health
+        tracker.observe(seen, term: term, applied: watch.applied, at: now)
+        self.tracker.withLock { [tracker] in $0 = tracker }
+        return watch.isIdle && tracker.isIdle
+    }
+}
+
+extension ClusterObservation {
+    var safety: ClusterSafety {
+        ClusterSafety(
+            membership, builtIn: KeyspaceID.all.map { ($0.group, $0.name) }, placements: placements,
+            zones: zones, isOverridden: isOverridden, health: health)
+    }
+}
