@@ -22,6 +22,15 @@ import Testing
         return world.report.failures.first
     }
 
+    /// Otherwise the fallback to the search would hide a workload whose effects are not recorded.
+    @Test(arguments: [1, 2] as [UInt64])
+    func recordedEffectsExplainTheHistories(seed: UInt64) {
+        let world = World(SimulationOptions(seed: seed, cycles: 1))
+        #expect(world.run().failures == [])
+        #expect(KeyLinearizability().check(world.keyHistory.resolved) == .linearizable)
+        #expect(RevisionOrder().check(world.storeHistory.resolved) == .linearizable)
+    }
+
     @Test func aTermWithTwoLeaders() {
         let found = failure { world in
             for term in 1...9 as ClosedRange<UInt64> {

@@ -32,13 +32,14 @@ struct ChanceWorld {
     ) -> History<Request, Answer> {
         var history = History<Request, Answer>()
         var open: [Int: (id: OperationID, request: Request, stage: Stage<Answer>)] = [:]
-        var late: [Request] = []
+        var late: [(OperationID, Request)] = []
         var moment: UInt64 = 0
         var asked = 0
         while asked < operations || !open.isEmpty {
             moment += 1
             if !late.isEmpty, upTo(12) == 0 {
-                _ = perform(late.remove(at: Int(upTo(UInt64(late.count)))))
+                let (id, request) = late.remove(at: Int(upTo(UInt64(late.count))))
+                history.noteEffect(of: id, perform(request), at: moment)
             }
             let client = Int(upTo(UInt64(clients)))
             guard let (id, request, stage) = open[client] else {
@@ -53,14 +54,16 @@ struct ChanceWorld {
             case .asked:
                 let chance = upTo(100)
                 if chance < unknownRate {
-                    if upTo(4) > 0 { late.append(request) }
+                    if upTo(4) > 0 { late.append((id, request)) }
                     history.complete(id, .unknown, at: moment)
                     open[client] = nil
                 } else if chance < unknownRate + refusedRate {
                     history.complete(id, .refused, at: moment)
                     open[client] = nil
                 } else {
-                    open[client] = (id, request, .done(perform(request)))
+                    let answer = perform(request)
+                    history.noteEffect(of: id, answer, at: moment)
+                    open[client] = (id, request, .done(answer))
                 }
             case .done(let answer):
                 let isKnown = upTo(100) >= unknownRate
@@ -91,6 +94,20 @@ extension History {
             }
             let outcome = entry.id == id ? .answered(answer) : entry.outcome
             copy.complete(entry.id, outcome, at: moment)
+        }
+        return copy
+    }
+
+    /// With the effects of `original` as hints, some of them left out and some falsified.
+    func hinted(
+        from original: Self, _ generator: inout SeededGenerator,
+        falsify: (Entry, Answer, inout SeededGenerator) -> Answer
+    ) -> Self {
+        var copy = self
+        for entry in original.resolved.entries where generator.next() % 8 > 0 {
+            guard case .answered(var answer) = entry.outcome else { continue }
+            if generator.next() % 4 == 0 { answer = falsify(entry, answer, &generator) }
+            copy.noteEffect(of: entry.id, answer, at: .max)
         }
         return copy
     }

@@ -76,6 +76,17 @@ import Testing
         #expect(verdict == .linearizable, "seed \(seed): \(verdict)")
     }
 
+    @Test func effectsDecideWhatTheSearchGivesUp() {
+        var world = ChanceWorld(seed: 5, clients: 20, operations: 400)
+        world.unknownRate = 60
+        var store = Store()
+        let history = world.history(
+            request: { Self.request(&$0, keys: 1, values: 200) }, perform: { store.perform($0) })
+        let checker = KeyLinearizability(stepsPerKeyMax: 400_000)
+        #expect(checker.check(history) != .linearizable)
+        #expect(history.verdict(by: checker.check) == .linearizable)
+    }
+
     /// Above every revision in these histories.
     static let unmentioned: Int64 = 11
 
@@ -150,6 +161,7 @@ import Testing
         for seed in batch * 20..<batch * 20 + 20 {
             var history = Self.history(
                 seed, clients: 4, operations: 7, keys: 1, values: 3)
+            let original = history
             var generator = SeededGenerator(seed: seed)
             for _ in 0..<seed % 3 {
                 guard let entry = history.answered.randomElement(using: &generator) else { break }
@@ -159,6 +171,10 @@ import Testing
             let verdict = KeyLinearizability().check(history)
             #expect(isGood == (verdict == .linearizable), "seed \(seed): \(verdict)")
             #expect(isGood != verdict.isViolation, "seed \(seed)")
+            let hinted = history.hinted(from: original, &generator) { entry, _, generator in
+                Self.falsified(entry, &generator)
+            }
+            #expect(hinted.verdict(by: KeyLinearizability().check) == verdict, "seed \(seed)")
             if !isGood { bad += 1 }
         }
         #expect(bad > 0 && bad < 20, "batch \(batch) tries only one verdict")

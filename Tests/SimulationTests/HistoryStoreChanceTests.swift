@@ -136,6 +136,14 @@ import Testing
         #expect(verdict == .linearizable, "seed \(seed): \(verdict)")
     }
 
+    @Test(arguments: [1, 2, 5] as [UInt64])
+    func effectsDecideInOneStepPerOperation(seed: UInt64) {
+        let history = Self.history(seed, clients: 6, operations: 400)
+        let checker = RevisionOrder(stepsMax: 400)
+        #expect(checker.check(history) != .linearizable)
+        #expect(history.verdict(by: checker.check) == .linearizable)
+    }
+
     /// A reply like one that the store could have given: some number or value is another.
     static func falsified(
         _ reply: StoreReply, _ generator: inout SeededGenerator
@@ -184,6 +192,7 @@ import Testing
         var bad = 0
         for seed in batch * 20..<batch * 20 + 20 {
             var history = Self.history(seed, clients: 4, operations: 7)
+            let original = history
             var generator = SeededGenerator(seed: seed)
             for _ in 0..<seed % 3 {
                 guard let entry = history.answered.randomElement(using: &generator),
@@ -201,6 +210,10 @@ import Testing
             let verdict = RevisionOrder().check(history)
             #expect(isGood == (verdict == .linearizable), "seed \(seed): \(verdict)")
             #expect(isGood != verdict.isViolation, "seed \(seed)")
+            let hinted = history.hinted(from: original, &generator) { _, reply, generator in
+                Self.falsified(reply, &generator)
+            }
+            #expect(hinted.verdict(by: RevisionOrder().check) == verdict, "seed \(seed)")
             if !isGood { bad += 1 }
         }
         #expect(bad > 0 && bad < 20, "batch \(batch) tries only one verdict")

@@ -1,4 +1,5 @@
 import Consensus
+import MultiRaft
 import Primitives
 import RecordModel
 
@@ -57,6 +58,8 @@ struct Checks {
     }
 
     var groups: [GroupFacts]
+    /// Writes that no replica has applied yet.
+    var proposedWrites: [ProposalID: ProposedWrite] = [:]
     /// Found where no event is looked at.
     var complaints: [String] = []
     private var looks = 0
@@ -127,5 +130,10 @@ struct Glance: Equatable {
         configuration = ConfigurationEntry(
             index: raft.configurationIndex, configuration: raft.configuration)
         isHibernating = raft.isHibernating
+    }
+
+    func matches(_ outline: GroupOutline) -> Bool {
+        role == outline.role && term == outline.term && commitIndex == outline.commitIndex
+            && lastIndex == outline.lastIndex && isHibernating == outline.isHibernating
     }
 }

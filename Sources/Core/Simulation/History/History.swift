@@ -51,6 +51,7 @@ package struct History<Request: Sendable, Answer: Sendable>: Sendable {
     }
 
     package private(set) var entries: [Entry] = []
+    private var effects: [OperationID: (answer: Answer, position: Int, moment: UInt64)] = [:]
     private var nextPosition = 0
     private var now: UInt64 = 0
 
@@ -81,6 +82,34 @@ package struct History<Request: Sendable, Answer: Sendable>: Sendable {
         case .unknown: break
         case .answered, .refused: entries[id.rawValue].completed = position
         }
+    }
+
+    /// A hint that the store has performed this operation, which its client may never learn. The
+    /// first hint for an operation counts.
+    package mutating func noteEffect(of id: OperationID, _ answer: Answer, at moment: UInt64) {
+        precondition(id.rawValue < entries.count, "\(id) of \(entries.count) operations")
+        if effects[id] == nil { effects[id] = (answer, position(at: moment), moment) }
+    }
+
+    /// The history without unknown outcomes: each such operation returned when its effect was
+    /// noted, or else had no effect. That only adds constraints, so an order that explains the
+    /// result explains this history too, even if the hints are wrong.
+    package var resolved: Self {
+        var resolved = self
+        for (index, entry) in entries.enumerated() {
+            guard case .unknown = entry.outcome else { continue }
+            let effect = effects[entry.id]
+            resolved.entries[index].outcome = effect.map { .answered($0.answer) } ?? .refused
+            resolved.entries[index].completed = effect?.position
+            resolved.entries[index].completedAt = effect?.moment
+        }
+        return resolved
+    }
+
+    /// Checks `resolved` first, because the search is exponential in the unknown outcomes. A
+    /// violation is only ever reported from what clients saw.
+    package func verdict(by check: (Self) -> HistoryVerdict) -> HistoryVerdict {
+        check(resolved) == .linearizable ? .linearizable : check(self)
     }
 
     private mutating func position(at moment: UInt64) -> Int {

@@ -94,6 +94,12 @@ enum KeyStep: Hashable {
         }
     }
 
+    /// The revision that it gives the key wherever it is placed.
+    var certainRevision: Int64? {
+        if case .delete(let existed, _) = self, existed != true { return nil }
+        return writtenRevision
+    }
+
     /// The same, with the knowledge of which revisions answered writes made.
     func knowing(_ answered: Set<Int64>) -> KeyStep {
         switch self {

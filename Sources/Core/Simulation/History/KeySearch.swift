@@ -134,9 +134,16 @@ struct KeySearch {
         of configuration: KeyConfiguration, but returning: Int
     ) -> [KeyConfiguration] {
         var extensions: [KeyConfiguration] = []
+        // Revisions only rise: a write that overtakes one of a lower revision leaves it no place.
+        var nextRevision = Int64.max
+        for operation in pending where !configuration.writes.contains(slots[operation]) {
+            nextRevision = min(
+                nextRevision, part.operations[operation].step.certainRevision ?? .max)
+        }
         for operation in pending where operation != returning {
             let slot = slots[operation]
             let step = part.operations[operation].step
+            if let revision = step.certainRevision, revision > nextRevision { continue }
             if configuration.writes.contains(slot) || configuration.observers.contains(slot) {
                 continue
             }
