@@ -107,7 +107,7 @@ let package = Package(
                 "StorageEngine", "RecordStore", "Transfers", heap,
             ]),
         pure("JSON"),
-        pure("Diagnosis"),
+        pure("Diagnosis", ["Primitives", "MultiRaft"]),
         pure("AccessModel", ["Primitives", "RecordModel", "JSON"]),
         .target(
             name: "FHIRCore", dependencies: ["JSON"], exclude: ["Tables/generate.py"],
@@ -368,7 +368,7 @@ let package = Package(
             name: "OperatorTools",
             dependencies: [
                 "Cryptography", "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity",
-                "WireProtocol",
+                "WireProtocol", "MultiRaft",
                 "Primitives", "RecordModel", "Threading", "Transfers",
                 "YAMLReading", "OutgoingHTTP", log, nioCore, protobuf,
             ],
@@ -401,7 +401,7 @@ let package = Package(
         .executableTarget(
             name: "spinectl",
             dependencies: [
-                "StoreAPI",
+                "StoreAPI", "MultiRaft",
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
@@ -463,7 +463,7 @@ let package = Package(
         test(
             "TransportSecurityTests",
             ["OperatorTools", "TransportSecurity", nioCore, nioPosix, log]),
-        test("OperatorToolsTests", ["Diagnosis", "OperatorTools", "Primitives"]),
+        test("OperatorToolsTests", ["Diagnosis", "MultiRaft", "OperatorTools", "Primitives"]),
         test("CommandLineTests", ["spinectl", "spined", arguments]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),

@@ -17,7 +17,7 @@ enum Rings {
         ],
         "Transfers": ["Primitives", "RecordModel"],
         "JSON": [],
-        "Diagnosis": [],
+        "Diagnosis": ["Primitives", "MultiRaft"],
         "AccessModel": ["Primitives", "RecordModel", "JSON"],
         "FHIRCore": ["Primitives", "JSON"],
         "FHIRSchema": ["JSON"],

@@ -56,8 +56,14 @@ def test_a_dead_members_replicas_are_rebuilt_in_its_zone(sites):
         site.kill([dead])
         eventually("the advice", lambda: f"autopilot rebuilds the replica of {dead.name}" in advice(site))
         assert rebuilds(site) == 0
+    with check("autopilot status and the console say why the rebuild waits"):
+        status = site.json("autopilot", "status")
+        assert status["unhealthy"] == {dead.name: "unreachable"}
+        for healing in (lambda: site.json("autopilot", "status"), lambda: json.loads(site.get(f"{spare.client}/console/api/cluster", 30))):
+            eventually("the stall", lambda healing=healing: [
+                (stall["reason"], sorted(stall["keyspaces"])) for stall in healing()["healing"]["stalls"]] == [("delay", sorted(held))])
     with check("they are rebuilt after the delay, and each rebuild is logged"):
-        site.ok("autopilot", "enable", "--dead-after", f"{DELAY}s")
+        assert "waiting" not in site.ok("autopilot", "enable", "--dead-after", f"{DELAY}s")
         eventually("the rebuild", lambda: all(members == {"n1", "n2", "n3"} for members in serving(site).values()))
         eventually("the status", lambda: {row["status"] for row in site.json("keyspace", "list") if not row["built_in"]} == {"ready"})
         assert rebuilds(site) == len(held)

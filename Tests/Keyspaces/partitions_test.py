@@ -102,7 +102,9 @@ def test_a_base_serves_through_every_member(sites, receiver):
         assert set(statuses.values()) == {200, 503}
         write(server, min(statuses, key=statuses.get), "Ash")
         assert f"partition {BASE}." in expect(503, server.get("Patient"))["issue"][0]["diagnostics"]
-        eventually("the finding", lambda: f"{BASE}.1 has no majority" in root.run("doctor", "--skip", DOCTOR_SKIPS).stdout)
+        eventually("the finding", lambda: any(
+            "no majority" in finding["summary"] and f"{BASE}.1" in finding["keyspaces"]
+            for finding in json.loads(root.run("doctor", "--skip", DOCTOR_SKIPS, "-o", "json").stdout)["findings"]))
         site.serve([lost])
         assert_whole(server)
 

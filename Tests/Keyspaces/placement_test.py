@@ -177,7 +177,7 @@ def test_keep_alives_are_forwarded(site):
 
 
 @pytest.mark.parametrize(("command", "expected"), [
-    ("status", "{endpoint}"), ("member list", "storage"), ("zones", "z3"), ("alarm list", ""),
+    ("status", "{endpoint}"), ("member list", "storage"), ("zones", ",n4\n"), ("alarm list", ""),
     ("upgrade status", "n4"), ("autopilot", "n3"), ("retention", "compact"), ("backup status", ""),
     ("auth status", ""), ("user list", ""), ("role list", "operator"), ("audit status", ""),
     ("approval status", ""), ("history shown", "2"), ("get k --keyspace fhir", ""),

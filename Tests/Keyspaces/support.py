@@ -18,7 +18,7 @@ DOCTOR_SKIPS = "authentication,tls,backups,disk-latency,disk-space"
 etcd.MESSAGES.update({
     "KeyspaceReplica": {1: ("member_id", "uint"), 2: ("member_name", "bytes"), 3: ("zone", "bytes"),
                         4: ("client_urls", "*bytes"), 5: ("state", "int"), 6: ("reachable", "int"), 7: ("quarantined", "int"),
-                        8: ("rebuild", "int")},
+                        8: ("rebuild", "int"), 9: ("health", "bytes")},
     "KeyspaceState": {1: ("name", "bytes"), 2: ("built_in", "int"), 3: ("replicas_wanted", "uint"),
                       4: ("replicas", "*KeyspaceReplica"), 5: ("deleting", "int"), 6: ("served_here", "int"),
                       7: ("shards", "*KeyspaceState"), 8: ("incarnation", "uint")},

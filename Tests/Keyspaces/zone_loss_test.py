@@ -7,7 +7,7 @@ import pytest
 from Harness.calls import PATIENCE, eventually
 from Harness.checks import check, sized
 from Harness.cluster import log
-from Keyspaces.support import JOINING, SERVING, placements, wait_placed
+from Keyspaces.support import DOCTOR_SKIPS, JOINING, SERVING, placements, wait_placed
 
 NAME = "allergies"
 
@@ -88,3 +88,28 @@ def test_built_in_keyspaces_outlive_the_zone_of_a_replacement(site):
     site.nodes.remove(old)
     site.kill([site.founders[2]])
     put(site, "default", b"needs the successor's vote")
+
+
+@pytest.mark.full
+def test_the_runbook_for_a_lost_zone(site):
+    """docs/operations/lose-zone.md, with storage members"""
+    site.wait_serving([site.add_storage("z1")])
+    with check("doctor, zones and the metric show a zone with three of five replicas"):
+        site.ok("keyspace", "create", "five", "--replicas", 5)
+        assert "losing zone z1 would stop writes to keyspace five" in site.run("doctor", "--skip", DOCTOR_SKIPS).stdout
+        zones = site.json("zones")
+        assert zones["zones"][0]["answering"] == ["n1", "n4", "n5"]
+        assert zones["safety"]["needed_zones"] == [{"name": "z1", "keyspaces": ["five"]}]
+        assert b"\nspine_zone_loss_tolerated 0\n" in site.get(f"{site.founders[0].client}/metrics", 30)
+        site.ok("keyspace", "delete", "five", "--confirm", "five")
+    with check("the replacements of an evacuated zone's members are not drained, and take its replicas"):
+        wait_placed(site, "the placement")
+        lost = [node for node in site.nodes if node.zone == "z1"]
+        site.kill(lost)
+        eventually("the evacuation", lambda: site.run("zone", "evacuate", "z1").returncode == 0)
+        for old in lost:
+            new = site.new_node("z4")
+            site.join(new, site.json("member", "replace", old.name, "--name", new.name, "--peer-urls", new.peer, "--zone", "z4")["options"])
+            eventually(f"the removal of {old.name}", lambda old=old: old.peer not in site.ok("member", "list"), pause=0.5)
+        assert "drained" not in site.ok("member", "list")
+        eventually("a clean report", lambda: site.run("doctor", "--skip", DOCTOR_SKIPS).returncode == 0)

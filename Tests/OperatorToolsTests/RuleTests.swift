@@ -1,3 +1,4 @@
+import MultiRaft
 import Diagnosis
 import Foundation
 import Testing
@@ -91,6 +92,8 @@ import Testing
         ),
         (["spine_audit_repaired_records_total": 1], "warning authentication n2 audit"),
         (["spine_audit_copy_failing": 1], "warning authentication n2 audit"),
+        ([#"spine_member_sick{cause="full"}"#: 1], "critical members n2 space"),
+        ([#"spine_member_sick{cause="hung"}"#: 1], "critical members n2 stalls"),
         (["spine_member_drained": 1], "warning members n2 membership"),
         (["spine_cluster_level_supported": nil], "warning versions - upgrades"),
         (
@@ -174,9 +177,12 @@ import Testing
         facts.members[0].isLearner = true
         #expect(found(facts) == [])
         var zones = try facts.zones.get()
-        (zones.required, zones.isOverridden) = (3, true)
+        zones.required = 3
         facts.zones = .success(zones)
-        #expect(found(facts) == ["warning zones - lose-zone", "warning zones - zones"])
+        #expect(found(facts) == ["warning zones - zones"])
+        zones.isOverridden = true
+        facts.zones = .success(zones)
+        #expect(found(facts) == ["warning zones - lose-zone"])
     }
 
     @Test func aLostMember() throws {
@@ -215,12 +221,110 @@ import Testing
         wanted: Int, voters: Int, missing: Int, severity: String?
     ) throws {
         var facts = try cluster()
+        let group = group("people.2", String("abcde".prefix(voters)), down: 0..<missing)
+        facts.keyspaces = .success([KeyspaceFacts(group, replicasWanted: wanted)])
+        #expect(
+            found(facts).filter { !$0.contains("zones") }
+                == (severity.map { ["\($0) keyspaces - keyspaces"] } ?? []))
+    }
+
+    /// On n1, n2 and so on, each in the zone of one letter.
+    private func group(
+        _ name: String, _ zones: String, down: Range<Int> = 0..<0,
+        as health: ReplicaHealth = .unreachable
+    ) -> GroupFacts {
+        let voters = zones.enumerated().map {
+            GroupFacts.Voter("n\($0 + 1)", zone: "\($1)", down.contains($0) ? health : .healthy)
+        }
+        return GroupFacts(name, voters: voters, zonesMin: nil)
+    }
+
+    @Test func aKeyspaceThatNeedsOneZone() throws {
+        var facts = try cluster()
+        let groups = [group("five", "abcaa"), group("even", "abcab"), group("one", "b")]
+        facts.keyspaces = .success(
+            groups.map { KeyspaceFacts($0, replicasWanted: $0.voters.count) })
+        #expect(
+            Report(facts).findings.map(\.summary) == [
+                "losing zone a would stop writes to keyspace five"
+            ])
+        #expect(
+            LossSummary(groups).sentences(hasZones: true) == [
+                "Losing zone a would stop writes to keyspace five.",
+                "Losing zone b would stop writes to keyspace one.",
+                "Losing member n1 would stop writes to keyspace one.",
+            ])
         facts.keyspaces = .success([
-            KeyspaceFacts(
-                name: "people.2", replicasWanted: wanted, voters: voters,
-                missing: (0..<missing).map { "s\($0)" })
+            KeyspaceFacts(group("five", "abcaa", down: 1..<3), replicasWanted: 5)
         ])
-        #expect(found(facts) == (severity.map { ["\($0) keyspaces - keyspaces"] } ?? []))
+        #expect(Report(facts).findings[0].summary.hasPrefix("keyspace five waits for a zone"))
+    }
+
+    @Test func oneLostMemberOfADevelopmentClusterFitsOnAScreen() throws {
+        var facts = try cluster(down: [1])
+        facts.backup = .success(BackupFacts())
+        facts.members[1].metrics = .success(try metrics(["spine_auth_enabled": 0]))
+        (facts.members[1].clientURLs, facts.members[1].peerURLs) = (["http://c:1"], ["http://p:1"])
+        facts.keyspaces = .success(
+            (1...256).map {
+                KeyspaceFacts(group("fhir-gp.\($0)", "abc", down: 0..<1), replicasWanted: 3)
+            })
+        let report = Report(facts)
+        #expect(
+            report.lines.count <= 30 && report.lines.allSatisfy { $0.count < 200 },
+            "\(report.lines)")
+        #expect(report.findings.compactMap(\.keyspaces?.count) == [256])
+        #expect(
+            report.findings.filter { $0.causes == ["n1"] }.map(\.check) == [
+                .members, .quorum, .zones, .keyspaces,
+            ])
+    }
+
+    @Test(arguments: [
+        (ReplicaHealth.full, "its disk is full"), (.hung, "its disk hangs"),
+        (.looping, "it is in a crash loop"),
+    ])
+    func aSickMemberRespondsButDoesNotCount(health: ReplicaHealth, cause: String) throws {
+        var facts = try cluster()
+        facts.members[0].health = health
+        facts.reportedBuiltInGroups = [group("system", "abc", down: 0..<1, as: health)]
+        #expect(Report(facts).lines[0] == "CRITICAL members: n1 is sick: \(cause)")
+        #expect(
+            found(facts).dropFirst() == [
+                "warning quorum - replace-node", "warning zones - replace-node",
+            ])
+        facts.reportedBuiltInGroups = [group("system", "abc", down: 0..<2, as: health)]
+        #expect(found(facts).first == "critical quorum - replace-node")
+    }
+
+    @Test func aCrashLoopIsNamedBetweenStarts() throws {
+        var facts = try cluster(down: [3])
+        facts.members[0].metrics = .success(
+            try metrics([#"spine_member_health{server_id="3",health="looping"}"#: 1]))
+        #expect(Report(facts).findings[0].summary == "n3 is sick: it is in a crash loop")
+    }
+
+    @Test func theServersVerdictOnAChangeStands() throws {
+        var (facts, stuck) = (try cluster(), group("one", "a"))
+        stuck.isAvailable = false
+        facts.keyspaces = .success([KeyspaceFacts(stuck, replicasWanted: 1)])
+        #expect(found(facts) == ["critical keyspaces - keyspaces"])
+        #expect(LossSummary([stuck]).unavailable == ["one"])
+    }
+
+    @Test func healingShowsItsTimeOnlyWhileItCanProceed() {
+        var healing = HealingFacts()
+        (healing.done, healing.left, healing.copying, healing.secondsLeft) = (6, 2, 1, 180)
+        #expect(
+            healing.lines == ["replicas: 6 of 8 rebuilt, 1 being copied; time left: about 3 min"])
+        healing.copying = 0
+        healing.stalls = [
+            .init(reason: "no_space", explanation: "no space", keyspaces: ["a", "a"])
+        ]
+        #expect(
+            healing.lines == [
+                "replicas: 6 of 8 rebuilt, 0 being copied", "2 waiting, of keyspace a: no space",
+            ])
     }
 
     @Test func nothingPassesWithoutAMember() {

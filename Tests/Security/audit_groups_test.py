@@ -242,7 +242,7 @@ def test_a_lost_group_is_passed_over_reported_and_replaced(folder, clusters):
         result = site.auditor.run("audit", "search", "--actor", "root", "--record", "during", "-o", "json", code=1)
         assert json.loads(result.stdout) and "incomplete" in result.stderr and "audit_1" in result.stderr
         assert site.fhir(token, "GET", "fhir/AuditEvent/$log?patient=in-fhir")[0] == 503
-        eventually("doctor", lambda: "audit_1 has no majority" in root.run("doctor").stdout)
+        eventually("doctor", lambda: any("audit_1" in line and "no majority" in line for line in root.run("doctor").stdout.splitlines()))
     with check("a deleted group is created again, and verification tells of it"):
         root.ok("keyspace", "delete", "audit_1", "--confirm", "audit_1")
         cluster.serve()

@@ -1,3 +1,5 @@
+import MultiRaft
+
 /// Why a fact could not be collected.
 package struct Unavailable: Error, Hashable, Sendable {
     package let reason: String
@@ -18,6 +20,8 @@ package struct MemberFacts: Sendable {
     package var peerURLs: [String] = []
     package var clientURLs: [String] = []
     package var isLearner = false
+    /// As the member that was asked for the cluster's state sees it.
+    package var health: ReplicaHealth?
     /// From the upgrade status. Unlike the metric, it takes `--max-cluster-level` into account.
     package var supportedLevel: Double?
     /// The endpoint at which it responded.
@@ -51,22 +55,17 @@ package struct ZoneFacts: Sendable {
 
 /// A created keyspace, or a shard.
 package struct KeyspaceFacts: Sendable {
-    package var name: String
+    package var group: GroupFacts
     package var replicasWanted: Int
-    package var voters: Int
-    /// The members whose replicas are to vote, and are unreachable or quarantined.
-    package var missing: [String]
     /// A restore into the running cluster has not opened it yet.
     package var isRestoring = false
-    /// Of `missing`, the members whose replicas autopilot is to rebuild.
+    /// The members whose replicas autopilot is to rebuild.
     package var awaitingRebuild: [String] = []
-    /// Of `missing`, the members whose replicas autopilot cannot rebuild, because their zones have no other member.
+    /// The members whose replicas autopilot cannot rebuild, because their zones have no other member.
     package var withoutSpare: [String] = []
 
-    package init(name: String, replicasWanted: Int, voters: Int, missing: [String]) {
-        (self.name, self.replicasWanted, self.voters, self.missing) = (
-            name, replicasWanted, voters, missing
-        )
+    package init(_ group: GroupFacts, replicasWanted: Int) {
+        (self.group, self.replicasWanted) = (group, replicasWanted)
     }
 }
 
@@ -97,6 +96,8 @@ package struct ClusterFacts: Sendable {
     /// Given endpoints that lead to no member of this cluster, each with the reason.
     package var strayEndpoints: [(endpoint: String, reason: String)] = []
     package var zones: Fact<ZoneFacts> = .failure(Unavailable("no member responded"))
+    /// Empty up to release 0.3.0.
+    package var reportedBuiltInGroups: [GroupFacts] = []
     package var keyspaces: Fact<[KeyspaceFacts]> = .failure(Unavailable("no member responded"))
     package var backup: Fact<BackupFacts> = .failure(Unavailable("no member responded"))
     package var isUpgradeHeld: Fact<Bool> = .failure(Unavailable("no member responded"))
@@ -106,8 +107,23 @@ package struct ClusterFacts: Sendable {
     package init(now: Double) { self.now = now }
 
     var voters: [MemberFacts] { members.filter { !$0.isLearner } }
-    var majority: Int { voters.count / 2 + 1 }
     var scrapes: [MetricSet] { members.compactMap(\.metrics.value) }
+
+    var builtInGroups: [GroupFacts] {
+        reportedBuiltInGroups.isEmpty ? [respondingVoters] : reportedBuiltInGroups
+    }
+
+    /// Group 0, if every voter that responds were healthy.
+    var respondingVoters: GroupFacts {
+        let state = zones.value ?? ZoneFacts()
+        return GroupFacts(
+            "system",
+            voters: voters.map {
+                GroupFacts.Voter(
+                    $0.name, zone: state.zones[$0.id] ?? "", isUp($0) ? .healthy : .unreachable)
+            },
+            zonesMin: state.isOverridden ? 1 : state.required)
+    }
 
     /// Whether the member responded to the collector or to another member.
     func isUp(_ member: MemberFacts) -> Bool {

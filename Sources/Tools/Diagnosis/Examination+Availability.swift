@@ -1,3 +1,5 @@
+import MultiRaft
+
 /// Whether the cluster serves, and what it would survive.
 extension Examination {
     mutating func checkQuorum() {
@@ -14,7 +16,8 @@ extension Examination {
                 cannotCheck("no read could be tried on \(member.name): \(error.reason)")
             }
         }
-        let (up, voters) = (facts.voters.count(where: facts.isUp), facts.voters.count)
+        let responding = facts.respondingVoters.safety
+        let (up, voters) = (responding.healthyCount, responding.voters.count)
         let count = facts.memberListFailure == nil ? "\(up) of \(voters) voters respond" : nil
         guard isServing else {
             guard let first = failures.first else { return }
@@ -28,8 +31,8 @@ extension Examination {
             return report(
                 .critical, nil,
                 "no quorum confirms a read (\(detail.joined(separator: "; ")))",
-                action: count != nil && up < facts.majority
-                    ? "Start the stopped voters with their data; \(facts.majority) are needed. "
+                action: count != nil && responding.spareVoters < 0
+                    ? "Start the stopped voters with their data; \(responding.majority) are needed. "
                         + "If their data is lost, restore a backup."
                     : "Check that a majority of the members run and reach each other's peer ports.",
                 .loseQuorum)
@@ -38,62 +41,36 @@ extension Examination {
             report(
                 .warning, member.name,
                 "reads fail on \(member.name) but succeed on other members: \(reason)",
-                action: "Check its disk, its log and its connections to the other members.", .alerts
+                action: "Check its disk, its log and its connections to the other members.",
+                .alerts, causedBy: [member.name]
             )
         }
-        if let count, up < voters, up == facts.majority {
-            report(
-                .warning, nil, "\(count); one more failure stops the cluster",
-                action: "Restart or replace the missing voters before any other maintenance.",
-                .replaceNode)
-        }
+        if count != nil { checkBuiltInGroups() }
     }
 
-    mutating func checkKeyspaces() {
-        guard let keyspaces = facts.keyspaces.value else {
-            return cannotCheck(
-                "the list of keyspaces is unavailable: \(facts.keyspaces.reason ?? "")")
+    private mutating func checkSickness(of member: MemberFacts) {
+        let own = member.metrics.value?.raised("spine_member_sick", by: "cause").first
+        // Between its starts, only the other members know of a crash loop.
+        let labels = ["server_id": String(member.id, radix: 16), "health": "looping"]
+        let isLooping =
+            !member.isReachable
+            && facts.scrapes.contains { $0.value("spine_member_health", labels) == 1 }
+        let (cause, action, runbook): (String, String, Runbook)
+        switch isLooping ? .looping : own.flatMap(ReplicaHealth.init(rawValue:)) ?? member.health {
+        case .full:
+            (cause, runbook) = ("its disk is full", .space)
+            action = "Grow its volume, or drain or replace it."
+        case .hung:
+            (cause, runbook) = ("its disk hangs", .stalls)
+            action = "Check its disk. If it does not recover, replace the member."
+        case .looping:
+            (cause, runbook) = ("it is in a crash loop", .stalls)
+            action = "Find the cause in its log and the kernel's, or replace it."
+        default: return
         }
-        for keyspace in keyspaces {
-            if keyspace.isRestoring {
-                report(
-                    .warning, nil,
-                    "keyspace \(keyspace.name) is being restored, and does not serve",
-                    action:
-                        "If spinectl snapshot restore has stopped, run it again, or run spinectl snapshot abort.",
-                    .recovery)
-            }
-            let running = keyspace.voters - keyspace.missing.count
-            let missing =
-                keyspace.missing.isEmpty ? "" : "; missing: \(Words.list(keyspace.missing))"
-            if running <= keyspace.voters / 2 {
-                report(
-                    .critical, nil,
-                    "keyspace \(keyspace.name) has no majority (\(running) of \(keyspace.voters) replicas run\(missing))",
-                    action:
-                        "Start the missing members with their data. If it is lost, restore a backup.",
-                    .keyspaces)
-            } else if running < keyspace.replicasWanted {
-                report(
-                    .warning, nil,
-                    "keyspace \(keyspace.name) is degraded (\(running) of \(keyspace.replicasWanted) replicas run\(missing))",
-                    action: Self.action(forDegraded: keyspace), .keyspaces)
-            }
-        }
-    }
-
-    private static func action(forDegraded keyspace: KeyspaceFacts) -> String {
-        if keyspace.missing.isEmpty { return "Add a storage member, unless a replica is joining." }
-        let start = "Start or replace the missing members."
-        if !keyspace.withoutSpare.isEmpty {
-            return
-                "\(start) Autopilot cannot rebuild the replica of \(Words.list(keyspace.withoutSpare)): "
-                + "no other running member of the same zone can take it. Add a storage member there."
-        }
-        guard !keyspace.awaitingRebuild.isEmpty else { return start }
-        return
-            "\(start) Otherwise autopilot rebuilds the replica of \(Words.list(keyspace.awaitingRebuild)) "
-            + "after its delay, if a member of the same zone has the free space."
+        report(
+            .critical, member.name, "\(member.name) is sick: \(cause)", action: action, runbook,
+            causedBy: [member.name])
     }
 
     mutating func checkMembers() {
@@ -108,6 +85,7 @@ extension Examination {
         needsMemberList()
         for member in facts.members {
             let name = member.name
+            checkSickness(of: member)
             if let reason = member.endpoint.reason, facts.isUp(member) {
                 report(
                     .warning, name,
@@ -118,7 +96,8 @@ extension Examination {
                 report(
                     member.isLearner ? .warning : .critical, name,
                     "\(name) is unreachable: \(reason)",
-                    action: "Start it. If its host or disk is lost, replace it.", .replaceNode)
+                    action: "Start it. If its host or disk is lost, replace it.", .replaceNode,
+                    causedBy: [name])
             }
             if member.metrics.value?.value("spine_member_drained") == 1 {
                 report(
@@ -157,33 +136,15 @@ extension Examination {
                 "all voters are in zone \(Words.list(zones)); losing it loses the data",
                 action: "Spread the voters over three zones.", .zones)
         }
-        /// The zones without which these voters cannot commit.
-        func vital(_ voters: [MemberFacts]) -> [String] {
-            zones.filter { [majority = facts.majority] lost in
-                let rest = voters.filter { zone($0) != lost }
-                return rest.count < majority || Set(rest.map(zone)).count < state.required
-            }
-        }
         let up = facts.voters.filter(facts.isUp)
         let down = zones.filter { name in !up.contains { zone($0) == name } }
         if !down.isEmpty {
             report(
                 .warning, nil, "no voter responds in zone \(Words.list(down))",
-                action: "Bring the zone back, or replace its members.", .loseZone)
+                action: "Bring the zone back, or replace its members.", .loseZone,
+                causedBy: facts.voters.filter { down.contains(zone($0)) }.map(\.name))
         }
-        if !vital(facts.voters).isEmpty {
-            report(
-                .warning, nil,
-                "losing zone \(vital(facts.voters).joined(separator: " or ")) would stop writes",
-                action: "Spread the voters so that no zone holds half of them, "
-                    + "and require fewer zones than there are.", .zones)
-        } else if down.isEmpty, !vital(up).isEmpty {
-            report(
-                .warning, nil,
-                "while voters are down, losing zone \(vital(up).joined(separator: " or ")) "
-                    + "would stop writes",
-                action: "Restart or replace the missing voters.", .replaceNode)
-        }
+        checkZoneLoss(isZoneDown: !down.isEmpty)
     }
 
     mutating func checkVersions() {

@@ -30,7 +30,7 @@ extension Examination {
             if !damaged.isEmpty {
                 report(
                     .critical, name,
-                    "\(name) has damaged data in keyspace \(Words.list(damaged.sorted()))",
+                    "\(name) has damaged data in keyspace \(Words.some(damaged.sorted()))",
                     action:
                         "Keep the other members up while it repairs itself, and check its disk.",
                     .integrity)
@@ -68,9 +68,9 @@ extension Examination {
             report(
                 .warning, member.name,
                 "\(member.name) has not applied entries committed over "
-                    + "\(ClusterFacts.sampleSeconds) s ago (\(Words.list(behind)))",
+                    + "\(ClusterFacts.sampleSeconds) s ago (\(Words.some(behind)))",
                 action: "Wait if it has just started. Otherwise check its disk and peer network.",
-                .stalls)
+                .stalls, causedBy: [member.name])
         }
     }
 
@@ -84,6 +84,13 @@ extension Examination {
                 let summary = "alarm \(kind) is active" + (name.map { " for \($0)" } ?? "")
                 switch kind {
                 case "CLOCK", "BACKUP": continue
+                case "NOSPACE"
+                where metrics.value("spine_space_alarm_isolated", ["server_id": id]) == 1:
+                    report(
+                        .critical, name,
+                        "\(summary), so keyspaces that cannot do without it reject writes",
+                        action: "Grow its volume, or drain or replace it.", .space,
+                        causedBy: [name ?? id])
                 case "NOSPACE":
                     report(
                         .critical, name, "\(summary), so writes are rejected",
@@ -109,7 +116,8 @@ extension Examination {
             if stalls.contains(where: { metrics.value($0) ?? 0 > 0 }) {
                 report(
                     .critical, name, "storage has stalled on \(name)",
-                    action: "Check its disk, and send clients to other members.", .stalls)
+                    action: "Check its disk, and send clients to other members.", .stalls,
+                    causedBy: [name])
                 continue
             }
             guard var syncs = Self.syncs(metrics) else {

@@ -38,6 +38,10 @@ package struct Finding: Encodable, Hashable, Sendable {
     package var summary: String
     package var action: String
     package var runbook: Runbook
+    /// All keyspaces and shards that it concerns, where the summary may name only some.
+    package var keyspaces: [String]?
+    /// The members whose failure or sickness it follows from.
+    package var causes: [String]?
 }
 
 /// A check, or a part of one, that could not be made.
@@ -57,11 +61,12 @@ struct Examination {
 
     mutating func report(
         _ severity: Finding.Severity, _ member: String? = nil, _ summary: String, action: String,
-        _ runbook: Runbook
+        _ runbook: Runbook, causedBy causes: [String] = [], keyspaces: [String]? = nil
     ) {
         let finding = Finding(
             check: check, severity: severity, member: member, summary: summary, action: action,
-            runbook: runbook)
+            runbook: runbook, keyspaces: keyspaces,
+            causes: causes.isEmpty ? nil : Set(causes).sorted())
         if !findings.contains(finding) { findings.append(finding) }
     }
 
@@ -98,7 +103,7 @@ struct Examination {
 }
 
 /// Quantities for people.
-enum Words {
+package enum Words {
     static func whole(_ number: Double) -> String {
         Int(exactly: number.rounded()).map { "\($0)" } ?? "\(number)"
     }
@@ -119,4 +124,29 @@ enum Words {
     }
 
     static func list(_ items: some Sequence<String>) -> String { items.joined(separator: ", ") }
+
+    static func either(_ items: [String]) -> String { items.joined(separator: " or ") }
+
+    /// The first few, and the number of the others.
+    static func some(_ items: [String]) -> String {
+        items.count <= 5 ? list(items) : "\(list(items.prefix(4))) and \(items.count - 4) more"
+    }
+
+    package static func keyspaces(_ names: [String]) -> String {
+        let names = names.distinct
+        return (names.count == 1 ? "keyspace " : "keyspaces ") + some(names)
+    }
+}
+
+extension Array {
+    /// In the order of each key's first element.
+    func grouped<Key: Hashable>(by key: (Element) -> Key) -> [[Element]] {
+        Dictionary(grouping: indices) { key(self[$0]) }.values.sorted { $0[0] < $1[0] }.map {
+            $0.map { self[$0] }
+        }
+    }
+}
+
+extension [String] {
+    var distinct: [String] { grouped { $0 }.map { $0[0] } }
 }

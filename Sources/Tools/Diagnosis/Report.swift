@@ -45,19 +45,21 @@ package struct Report: Encodable, Sendable {
     /// The report for people. The lines hold text from the cluster, which is not escaped.
     package var lines: [String] {
         var lines: [String] = []
-        for finding in findings {
-            let severity = finding.severity.rawValue.uppercased()
-            lines += [
-                "\(severity) \(finding.check.rawValue): \(finding.summary)",
-                "  Action:  \(finding.action)", "  Runbook: \(finding.runbook.path)", "",
-            ]
+        // Findings with the same cause, or else the same remedy, share their actions and runbooks.
+        for block in findings.grouped(by: { $0.causes ?? [$0.action] }) {
+            lines += block.map {
+                "\($0.severity.rawValue.uppercased()) \($0.check.rawValue): \($0.summary)"
+            }
+            lines += block.map { "  Action:  \($0.action)" }.distinct
+            lines.append("  Runbook: \(Words.list(block.map(\.runbook.path).distinct))")
         }
         var reasons: [String] = []
         for gap in gaps where !reasons.contains(gap.reason) { reasons.append(gap.reason) }
         for reason in reasons {
             let names = gaps.filter { $0.reason == reason }.map(\.check.rawValue)
-            lines += ["NOT CHECKED: \(reason)", "  Affects: \(Words.list(names))", ""]
+            lines += ["NOT CHECKED: \(reason)", "  Affects: \(Words.list(names))"]
         }
+        if !lines.isEmpty { lines.append("") }
         for status in [Outcome.Status.passed, .skipped, .incomplete, .failed] {
             let names = checks.filter { $0.status == status }.map(\.name.rawValue)
             if !names.isEmpty { lines.append("\(status.rawValue): \(Words.list(names))") }

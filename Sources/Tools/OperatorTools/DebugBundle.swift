@@ -61,6 +61,7 @@ package struct DebugBundle {
         add("\(folder)/status.json", message: details.contact.status)
         add("\(folder)/members.json", message: details.contact.members)
         add("\(folder)/zones.json", message: details.zones)
+        add("\(folder)/health.json", message: details.states)
         add("\(folder)/clocks.json", message: details.clocks)
         add("\(folder)/alarms.json", message: details.alarms)
         add("\(folder)/upgrade.json", message: details.upgrade)

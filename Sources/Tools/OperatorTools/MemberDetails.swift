@@ -11,6 +11,7 @@ struct MemberDetails: Sendable {
     let version: Fact<String>
     let readFailure: Fact<String?>
     let zones: Fact<Spine_V1_ZonesResponse>
+    let states: Fact<Spine_V1_MembersResponse>
     let clocks: Fact<Spine_V1_ClocksResponse>
     let alarms: Fact<Etcdserverpb_AlarmResponse>
     let upgrade: Fact<Spine_V1_UpgradeResponse>
@@ -26,6 +27,8 @@ struct MemberDetails: Sendable {
         async let read = read(contact, until: deadline)
         async let zones: Fact<Spine_V1_ZonesResponse> = contact.ask(
             MethodPath.Zones.get, Spine_V1_ZonesRequest(), until: deadline)
+        async let states: Fact<Spine_V1_MembersResponse> = contact.ask(
+            MethodPath.Members.get, Spine_V1_MembersRequest(), until: deadline)
         async let clocks: Fact<Spine_V1_ClocksResponse> = contact.ask(
             MethodPath.Clocks.get, Spine_V1_ClocksRequest(), until: deadline)
         async let alarms: Fact<Etcdserverpb_AlarmResponse> = contact.ask(
@@ -43,7 +46,8 @@ struct MemberDetails: Sendable {
         let received = Date().timeIntervalSince1970
         return await MemberDetails(
             contact: contact, metrics: metrics, version: version, readFailure: read, zones: zones,
-            clocks: clocks, alarms: alarms, upgrade: upgrade, keyspaces: keyspaces, backup: backup,
+            states: states, clocks: clocks, alarms: alarms, upgrade: upgrade, keyspaces: keyspaces,
+            backup: backup,
             backupTime: (sent, received))
     }
 

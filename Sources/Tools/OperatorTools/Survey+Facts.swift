@@ -1,3 +1,4 @@
+import RecordModel
 import Diagnosis
 import Foundation
 import WireProtocol
@@ -7,8 +8,10 @@ extension Survey {
         var facts = ClusterFacts(now: time.timeIntervalSince1970)
         let upgrade: Fact<Spine_V1_UpgradeResponse> = first { $0.upgrade }
         let levels: [Spine_V1_UpgradeMember] = upgrade.value?.members ?? []
+        let states = memberStates
         facts.members = members.map { member in
             var facts = member.facts
+            facts.health = states?.members.first { $0.id == member.listed.id }?.voter.health
             facts.supportedLevel = levels.first {
                 $0.id == member.listed.id && $0.supportedLevel > 0
             }.map {
@@ -19,9 +22,16 @@ extension Survey {
         (facts.memberListFailure, facts.strayEndpoints) = (memberListFailure, strayEndpoints)
         facts.isUpgradeHeld = upgrade.map(\.held)
         facts.backup = first(\.backup).map(BackupFacts.init)
+        let reported = Dictionary((states?.groupFacts ?? []).map { ($0.name, $0) }) { first, _ in
+            first
+        }
+        facts.reportedBuiltInGroups = KeyspaceID.all.compactMap { reported[$0.name] }
+        let rule = first(\.zones).value ?? Spine_V1_ZonesResponse()
+        let zonesMin: Int? = rule.overridden ? 1 : rule.wanted == 0 ? nil : Int(rule.wanted)
         facts.keyspaces = first(\.keyspaces).map { response in
-            response.keyspaces.flatMap { $0.shards.isEmpty ? [$0] : $0.shards }
-                .filter { !$0.builtIn && !$0.deleting }.map(KeyspaceFacts.init)
+            response.keyspaces.liveGroups.filter { !$0.builtIn }.map {
+                KeyspaceFacts($0, reported[$0.name] ?? GroupFacts($0, zonesMin: zonesMin))
+            }
         }
         // Release 0.1.0 has neither the list, nor created keyspaces, nor this metric.
         let scrapes = facts.members.compactMap(\.metrics.value)
@@ -49,6 +59,12 @@ extension Survey {
     private var responders: [MemberDetails] {
         let all = members.compactMap(\.details.value)
         return all.filter(\.reachesQuorum) + all.filter { !$0.reachesQuorum }
+    }
+
+    /// During an upgrade, from a member that reports health, unless only older ones reach a quorum.
+    private var memberStates: Spine_V1_MembersResponse? {
+        responders.filter(\.reachesQuorum).compactMap(\.states.value).first { !$0.groups.isEmpty }
+            ?? first(\.states).value
     }
 
     private func first<Value>(_ fact: (MemberDetails) -> Fact<Value>) -> Fact<Value> {
@@ -82,18 +98,10 @@ extension MemberDetails {
 }
 
 extension KeyspaceFacts {
-    fileprivate init(_ wire: Spine_V1_KeyspaceState) {
-        let voters = wire.replicas.filter { $0.state == .serving }
-        func names(_ isIncluded: (Spine_V1_KeyspaceReplica) -> Bool) -> [String] {
-            voters.filter(isIncluded).map {
-                $0.memberName.isEmpty ? String($0.memberID, radix: 16) : $0.memberName
-            }.sorted()
-        }
-        self.init(
-            name: wire.name, replicasWanted: Int(wire.replicasWanted), voters: voters.count,
-            missing: names { !$0.reachable || $0.quarantined })
-        awaitingRebuild = names { $0.rebuild == .expected }
-        withoutSpare = names { $0.rebuild == .noMemberInZone }
+    fileprivate init(_ wire: Spine_V1_KeyspaceState, _ group: GroupFacts) {
+        self.init(group, replicasWanted: Int(wire.replicasWanted))
+        awaitingRebuild = wire.replicas.filter { $0.rebuild == .expected }.map(\.voter.name)
+        withoutSpare = wire.replicas.filter { $0.rebuild == .noMemberInZone }.map(\.voter.name)
         isRestoring = wire.restoring
     }
 }

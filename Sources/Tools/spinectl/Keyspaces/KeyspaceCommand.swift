@@ -1,3 +1,6 @@
+import Diagnosis
+import MultiRaft
+import OperatorTools
 import ArgumentParser
 import Foundation
 import RecordModel
@@ -109,7 +112,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                         let members = serving.map {
                             printable($0.name.isEmpty ? $0.member : $0.name)
                         }
-                        let running = serving.count { $0.reachable && $0.quarantined != true }
+                        let running = serving.count { $0.health == "healthy" }
                         return [
                             row.name, row.status, "\(running)/\(row.replicasWanted)",
                             members.joined(separator: ","),
@@ -200,6 +203,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
             var clientUrls: [String]
             /// Absent unless it is set.
             var quarantined: Bool?
+            var health: String
         }
 
         var name: String
@@ -221,18 +225,18 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     member: hexadecimal($0.memberID), name: $0.memberName, zone: $0.zone,
                     state: "\($0.state)",
                     reachable: $0.reachable, clientUrls: $0.clientUrls,
-                    quarantined: $0.quarantined ? true : nil)
+                    quarantined: $0.quarantined ? true : nil, health: $0.voter.health.rawValue)
             }
             let serving = state.replicas.filter { $0.state == .serving }
-            let running = serving.count { $0.reachable && !$0.quarantined }
+            let safety = GroupFacts(state, zonesMin: 1).safety
             status =
                 if state.deleting {
                     "deleting"
-                } else if running <= serving.count / 2 {
+                } else if !safety.isAvailable {
                     "unavailable"
                 } else if state.restoring {
                     "restoring"
-                } else if running < replicasWanted {
+                } else if safety.healthyCount < replicasWanted {
                     "degraded"
                 } else {
                     serving.count > replicasWanted
@@ -272,13 +276,13 @@ struct KeyspaceCommand: AsyncParsableCommand {
                         + [
                             $0.member, printable($0.name), printable($0.zone),
                             $0.quarantined == true ? "quarantined" : $0.state,
-                            $0.reachable ? "yes" : "no",
+                            $0.reachable ? "yes" : "no", $0.health,
                         ]
                 }
             }
             try output.print(
                 columns: (shards == nil ? [] : [partName.uppercased()]) + [
-                    "MEMBER", "NAME", "ZONE", "STATE", "REACHABLE",
+                    "MEMBER", "NAME", "ZONE", "STATE", "REACHABLE", "HEALTH",
                 ],
                 rows: rows + [["keyspace \(name) is \(status)"]],
                 json: self, inSnakeCase: true)

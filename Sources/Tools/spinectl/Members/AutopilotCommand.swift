@@ -1,3 +1,6 @@
+import MultiRaft
+import Diagnosis
+import OperatorTools
 import ArgumentParser
 import SpineClient
 import WireProtocol
@@ -12,7 +15,7 @@ struct AutopilotCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Show whether autopilot is on, and which standbys could replace each voter.",
+            abstract: "Show the voters' standbys, sick members, and the progress of rebuilds.",
             examples: ["spinectl autopilot status"]
         )
 
@@ -34,7 +37,7 @@ struct AutopilotCommand: AsyncParsableCommand {
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
-        @Option(help: "How long a member must be unreachable, from 5s to 7d.")
+        @Option(help: "How long a member must be unreachable or sick, from 5s to 7d.")
         var deadAfter = TimeSpan(duration: .seconds(600))
 
         func validate() throws {
@@ -66,13 +69,17 @@ struct AutopilotCommand: AsyncParsableCommand {
             var zone: String
             var reachable: Bool
             var drained: Bool
-            /// The names of the reachable, undrained standbys in its zone.
+            /// The names of the healthy, undrained standbys in its zone.
             var standbys: [String]
         }
 
         var enabled: Bool
         var deadAfterSeconds: UInt32?
         var voters: [Voter]
+        /// The health of each member, voter or not, that is sick or unreachable.
+        var unhealthy: [String: String]
+        /// Only from `status`, and absent up to release 0.3.0.
+        var healing: HealingFacts?
     }
 
     private static func set(
@@ -81,12 +88,22 @@ struct AutopilotCommand: AsyncParsableCommand {
         try await connection.runOnCluster { client in
             var request = Spine_V1_ChangeMembersRequest.Autopilot()
             request.deadAfterSeconds = seconds
-            try print(try await client.changeMembers(.autopilot(request)), output)
+            var states = try await client.changeMembers(.autopilot(request))
+            // The member worked out its stalls under the previous setting.
+            states.clearHealing()
+            try print(states, output)
         }
     }
 
     private static func print(_ states: Spine_V1_MembersResponse, _ output: OutputOptions) throws {
-        let standbys = states.members.filter { $0.role == .standby && $0.reachable && !$0.drained }
+        let standbys = states.members.filter {
+            $0.role == .standby && $0.voter.health == .healthy && !$0.drained
+        }
+        let unhealthy = states.members.map(\.voter).filter { $0.health != .healthy }
+        let healing = states.healingFacts
+        let notes =
+            unhealthy.map { "\($0.name) is \($0.health.rawValue)" }.sorted()
+            + (healing?.lines ?? [])
         let voters = states.members.filter { $0.role == .voter }.map { voter in
             Report.Voter(
                 id: hexadecimal(voter.id), name: voter.name, zone: voter.zone,
@@ -99,7 +116,7 @@ struct AutopilotCommand: AsyncParsableCommand {
         let summary =
             seconds == 0
             ? "autopilot is off"
-            : "autopilot replaces a voter that is unreachable for \(TimeSpan(duration: .seconds(seconds)))"
+            : "autopilot replaces a voter that is unreachable\(states.groups.isEmpty ? "" : " or sick") for \(TimeSpan(duration: .seconds(seconds)))"
         let rows = voters.map { voter in
             [
                 voter.id, voter.name, voter.zone,
@@ -109,9 +126,13 @@ struct AutopilotCommand: AsyncParsableCommand {
             ].map(escaped)
         }
         try output.print(
-            columns: ["ID", "VOTER", "ZONE", "STATE", "STANDBYS"], rows: rows + [[summary]],
+            columns: ["ID", "VOTER", "ZONE", "STATE", "STANDBYS"],
+            rows: rows + [[summary]] + notes.map { [escaped($0)] },
             json: Report(
                 enabled: seconds != 0, deadAfterSeconds: seconds == 0 ? nil : seconds,
-                voters: voters))
+                voters: voters,
+                unhealthy: Dictionary(unhealthy.map { ($0.name, $0.health.rawValue) }) { first, _ in
+                    first
+                }, healing: healing))
     }
 }

@@ -1,3 +1,6 @@
+import Diagnosis
+import OperatorTools
+import MultiRaft
 import ArgumentParser
 import SpineClient
 import WireProtocol
@@ -142,8 +145,14 @@ struct DrainOptions: ParsableArguments {
         }
         if !undo {
             let voters = after.members.filter { $0.role == .voter }
-            let serving = voters.filter { !$0.drained && $0.reachable }
-            let spare = serving.count - (voters.count / 2 + 1)
+            let remaining = voters.map {
+                $0.drained ? GroupFacts.Voter($0.name, zone: $0.zone, .unreachable) : $0.voter
+            }
+            let serving = zip(voters, remaining).filter { $1.health == .healthy }.map(\.0)
+            let group = GroupFacts(
+                "system", voters: remaining,
+                zonesMin: after.groups.first.map { Int($0.zonesRequired) })
+            let spare = group.neededMembers.isEmpty ? group.safety.spareVoters : 0
             steps.append(
                 "\(serving.labels) keep the quorum; with the drained members stopped, it survives "
                     + (spare > 0 ? "\(spare) more down" : "no further failure"))

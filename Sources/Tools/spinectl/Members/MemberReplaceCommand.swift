@@ -1,3 +1,5 @@
+import Diagnosis
+import MultiRaft
 import ArgumentParser
 import SpineClient
 import WireProtocol
@@ -120,10 +122,12 @@ struct MemberReplaceCommand: AsyncParsableCommand {
         _ old: Spine_V1_MemberState, zone: String, _ before: Spine_V1_MembersResponse
     ) -> [String] {
         guard old.role == .voter, zone != old.zone else { return [] }
-        let zones = before.members.filter { $0.role == .voter }.map {
-            $0.id == old.id ? zone : $0.zone
+        let voters = before.members.filter { $0.role == .voter }.map {
+            GroupFacts.Voter($0.name, zone: $0.id == old.id ? zone : $0.zone, .healthy)
         }
-        guard zones.count(where: { $0 == zone }) * 2 >= zones.count, zones.count > 1 else {
+        guard voters.count > 1,
+            GroupFacts("system", voters: voters, zonesMin: nil).neededZones.contains(zone)
+        else {
             return []
         }
         return [

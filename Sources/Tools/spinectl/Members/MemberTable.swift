@@ -1,3 +1,4 @@
+import OperatorTools
 import SpineClient
 import WireProtocol
 
@@ -14,7 +15,8 @@ struct MemberTable {
         var groups: [String: String]
         var peers: [String]
         var clients: [String]
-        /// These five are absent unless they are set.
+        /// These six are absent unless they are set.
+        var sickness: String?
         var drained: Bool?
         var standby: Bool?
         var storage: Bool?
@@ -24,7 +26,7 @@ struct MemberTable {
 
         var statusText: String {
             let notes = [
-                quarantined.map { _ in "quarantined" }, drained.map { _ in "drained" },
+                sickness, quarantined.map { _ in "quarantined" }, drained.map { _ in "drained" },
                 standby.map { _ in "standby" },
                 storage.map { _ in "storage" },
                 replaces.map { "replaces \($0)" },
@@ -46,6 +48,7 @@ struct MemberTable {
             guard let i = table.rows.firstIndex(where: { $0.id == hexadecimal(state.id) }) else {
                 continue
             }
+            table.rows[i].sickness = state.sickness
             table.rows[i].drained = state.drained ? true : nil
             table.rows[i].standby = state.role == .standby ? true : nil
             table.rows[i].storage = state.role == .storage ? true : nil

@@ -1,3 +1,6 @@
+import Diagnosis
+import OperatorTools
+import WireProtocol
 import SpineClient
 
 /// Zones as people read them: who stands where, and in a sentence or two what that is good for.
@@ -6,7 +9,7 @@ struct ZoneTable {
         /// Empty: where its members were not told.
         var zone: String
         var members: [String]
-        /// Voters among them that answer.
+        /// Those that respond, voters or not.
         var answering: [String]
     }
 
@@ -19,25 +22,55 @@ struct ZoneTable {
         var overridden: Bool
         var preferred: String
         var assured: Int
+        /// Absent if the server does not list its groups.
+        var safety: LossSummary?
     }
 
     private let zones: ClusterZones
     private let rows: [Row]
+    private let groups: [GroupFacts]
 
-    init(_ zones: ClusterZones) {
-        self.zones = zones
+    /// A change of the zone rule has been made by now, so a failure here is only a warning.
+    static func read(_ zones: ClusterZones, _ client: SpineClient) async -> ZoneTable {
+        do {
+            let states = try await client.memberStates()
+            var groups = states?.groupFacts ?? []
+            if groups.isEmpty,
+                let keyspaces = try await client.keyspaces(
+                    serializable: true, withAuditGroups: true)
+            {
+                groups = keyspaces.liveGroups.map {
+                    GroupFacts($0, zonesMin: zones.isOverridden ? 1 : zones.wanted)
+                }
+            }
+            return ZoneTable(
+                zones, reachable: states?.members.filter(\.reachable).map(\.id) ?? [],
+                groups: groups)
+        } catch {
+            complain("warning: only the voters were checked: \(error.message)")
+            return ZoneTable(zones, reachable: [], groups: [])
+        }
+    }
+
+    private init(_ zones: ClusterZones, reachable: [UInt64], groups: [GroupFacts]) {
+        (self.zones, self.groups) = (zones, groups)
         func names(_ members: [ClusterZones.Member]) -> [String] {
             members.map { $0.name.isEmpty ? hexadecimal($0.id) : $0.name }.sorted()
         }
         rows = Set(zones.members.map(\.zone)).sorted().map { zone in
             let members = zones.members.filter { $0.zone == zone }
             return Row(
-                zone: zone, members: names(members), answering: names(members.filter(\.answers)))
+                zone: zone, members: names(members),
+                answering: names(
+                    members.filter { $0.isLearner ? reachable.contains($0.id) : $0.answers }))
         }
     }
 
     /// Zones whose voters answer.
-    private var answering: Int { rows.count { !$0.zone.isEmpty && !$0.answering.isEmpty } }
+    private var answering: Int {
+        Set(zones.members.filter(\.answers).map(\.zone)).subtracting([""]).count
+    }
+    private var safety: LossSummary? { groups.isEmpty ? nil : LossSummary(groups) }
     private var isMet: Bool { zones.inForce < 2 || answering >= zones.inForce }
 
     private var sentences: [String] {
@@ -57,10 +90,14 @@ struct ZoneTable {
                 "WRITES WAIT: only \(answering) of the zones have a responding voter. Start "
                     + "the other voters; if their zone is lost, run: spinectl zones override")
         }
+        let confined = groups.filter { Set($0.voters.map(\.zone)).count == 1 }.map(\.name)
+        let exception = confined.isEmpty ? "" : ", except in \(Words.keyspaces(confined))"
         sentences.append(
             zones.assured > 1
-                ? "Acknowledged writes survive the loss of any one zone."
+                ? "Acknowledged writes survive the loss of any one zone\(exception)."
                 : "Acknowledged writes may be lost with one zone.")
+        sentences +=
+            safety?.sentences(hasZones: rows.contains { !$0.zone.isEmpty }).map(escaped) ?? []
         if let preferred = zones.preferred {
             sentences.append("Members in \(preferred) are preferred as leaders.")
         }
@@ -79,6 +116,6 @@ struct ZoneTable {
             json: Answer(
                 zones: rows, wanted: zones.wanted ?? 0, inForce: zones.inForce, met: isMet,
                 overridden: zones.isOverridden, preferred: zones.preferred ?? "",
-                assured: zones.assured), inSnakeCase: true)
+                assured: zones.assured, safety: safety), inSnakeCase: true)
     }
 }

@@ -19,7 +19,7 @@ struct ZonesShowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "show",
         abstract:
-            "List the zones and their members, and show whether writes survive the loss of one.",
+            "List the zones and their members, and show which of them the cluster can lose now.",
         examples: ["spinectl zones show"])
 
     @OptionGroup var connection: ConnectionOptions
@@ -27,7 +27,7 @@ struct ZonesShowCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.runOnCluster { client in
-            try ZoneTable(try await client.zones()).print(output)
+            try await ZoneTable.read(client.zones(), client).print(output)
         }
     }
 }
@@ -49,7 +49,7 @@ struct ZonesRequireCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.runOnCluster { client in
-            try ZoneTable(try await client.requireZones(zones.value)).print(output)
+            try await ZoneTable.read(client.requireZones(zones.value), client).print(output)
         }
     }
 }
@@ -75,7 +75,7 @@ struct ZonesPreferCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.runOnCluster { client in
-            try ZoneTable(try await client.preferZone(none ? nil : zone)).print(output)
+            try await ZoneTable.read(client.preferZone(none ? nil : zone), client).print(output)
         }
     }
 }
@@ -94,7 +94,7 @@ struct ZonesOverrideCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.runOnCluster { client in
-            try ZoneTable(try await client.overrideZoneRule(true)).print(output)
+            try await ZoneTable.read(client.overrideZoneRule(true), client).print(output)
         }
     }
 }
@@ -110,7 +110,7 @@ struct ZonesRestoreCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.runOnCluster { client in
-            try ZoneTable(try await client.overrideZoneRule(false)).print(output)
+            try await ZoneTable.read(client.overrideZoneRule(false), client).print(output)
         }
     }
 }

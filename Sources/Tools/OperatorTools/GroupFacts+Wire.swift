@@ -1,0 +1,86 @@
+import Diagnosis
+import MultiRaft
+import WireProtocol
+
+extension ReplicaHealth {
+    /// - Parameter wire: empty up to release 0.3.0. A state of a later release does not count as healthy.
+    fileprivate init(_ wire: String, isReachable: Bool = false, isQuarantined: Bool = false) {
+        let fallback: Self =
+            !wire.isEmpty || !isReachable ? .unreachable : isQuarantined ? .quarantined : .healthy
+        self = Self(rawValue: wire) ?? fallback
+    }
+}
+
+extension Spine_V1_MemberState {
+    package var voter: GroupFacts.Voter {
+        GroupFacts.Voter(
+            name.isEmpty ? String(id, radix: 16) : name, zone: zone,
+            ReplicaHealth(health, isReachable: reachable))
+    }
+
+    /// nil if it is healthy or unreachable.
+    package var sickness: String? {
+        ["", "healthy", "unreachable"].contains(health) ? nil : health
+    }
+}
+
+extension Spine_V1_KeyspaceReplica {
+    package var voter: GroupFacts.Voter {
+        GroupFacts.Voter(
+            memberName.isEmpty ? String(memberID, radix: 16) : memberName, zone: zone,
+            ReplicaHealth(health, isReachable: reachable, isQuarantined: quarantined))
+    }
+}
+
+extension Spine_V1_MembersResponse {
+    /// The server's own answer. Empty up to release 0.3.0.
+    package var groupFacts: [GroupFacts] {
+        func voter(_ id: UInt64, _ health: String = "") -> GroupFacts.Voter {
+            let member = members.first { $0.id == id }?.voter
+            return GroupFacts.Voter(
+                member?.name ?? String(id, radix: 16), zone: member?.zone ?? "",
+                ReplicaHealth(health))
+        }
+        return groups.map { wire in
+            var group = GroupFacts(
+                wire.name, voters: wire.voters.map { voter($0.memberID, $0.health) },
+                zonesMin: Int(wire.zonesRequired))
+            group.isAvailable = wire.available
+            group.neededMembers = wire.neededMembers.map { voter($0).name }.sorted()
+            group.neededZones = wire.neededZones.sorted()
+            return group
+        }
+    }
+
+    /// nil up to release 0.3.0.
+    package var healingFacts: HealingFacts? {
+        guard hasHealing else { return nil }
+        var facts = HealingFacts()
+        (facts.done, facts.left, facts.copying) = (
+            Int(healing.done), Int(healing.left), Int(healing.copying)
+        )
+        facts.bytesLeft = healing.bytesLeft
+        facts.secondsLeft = healing.hasSecondsLeft ? healing.secondsLeft : nil
+        facts.stalls = healing.stalls.map {
+            HealingFacts.Stall(
+                reason: $0.reason, explanation: $0.explanation, keyspaces: $0.keyspaces)
+        }
+        return facts
+    }
+}
+
+extension [Spine_V1_KeyspaceState] {
+    /// The keyspaces and shards that have replicas, and are not being deleted.
+    package var liveGroups: Self {
+        flatMap { $0.shards.isEmpty ? [$0] : $0.shards }.filter { !$0.deleting }
+    }
+}
+
+extension GroupFacts {
+    /// From the list of keyspaces, which servers up to release 0.3.0 have too.
+    package init(_ wire: Spine_V1_KeyspaceState, zonesMin: Int?) {
+        self.init(
+            wire.name, voters: wire.replicas.filter { $0.state == .serving }.map(\.voter),
+            zonesMin: zonesMin)
+    }
+}
