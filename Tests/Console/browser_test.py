@@ -40,6 +40,7 @@ def overview(browser, cluster):
         leader = next(node for node in cluster.nodes if b'etcd_server_is_leader{keyspace="fhir"} 1' in request(node.client_port, "/metrics").body)
         browser.wait("#groups tr", f"fhir {leader.name}")
         browser.wait("#overview", "Healthy", "3 of 3")
+        browser.wait("#safety", "if any one member is lost", "if any one zone is lost")
     with check("the parser, the diff and the quantiles pass their property tests"):
         failures = browser.script(f"return (async () => {{{Path(__file__).with_name('modules.js').read_text()}}})()")
         assert failures == [], failures
@@ -52,7 +53,7 @@ def overview(browser, cluster):
             assert request(third.fhir_port, "/fhir/Patient?_count=1").status == 200
             legends = browser.texts("#traffic .legend")
             return all("–" not in legend and not legend.startswith("0 ") for legend in legends) and browser.script(
-                "return [...document.querySelectorAll('#traffic path')].every(path => path.getTotalLength() > 0)")
+                "return [...document.querySelectorAll('#traffic path:not(.partial)')].every(path => path.getTotalLength() > 0)")
         processes.wait_until("four plots", is_plotted, 90)
     with check("the focus stays on a link while the page refreshes"):
         browser.tab_to(second.name)
@@ -135,9 +136,10 @@ def many_groups(browser, cluster):
         browser.open(cluster.nodes[0], "/#/capacity")
         browser.wait("#capacity .meter")
         browser.script(Path(__file__).with_name("many_groups.js").read_text())
+        browser.wait("#banner", "large.777")
         browser.click("Keyspaces")
         browser.wait("#keyspaces .pages", "1 to 50 of 1,001")
-        assert browser.texts("#keyspaces tbody tr")[0].startswith("large 1,000 shards ✕ No majority: 1 of 1,000")
+        assert browser.texts("#keyspaces tbody tr")[0].startswith("large 1,000 shards ✕ Unavailable: 1 of 1,000")
         browser.tab_to("Next page")
         browser.press(Keys.ENTER)
         browser.wait("#keyspaces .pages", "51 to 100")
@@ -234,6 +236,7 @@ def losses(browser, cluster):
         cluster.kill([third])
         browser.wait(".member", "n3", "Lost", "Last contact")
         browser.wait("#overview", "Degraded", "2 of 3")
+        browser.wait("#safety", "Writes would stop without", f"{NAME} (system and", "0 of 4 replicas rebuilt", "4 waiting", "autopilot is off")
         browser.wait("#traffic-notes li", "Not responding n3")
         browser.wait("#traffic .legend", "≥")
         browser.click("Keyspaces")

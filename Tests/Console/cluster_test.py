@@ -89,6 +89,10 @@ def test_keyspaces_shards_and_capacity_match_spinectl(site):
         shown, wanted = get(node, "capacity"), site.json("capacity")
         assert (shown["nodes"], shown["targetPercent"]) == (wanted["nodes"], wanted["target_percent"])
         assert sorted(member["name"] for member in shown["members"] if member["measured"]) == ["n1", "n2", "n3"]
+    with check("a new keyspace has a size before its first flush"):
+        site.ok("put", "a", "x" * 5000, "--keyspace", "people")
+        eventually("the size", lambda: [5000 < int(group.get("bytes", 0)) < 20_000 for group in get(node, "capacity")["groups"]
+                                        if group["name"] == "people.1"] == [True])
 
 
 def milliseconds(text):

@@ -8,11 +8,11 @@ const changes = {
   "api/keyspaces": ({ keyspaces }) => {
     const { replicas } = keyspaces.find(({ name }) => name === "default");
     const group = (name) =>
-      ({ name, replicasWanted: 3, replicas: replicas.map((replica, index) => ({ ...replica, reachable: name !== "large.777" || index === 0 })) });
+      ({ name, replicasWanted: 3, replicas: replicas.map((replica, index) => ({ ...replica, ...(name === "large.777" && index > 0 && { reachable: false, health: "unreachable" }) })) });
     return { keyspaces: [...numbers.map((number) => group(`small-${number}`)),
       { name: "large", replicasWanted: 3, shards: numbers.map((number) => group(`large.${number}`)) }] };
   },
-  "api/cluster": (data) => ({ ...data, may: { ...data.may, shards: false }, placements: names.map((name) =>
+  "api/cluster": (data) => ({ ...data, may: { ...data.may, shards: false }, safety: { ...data.safety, unavailable: ["large.777"] }, placements: names.map((name) =>
     ({ name, leader: data.member, hasMajority: name !== "large.777", running: 3, wanted: 3, missing: [] })) }),
 };
 window.fetch = async (url, options) => {

@@ -5,6 +5,7 @@ const { parse, stringify } = await import("./json.js");
 const { differences } = await import("./diff.js");
 const { keyText } = await import("./format.js");
 const { points } = await import("./traffic.js");
+const { healingNotes } = await import("./safety.js");
 const { readableQuery, searchTarget } = await import("./search.js");
 
 const failures = [];
@@ -49,9 +50,12 @@ for (const typed of ["phone=+44 20", "name=Siân&identifier=https://a/b|1", "nam
 
 const interval = (members, ...fhir) => ({ end: 0, members, fhir, fhirFailures: 0 });
 const traffic = { intervalSeconds: 10, bounds: { fhir: [0.001, 0.002] }, members: [{}, {}],
-  intervals: [interval(2, 0, 500), interval(2), interval(1, 0, 0, 10), interval(0)] };
+  intervals: [interval(0), interval(0), interval(2, 0, 500), interval(2), interval(1, 0, 0, 10), interval(0)] };
 expect(points(traffic, "fhir").map(({ rate, p50, p99, isPartial }) => [rate, p50?.toFixed(2), p99?.toFixed(2), isPartial]),
   [[50, "1.50", "1.99", false], [0, null, null, false], [1, "2.00", "2.00", true], [null, null, null, true]], "busy, idle, partial and missing");
+expect(points({ ...traffic, intervals: Array(360).fill(interval(0)) }, "fhir").length, 2, "the axis of a new cluster");
+expect(healingNotes({ done: 6, left: 2, copying: 1, bytesLeft: 2048, secondsLeft: 180, stalls: [] })[0].textContent,
+  "Healing 6 of 8 replicas rebuilt, 1 being copied, 2 KiB to go. Time left: about 3 min.", "progress");
 
 // A key's text has only visible characters, and gives back its bytes.
 const PIECES = [[0], [0x20], [0x5c], [0x78], [0x34, 0x31], [0xff], [0xc3], [0xc3, 0xa2], [0xe2, 0x80, 0xae], [0xef, 0xbb, 0xbf], [0xef, 0xbf, 0xbd]];

@@ -34,6 +34,9 @@ static const unsigned char monitor_js[] = {
 static const unsigned char cluster_js[] = {
 #embed "page/cluster.js"
 };
+static const unsigned char safety_js[] = {
+#embed "page/safety.js"
+};
 static const unsigned char traffic_js[] = {
 #embed "page/traffic.js"
 };
@@ -100,6 +103,7 @@ static const console_asset assets[] = {
     ASSET("login.js", SCRIPT, login_js),
     ASSET("monitor.js", SCRIPT, monitor_js),
     ASSET("cluster.js", SCRIPT, cluster_js),
+    ASSET("safety.js", SCRIPT, safety_js),
     ASSET("traffic.js", SCRIPT, traffic_js),
     ASSET("plot.js", SCRIPT, plot_js),
     ASSET("backups.js", SCRIPT, backups_js),

@@ -37,6 +37,9 @@ extension ConsoleService {
             "backups": .bool(mayMonitor), "capacity": .bool(mayMonitor),
             "shards": .bool(privileges?.duties.contains(.listShards) ?? true),
         ]
+        let safety = Self.safety(
+            report?.safety ?? store.safety, members: zones.members.map(\.member))
+        let healing: JSONValue = report.map { Self.healing($0.healing) } ?? .null
         return .json([
             "cluster": .string("\(store.cluster)"), "member": .string("\(store.member)"),
             "level": .integer(store.clusterLevel.rawValue),
@@ -46,7 +49,7 @@ extension ConsoleService {
                     member($0, report, health.progress[$0.member.id])
                 }),
             "keyspaces": .array(held.map(keyspace)), "zoneRule": rule,
-            "placements": .array(placements),
+            "placements": .array(placements), "safety": safety, "healing": healing,
             "bases": .array(bases(keyspaces, privileges)),
             "hasBackupAlarm": .bool(sources.backups.hasAlarm),
             "alarms": .array(alarms(health)),
@@ -66,7 +69,12 @@ extension ConsoleService {
         for keyspace in KeyspaceID.all {
             lag[keyspace.name] = progress?.lag[keyspace.group].map { .integer($0) } ?? .null
         }
+        let isBehind = report?.health[member.id].replicas.values.contains(.behind) ?? false
+        let health: JSONValue =
+            report.map { .string($0.health[member.id].overall.rawValue) } ?? .null
         return [
+            "health": health, "isBehind": .bool(isBehind),
+            "isStorage": .bool(state?.isStorage ?? false),
             "id": .string("\(member.id)"), "name": .string(member.name),
             "zone": .string(member.zone), "isLearner": .bool(member.isLearner),
             "isDrained": .bool(state?.isDrained ?? false),

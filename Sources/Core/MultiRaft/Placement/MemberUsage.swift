@@ -4,7 +4,7 @@ import Primitives
 package struct MemberUsage: Hashable, Sendable {
     package struct Replica: Hashable, Sendable {
         package var group: GroupID
-        /// On disk, without the memtables.
+        /// On disk, or in the memtables until its first flush.
         package var bytes: UInt64
         /// Writes and linearizable reads that this member served. The leader takes part in each.
         package var requestsPerSecond: Double

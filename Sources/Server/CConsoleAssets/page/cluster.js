@@ -5,15 +5,15 @@ import { approximate, bytes, clock, count, duration, plural } from "./format.js"
 import { keyspaceLink } from "./keyspaces.js";
 import { some } from "./lists.js";
 import { byName, memberName, nameOf, zoneName, zonesOf } from "./members.js";
+import { SICKNESSES, safetyNotes } from "./safety.js";
 
-/** A busy member is always a few entries behind. */
-const LAG_NOTABLE = 1000;
 /** The view of keyspaces has the rest. */
 const GROUPS_SHOWN = 10;
 const ALARM_CAUSES = {
   request: "Raised by an operator.",
   quota: "The data exceeds --quota-backend-bytes.",
   disk: "The disk is nearly full.",
+  fullMember: "The disk is nearly full. Only keyspaces that cannot do without this member refuse writes.",
   rebuild: "A damaged replica is being replaced by another member's.",
   dispute: "Members hold different data, and no majority agrees.",
   damage: "The member has found damage in its data.",
@@ -22,7 +22,6 @@ const ALARM_CAUSES = {
 };
 
 const isDegraded = (placement) => !placement.hasMajority || placement.running < placement.wanted;
-const isLagging = (member) => Object.values(member.lag).some((lag) => lag >= LAG_NOTABLE);
 
 const isStale = ({ cluster, hasQuorum }) => Boolean(cluster.data) && (Boolean(cluster.error) || !hasQuorum);
 
@@ -41,6 +40,7 @@ export function showCluster(monitor) {
   const alarms = [...data.alarms, ...(data.hasBackupAlarm ? [{ kind: "BACKUP", cause: "backup", member: "0" }] : [])];
   update(byId("freshness"), isStale(monitor) && [badge("warn", "Stale"), " "], `Cluster ${data.cluster} · level ${data.level} · updated ${clock(at)}`);
   update(byId("overview"), tiles(overview(monitor, alarms)));
+  update(byId("safety"), safetyNotes(data));
   update(byId("zones"), zonesOf(data.members).map((zone) => zoneCard(monitor, zone)));
   update(byId("alarms"), alarms.length ? h("ul", { class: "notes" }, alarms.map((alarm) => alarmItem(data, alarm))) : h("p", {}, status("good", "No alarms")));
   const all = groups(data);
@@ -75,7 +75,7 @@ function lostKeyspaces(data) {
   const missing = [...new Set(lost.flatMap((placement) => placement.missing))];
   return notice("bad", ["No majority in ", some(lost.map((placement) => placement.name))],
     "Their writes and linearizable reads fail.",
-    ["Unreachable or quarantined: ", some(missing.map((id) => nameOf(data, id)))]);
+    ["Unreachable or unhealthy: ", some(missing.map((id) => nameOf(data, id)))]);
 }
 
 function banner(monitor) {
@@ -107,11 +107,11 @@ function overview(monitor, alarms) {
   const [, tone, condition] = [
     [error, "warn", "Unknown"],
     [!monitor.hasQuorum, "bad", "No quorum"],
-    [data.placements.some((placement) => !placement.hasMajority), "bad", "Keyspace unavailable"],
     [alarms.some((alarm) => alarm.stopsWrites), "bad", "Writes stopped"],
     [rule.isWaiting, "bad", "Writes wait for a zone"],
+    [data.safety?.unavailable.length, "bad", "Keyspace unavailable"],
     [data.keyspaces.some((keyspace) => !keyspace.leader), "warn", "Electing a leader"],
-    [reached < data.members.length || alarms.length || rule.isOverridden || data.members.some(isLagging)
+    [reached < data.members.length || alarms.length || rule.isOverridden || data.members.some((member) => member.isBehind || SICKNESSES[member.health])
       || data.placements.some(isDegraded) || data.members.some((member) => member.isQuarantined)
       || data.keyspaces.some((keyspace) => !keyspace.isTrusted), "warn", "Degraded"],
     [true, "good", "Healthy"],
@@ -136,11 +136,12 @@ function zoneCard(monitor, zone) {
 function memberBadges(data, member, error) {
   if (error?.status === 0 && member.id === data.member) return badge("bad", "Not responding");
   return [
-    member.isLearner && badge("info", member.isStandby ? "Standby" : "Learner"),
+    member.isLearner && badge("info", member.isStorage ? "Storage" : member.isStandby ? "Standby" : "Learner"),
     member.isQuarantined && badge("bad", "Quarantined"),
     member.isDrained && badge("warn", "Drained"),
-    member.isReachable && isLagging(member) && badge("warn", "Lagging"),
-    member.isReachable ? (error ? badge("info", "Was up") : badge("good", "Up")) : member.name ? badge("bad", "Lost") : badge("warn", "Not started"),
+    member.isReachable && member.isBehind && badge("warn", "Lagging"),
+    SICKNESSES[member.health] ? badge("bad", SICKNESSES[member.health]) :
+      member.isReachable ? (error ? badge("info", "Was up") : badge("good", "Up")) : member.name ? badge("bad", "Lost") : badge("warn", "Not started"),
   ];
 }
 
@@ -156,7 +157,7 @@ function memberCard(monitor, member) {
   const led = [...leaders].filter(([, leader]) => leader === member.id).map(([group]) => group);
   const url = member.id !== data.member && consoleURL(member);
   const role = member.isReachable
-    ? (led.length ? h("strong", {}, "Leader of ", some(led, led.length > 3 ? 2 : 3)) : member.isLearner ? "Does not vote" : "Follower")
+    ? (led.length ? h("strong", {}, "Leader of ", some(led, led.length > 3 ? 2 : 3)) : member.isLearner && !member.isStorage ? "Does not vote" : "Follower")
     : (member.silentSeconds === null ? "No contact" : `Last contact ${duration(member.silentSeconds)} ago`);
   return h("div", { class: "member" },
     h("div", { class: "heading" },

@@ -22,8 +22,8 @@ export function showKeyspaces(monitor) {
     const filter = byId("filter").value.trim().toLowerCase();
     const found = filter ? all.filter((keyspace) => keyspace.name.includes(filter) || columns.holds(keyspace, filter)) : all;
     if (found.length === 0) return h("p", { class: "muted", role: "status" }, "No keyspace matches.");
-    return paged(troubledFirst(found), monitor.place.page, "#/keyspaces", (keyspaces) =>
+    return paged(troubledFirst(found, columns), monitor.place.page, "#/keyspaces", (keyspaces) =>
       table("Keyspaces", ["Keyspace", "Kind", "Status", ...columns.headings],
-        keyspaces.map((keyspace) => [keyspaceLink(keyspace.name), kindOf(keyspace), condition(keyspace), ...columns.cells(keyspace)]), "wide"));
+        keyspaces.map((keyspace) => [keyspaceLink(keyspace.name), kindOf(keyspace), condition(keyspace, columns), ...columns.cells(keyspace)]), "wide"));
   }));
 }

@@ -4,11 +4,12 @@ import { badge, h } from "./dom.js";
 import { bytes, approximate, count, plural } from "./format.js";
 import { some } from "./lists.js";
 import { hexID, memberName, zoneName, zonesOf } from "./members.js";
+import { SICKNESSES } from "./safety.js";
 
 const STATES = { JOINING: "Joining", LEAVING: "Leaving", RETIRED: "Retired", LEARNER: "Learner" };
 const REBUILDS = { EXPECTED: "Lost, to be rebuilt", NO_MEMBER_IN_ZONE: "Lost, no spare member" };
 /** Worst first. */
-const CONDITIONS = [["bad", "No majority"], ["warn", "Degraded"], ["info", "Deleting"], ["info", "Restoring"], ["info", "Moving"], ["good", "Healthy"]];
+const CONDITIONS = [["bad", "Unavailable"], ["warn", "Degraded"], ["info", "Deleting"], ["info", "Restoring"], ["info", "Moving"], ["good", "Healthy"]];
 
 /** The Raft groups of a keyspace: its shards, or itself. */
 export const groupsOf = (keyspace) => keyspace.shards ?? [keyspace];
@@ -20,35 +21,36 @@ export function kindOf(keyspace) {
 }
 
 const replicasOf = (group) => group.replicas ?? [];
-const isRunning = (replica) => replica.reachable && !replica.quarantined;
+const isRunning = (replica) => replica.health === "healthy";
 
-/** An index of CONDITIONS. */
-function groupRank(group) {
+/** An index of CONDITIONS. `unavailable` has the names of the groups that cannot commit. */
+function groupRank(group, unavailable) {
   const voters = replicasOf(group).filter((replica) => replica.state === "SERVING");
   const running = voters.filter(isRunning).length;
   if (group.deleting) return 2;
-  return [2 * running <= voters.length, running < group.replicasWanted, false, group.restoring,
+  return [unavailable.has(group.name), running < group.replicasWanted, false, group.restoring,
     replicasOf(group).some((replica) => ["JOINING", "LEAVING"].includes(replica.state)), true].findIndex(Boolean);
 }
 
-const rank = (keyspace) => Math.min(...groupsOf(keyspace).map(groupRank));
+const rank = (keyspace, unavailable) => Math.min(...groupsOf(keyspace).map((group) => groupRank(group, unavailable)));
 
-/** Those without a majority, then the degraded ones, then the others in their order. */
-export const troubledFirst = (keyspaces) =>
-  keyspaces.map((keyspace) => [Math.min(rank(keyspace), 2), keyspace]).sort(([a], [b]) => a - b).map(([, keyspace]) => keyspace);
+/** The unavailable ones, then the degraded ones, then the others in their order. */
+export const troubledFirst = (keyspaces, { unavailable }) =>
+  keyspaces.map((keyspace) => [Math.min(rank(keyspace, unavailable), 2), keyspace]).sort(([a], [b]) => a - b).map(([, keyspace]) => keyspace);
 
 /** `show(tone, text)` draws it. */
-export function condition(keyspace, show = badge) {
-  const worst = rank(keyspace);
+export function condition(keyspace, { unavailable }, show = badge) {
+  const worst = rank(keyspace, unavailable);
   const [tone, text] = CONDITIONS[worst];
-  const affected = keyspace.shards?.filter((shard) => groupRank(shard) === worst).length;
+  const affected = keyspace.shards?.filter((shard) => groupRank(shard, unavailable) === worst).length;
   return show(tone, keyspace.shards && tone !== "good" ? `${text}: ${count(affected)} of ${count(keyspace.shards.length)}` : text);
 }
 
 /** The columns that the lists of keyspaces and of shards share: one for each zone, then size and load. */
 export class Columns {
   constructor(monitor) {
-    const { members, placements, keyspaces } = monitor.cluster.data;
+    const { members, placements, keyspaces, safety } = monitor.cluster.data;
+    this.unavailable = new Set(safety?.unavailable);
     this.zones = zonesOf(members);
     // By their ID in decimal.
     this.members = new Map(members.map((member) => [BigInt(`0x${member.id}`).toString(), member]));
@@ -83,9 +85,10 @@ export class Columns {
   #member = (replica) => this.members.get(replica.memberId) ?? { id: hexID(replica.memberId), zone: replica.zone ?? "" };
 
   #replica(group, replica) {
-    const leads = this.leaders.get(group.name) === this.#member(replica).id && isRunning(replica) && groupRank(group) > 0;
+    const leads = this.leaders.get(group.name) === this.#member(replica).id && isRunning(replica) && !this.unavailable.has(group.name);
     return h("div", {}, memberName(this.#member(replica)), [
       leads && badge("info", "Leader"), STATES[replica.state] && badge("info", STATES[replica.state]),
+      SICKNESSES[replica.health] && badge("bad", SICKNESSES[replica.health]), replica.health === "behind" && badge("warn", "Lagging"),
       replica.quarantined && badge("bad", "Quarantined"), !replica.reachable && badge("bad", REBUILDS[replica.rebuild] ?? "Lost"),
     ].map((mark) => mark && [" ", mark]));
   }
@@ -93,8 +96,9 @@ export class Columns {
   #spread(replicas) {
     const counts = new Map();
     for (const replica of replicas) counts.set(replica.memberId, (counts.get(replica.memberId) ?? 0) + 1);
-    const lost = replicas.filter((replica) => !isRunning(replica)).length;
+    const lost = replicas.filter((replica) => !replica.reachable).length;
+    const unhealthy = replicas.filter((replica) => replica.reachable && replica.state === "SERVING" && !isRunning(replica)).length;
     return [some([...counts].map(([memberId, number]) => [memberName(this.#member({ memberId })), `\u00a0×\u00a0${count(number)}`]), 3),
-      lost > 0 && [" ", badge("bad", `${count(lost)} lost`)]];
+      lost > 0 && [" ", badge("bad", `${count(lost)} lost`)], unhealthy > 0 && [" ", badge("warn", `${count(unhealthy)} unhealthy`)]];
   }
 }

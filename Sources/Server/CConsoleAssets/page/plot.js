@@ -18,7 +18,7 @@ export const chart = (description, top, times, shapes) =>
       top !== null && svg("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" }), shapes),
     h("div", { class: "x" }, times.map((text) => h("span", {}, text))));
 
-const across = (index, points) => ((100 * (index + 1)) / points.length).toFixed(2);
+const across = (index, points) => ((100 * Math.max(0, index)) / (points.length - 1)).toFixed(2);
 
 function line(points, field, top) {
   return points.map((point, index) => {
@@ -36,7 +36,7 @@ function shading(points) {
 }
 
 /**
- * `points` are evenly spaced. They have `at`, `isPartial` if they lack a member, and each series' `field`, which may be null.
+ * `points` are evenly spaced, and at least two. They have `at`, `isPartial` if they lack a member, and each series' `field`, which may be null.
  * A partial value of a series with `isSum` is a lower bound.
  */
 export function plot(title, unit, points, series) {
@@ -44,13 +44,14 @@ export function plot(title, unit, points, series) {
   const top = ceiling(peak);
   const kind = (index) => (index ? "second" : null);
   const latest = points.at(-1);
-  const times = [points[0], points[points.length >> 1], latest].map((point) => clock(point.at).slice(0, 5));
+  const span = latest.at - points[0].at;
+  const times = [1, 0.5, 0].map((share) => clock(latest.at - share * span).slice(0, span < 600_000 ? 8 : 5));
   return h("figure", { class: "panel" },
     h("figcaption", {}, title),
     h("p", { class: "legend" }, series.map(({ field, label, isSum }, index) =>
       h("span", { class: kind(index) }, label, latest[field] === null ? "–"
         : [isSum && latest.isPartial && "≥ ", h("strong", {}, approximate(latest[field])), !(isSum && index) && ` ${unit}`]))),
-    chart(`${title} in the last hour: at most ${approximate(peak)} ${unit}`, top, times, [
+    chart(`${title} since ${times[0]}: at most ${approximate(peak)} ${unit}`, top, times, [
       svg("path", { class: "partial", d: shading(points) }),
       series.map(({ field }, index) => svg("path", { class: kind(index), d: line(points, field, top) })).reverse(),
     ]));

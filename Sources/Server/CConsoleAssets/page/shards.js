@@ -21,14 +21,14 @@ function details(monitor, keyspace) {
   const ranges = source.data && new Map(source.data.shards.map((shard) => [`${keyspace.name}.${shard.number}`, shard]));
   const noun = !keyspace.shards ? "Group" : base ? "Partition" : "Shard";
   return [
-    tiles([["Status", condition(keyspace, status)], ["Kind", kindOf(keyspace)], ["Replicas wanted", count(keyspace.replicasWanted ?? 0)],
+    tiles([["Status", condition(keyspace, columns, status)], ["Kind", kindOf(keyspace)], ["Replicas wanted", count(keyspace.replicasWanted ?? 0)],
       ...(source.data ? sharding(source.data.sharding ?? {}) : [])]),
     base?.mayRead && h("p", {}, h("a", { href: `#/${base.name}`, "data-key": "explore" }, "Open in the FHIR explorer")),
     hasRanges && (mayList ? loaded(source, (data) => transfer(keyspace, data), source.error?.message ?? (!monitor.hasQuorum && "The shards' keys need a quorum"))
       : muted("You may not see the shards' keys, which may name patients. That needs the role operator or recovery.")),
-    h("div", { class: "panel" }, paged(troubledFirst(groupsOf(keyspace)), monitor.place.page, `#/keyspaces/${keyspace.name}`, (groups) =>
+    h("div", { class: "panel" }, paged(troubledFirst(groupsOf(keyspace), columns), monitor.place.page, `#/keyspaces/${keyspace.name}`, (groups) =>
       table(`${noun}s of ${keyspace.name}`, [noun, ...(ranges ? ["From key", "Up to key"] : []), "Status", ...columns.headings],
-        groups.map((group) => [name(group.name), ...(ranges ? keys(ranges.get(group.name)) : []), condition(group), ...columns.cells(group)]), "wide"))),
+        groups.map((group) => [name(group.name), ...(ranges ? keys(ranges.get(group.name)) : []), condition(group, columns), ...columns.cells(group)]), "wide"))),
   ];
 }
 

@@ -27,7 +27,9 @@ function quantile(fraction, counts, bounds) {
 
 /** For `api` keyValue or fhir, points {at, isPartial, rate, failures, p50, p99}, with latencies in milliseconds. */
 export function points(data, api) {
-  return data.intervals.map((interval) => {
+  // The time axis starts with the first interval that a member has recorded.
+  const first = data.intervals.findIndex((interval) => interval.members > 0);
+  return data.intervals.slice(first < 0 ? -2 : Math.min(first, data.intervals.length - 2)).map((interval) => {
     const rate = (count) => (interval.members ? count / data.intervalSeconds : null);
     const [p50, p99] = [0.5, 0.99].map((fraction) => quantile(fraction, interval[api], data.bounds[api])).map((seconds) => seconds && seconds * 1000);
     return { at: interval.end, isPartial: interval.members < data.members.length, rate: rate(sum(interval[api])), failures: rate(interval.fhirFailures), p50, p99 };

@@ -1,3 +1,4 @@
+import RocksDBEngine
 import Consensus
 import Logging
 import MultiRaft
@@ -15,6 +16,7 @@ final class UsageMonitor: NodeComponent, UsageAccounting {
     let transfers = Counter()
     private let storage: NodeStorage
     private let placements: PlacementManager
+    private let smallSizes = SmallReplicaSizes()
     private let window: Mutex<UsageWindow>
     /// Within the cgroup's CPU quota and set.
     private let cores = Double(System.coreCount)
@@ -47,6 +49,14 @@ final class UsageMonitor: NodeComponent, UsageAccounting {
             return MemberUsage.Replica(
                 group, bytes: store.approximateBytes,
                 leaderTerm: status?.role == .leader ? status?.term : nil)
+        }
+        var small: [GroupID: RecordStore] = [:]
+        for replica in usage.replicas where replica.bytes == 0 {
+            small[replica.group] = stores[replica.group]
+        }
+        let counted = smallSizes.measure(small, in: storage.engine)
+        for index in usage.replicas.indices {
+            usage.replicas[index].bytes += counted[usage.replicas[index].group] ?? 0
         }
         usage.diskTotalBytes =
             storage.directory.fullestFileSystem?.totalBytes ?? UInt64(configuration.quotaBytes)
