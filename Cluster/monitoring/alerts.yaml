@@ -32,6 +32,15 @@ groups:
           summary: "{{ $labels.cluster }}: member {{ $labels.server_id }} cannot be reached by another member"
           runbook_url: docs/operations/alerts.md#spinememberunreachable
 
+      # From any member, because one in a crash loop may never be scraped.
+      - alert: SpineMemberSick
+        expr: max by (cluster, server_id, health) (spine_member_health{job="spined", health=~"full|hung|looping"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: member {{ $labels.server_id }} is {{ $labels.health }}"
+          runbook_url: docs/operations/alerts.md#spinemembersick
+
       - alert: SpineQuorumLost
         expr: |
           max by (cluster) (avg by (cluster, instance) (spine_member_reachable{job="spined", role="voter"})) <= 0.5
@@ -58,6 +67,22 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: keyspace {{ $labels.keyspace }} has lost the majority of its replicas"
           runbook_url: docs/operations/alerts.md#spinekeyspaceunavailable
+
+      - alert: SpineKeyspacesAtRisk
+        expr: max by (cluster) (spine_groups_at_risk{job="spined"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: one more failure would stop {{ $value }} keyspaces or shards"
+          runbook_url: docs/operations/alerts.md#spinekeyspacesatrisk
+
+      - alert: SpineHealingStalled
+        expr: max by (cluster, reason) (spine_healing_replicas_stalled{job="spined", reason!="delay"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $value }} replicas cannot be rebuilt ({{ $labels.reason }})"
+          runbook_url: docs/operations/alerts.md#spinehealingstalled
 
       # A rolling restart causes up to one election for each member.
       - alert: SpineFrequentElections
@@ -198,8 +223,12 @@ groups:
           summary: "{{ $labels.cluster }}: member {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
           runbook_url: docs/operations/alerts.md#spinequotafilling
 
+      # A full member that every keyspace can do without is SpineMemberSick.
       - alert: SpineNoSpace
-        expr: max by (cluster, server_id) (etcd_debugging_server_alarms{job="spined", alarm_type="NOSPACE"}) == 1
+        expr: |
+          max by (cluster, server_id) (etcd_debugging_server_alarms{job="spined", alarm_type="NOSPACE"}) == 1
+          unless on (cluster, server_id) (
+            spine_space_alarm_isolated{job="spined"} unless on (cluster) spine_groups_without_space{job="spined"} > 0)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: writes are rejected because member {{ $labels.server_id }} has no space"

@@ -85,6 +85,8 @@ def disks_and_clocks(on_call):
         with delayed(third, SYNCS, 600):
             on_call.follow("SpineDiskStalled", "log_stalled [1-9]", third, meanwhile=write, instance=third.endpoint)
             on_call.follow("SpineReplicaLagging", "applied_total", third, meanwhile=write, instance=third.endpoint)
+            on_call.follow("SpineMemberSick", "n3 is hung", meanwhile=write, health="hung")
+            assert "n3 is sick: its disk hangs" in cluster.run("doctor", "--timeout", 4).stdout
         on_call.prometheus.wait_cleared("SpineReplicaLagging")
 
 
@@ -134,6 +136,8 @@ def lost_keyspace(on_call):
         name = json.loads(on_call.ctl("keyspace", "describe", "notes", "-o", "json"))["replicas"][0]["name"]
         cluster.kill([node for node in cluster.nodes if node.name == name])
         on_call.follow("SpineKeyspaceUnavailable", rf"(?s){name} +z\d +serving +no.*is unavailable", variables={"KEYSPACE": "notes"}, keyspace="notes")
+        on_call.follow("SpineKeyspacesAtRisk", r"Losing member n\d or n\d would stop")
+        on_call.follow("SpineHealingStalled", "1 waiting, of keyspace notes: no majority", reason="no_majority")
         cluster.start()
         on_call.prometheus.wait_cleared("SpineKeyspaceUnavailable")
 

@@ -24,10 +24,10 @@ SCENARIOS = {
         "SpineMemberUnreachable", "SpineMemberDown", "SpineWritesWaitForZone", "SpineZoneRuleOverridden",
         "SpineZoneToleranceLost", "SpineQuorumLost", "SpineNoLeader", "SpineFHIRErrors", "SpineAuditLogBlocked"],
     cluster_faults.disks_and_clocks: [
-        "SpineFrequentElections", "SpineClockOffset", "SpineDiskSlow", "SpineDiskStalled", "SpineReplicaLagging"],
+        "SpineFrequentElections", "SpineClockOffset", "SpineDiskSlow", "SpineDiskStalled", "SpineReplicaLagging", "SpineMemberSick"],
     cluster_faults.corruption: ["SpineCorrupt"],
     cluster_faults.quarantine: ["SpineReplicaQuarantined"],
-    cluster_faults.lost_keyspace: ["SpineKeyspaceUnavailable"],
+    cluster_faults.lost_keyspace: ["SpineKeyspaceUnavailable", "SpineKeyspacesAtRisk", "SpineHealingStalled"],
     cluster_faults.drain_and_autopilot: ["SpineMemberDrained", "SpineStandbyUsed"],
     service_faults.backups_and_security: [
         "SpineAuthenticationOff", "SpineBackupsNotEnabled", "SpineLoginFailures", "SpineBackupOld",

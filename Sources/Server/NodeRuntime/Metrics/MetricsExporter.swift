@@ -19,8 +19,6 @@ final class MetricsExporter: NodeComponent {
     let prober: PeerProber
     /// The client listeners, which know how many response bytes their clients have not read.
     let clientServers = Mutex<[RPCServer]>([])
-    /// The zone that each member last reported.
-    let memberZones = Mutex<[NodeID: ZoneID]>([:])
     /// The metrics of services outside the node, in the text format.
     let additions = Mutex<[@Sendable () -> String]>([])
 

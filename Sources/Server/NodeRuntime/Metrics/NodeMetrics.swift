@@ -62,6 +62,8 @@ final class NodeMetrics: Sendable {
     let peerFramesDropped = Counter()
     let contractBreaches = Counter()
     let stalls = StallMonitor()
+    let logActivity = DiskActivity()
+    let applyActivity = DiskActivity()
     let readIndexesServed = Counter()
     let logSync = Histogram()
     let engineCommit = Histogram()
