@@ -17,6 +17,8 @@ package final class FHIRBases: FHIRBaseDirectory {
     package struct Member: Sendable {
         /// The created keyspaces, as far as the member knows them.
         var keyspaces: @Sendable () -> [KeyspaceID]
+        /// Changes whenever the results of `keyspaces` or `replica` do.
+        var revision: @Sendable () -> UInt64
         /// The member's serving replica of a created keyspace. An ID is never used twice.
         var replica: @Sendable (KeyspaceID) -> ReplicaID?
         var connection: @Sendable (NodeID) -> RPCClient?
@@ -25,10 +27,12 @@ package final class FHIRBases: FHIRBaseDirectory {
 
         package init(
             keyspaces: @escaping @Sendable () -> [KeyspaceID],
+            revision: @escaping @Sendable () -> UInt64,
             replica: @escaping @Sendable (KeyspaceID) -> ReplicaID?,
             connection: @escaping @Sendable (NodeID) -> RPCClient?
         ) {
             self.keyspaces = keyspaces
+            self.revision = revision
             self.replica = replica
             self.connection = connection
         }
@@ -76,11 +80,19 @@ package final class FHIRBases: FHIRBaseDirectory {
 
     /// Starts and stops the background work as replicas come and go, until the task is cancelled.
     package func run() async {
+        var scanned: (revision: UInt64, hasBuiltIn: Bool, wanted: Int)?
         repeat {
-            let known = served.withLock { $0.map { Array($0.keys) } ?? [] }
-            for keyspace in Set([.fhir] + known + member.keyspaces().filter(\.isFHIR)) {
-                _ = replica(of: keyspace)
+            let (revision, hasBuiltIn) = (member.revision(), store.location(of: .fhir) == .here)
+            // Fewer are served while a replica opens, and after `restart`.
+            let count = served.withLock { $0?.count ?? 0 }
+            if let scanned, scanned == (revision, hasBuiltIn, count) {
+                continue
             }
+            let known = served.withLock { $0.map { Array($0.keys) } ?? [] }
+            let wanted = Set([.fhir] + known + member.keyspaces().filter(\.isFHIR)).count {
+                replica(of: $0) != nil || member.replica($0) != nil
+            }
+            scanned = (revision, hasBuiltIn, wanted)
             partitioned.withLock { bases in bases = bases.filter { store.shards(of: $0.key) != nil }
             }
         } while (try? await Task.sleep(for: Self.interval)) != nil

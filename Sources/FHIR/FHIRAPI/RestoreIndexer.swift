@@ -1,6 +1,7 @@
 import AccessControl
 import Consensus
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import Logging
 import NIOCore
@@ -31,18 +32,28 @@ package struct RestoreIndexer: Sendable {
 
     /// Until the task is cancelled.
     package func run(logger: Logger) async {
-        await LeaderLoop(every: .milliseconds(200)) { ledTerm }.run(
-            remembering: LogIndex?.none,
-            round: { idleAt in
-                let applied = store.status(of: context.keyspace)?.appliedIndex
-                guard applied != idleAt, store.clusterLevel >= .three else { return }
+        var idleAt: LogIndex?
+        var failedIn: Term?
+        while true {
+            await SharedPoller.background.wait { [store, keyspace = context.keyspace, idleAt] in
+                guard let status = store.status(of: keyspace), status.ledTerm != nil else {
+                    return false
+                }
+                return status.appliedIndex != idleAt && store.clusterLevel >= .three
+            }
+            if Task.isCancelled { return }
+            // A new leader applies an entry of its term, so it does not stay idle.
+            let status = store.status(of: context.keyspace)
+            do {
                 while ledTerm != nil, try await advance() {}
-                idleAt = applied
-            }, whileFollowing: {},
-            logFailure: { error in
-                logger.warning("failed to index the restored base; retrying: \(error)")
-                return true
-            })
+                (idleAt, failedIn) = (status?.appliedIndex, nil)
+            } catch {
+                if failedIn != status?.term, !Task.isCancelled {
+                    logger.warning("failed to index the restored base; retrying: \(error)")
+                }
+                failedIn = status?.term
+            }
+        }
     }
 
     /// - Returns: false if there is nothing to index.

@@ -28,7 +28,8 @@ struct FHIRListeners {
         security: ServerSecurity?, logger: Logger
     ) async throws -> FHIRListeners {
         var member = FHIRBases.Member(
-            keyspaces: { node.createdKeyspaces }, replica: { node.servingReplica(of: $0) },
+            keyspaces: { node.createdKeyspaces }, revision: { node.placementRevision },
+            replica: { node.servingReplica(of: $0) },
             connection: { node.forwarding.client(of: $0, isLasting: false) })
         member.isLeftOut = { follower.notRestored.contains($0) }
         let bases = FHIRBases(

@@ -44,16 +44,19 @@ final class DefinitionLease: Sendable {
         return copy
     }
 
-    /// - Parameter ageMax: in place of the lease.
-    func current(_ db: Database, ageMax: Duration? = nil) async throws(FHIRFailure)
-        -> SharedDefinitions
-    {
-        if ageMax == nil, let copy = leased(db) { return copy }
+    /// The copy, however old. Starts a refresh if it is older than `ageMax`.
+    func latest(_ db: Database, ageMax: Duration) -> SharedDefinitions? {
+        let (copy, confirmedAt) = state.withLock { ($0.copy, $0.confirmedAt) }
+        if confirmedAt.map({ .now > $0 + ageMax }) ?? true { refresh(db) }
+        return copy
+    }
+
+    func current(_ db: Database) async throws(FHIRFailure) -> SharedDefinitions {
+        if let copy = leased(db) { return copy }
         let start = ContinuousClock.now
         repeat {
             let known = state.withLock { $0 }
-            if let copy = known.copy, let time = known.confirmedAt, start - time <= ageMax ?? lease
-            {
+            if let copy = known.copy, let time = known.confirmedAt, start - time <= lease {
                 return copy
             }
             refresh(db)

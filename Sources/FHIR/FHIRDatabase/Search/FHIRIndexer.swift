@@ -8,7 +8,6 @@ import RecordStore
 /// Keeps the search index complete. It runs on every node: the leader proposes the steps, and the others only follow
 /// the index's definition.
 package struct FHIRIndexer: Sendable {
-    private static let interval: Duration = .milliseconds(200)
     private static let retryInterval: Duration = .seconds(1)
     private static let definitionInterval: Duration = .seconds(2)
 
@@ -22,30 +21,38 @@ package struct FHIRIndexer: Sendable {
 
     /// Until the task is cancelled.
     package func run() async {
-        var idleAt: RecordServiceStatus?
-        var pause = Duration.zero
-        var definitions: SharedDefinitions?
+        let (db, records) = (partition.db, partition.records)
+        let lease = db.settings.partitioned?.definitions
         let gauge = partition.db.settings.metrics.groupsWithHolds
         var counted = 0 { didSet { gauge.add(counted - oldValue) } }
         defer { counted = 0 }
-        while (try? await Task.sleep(for: pause)) != nil {
-            pause = Self.interval
-            counted = partition.caches.hasHolds ? 1 : 0
-            let status = partition.records.status
+        while !Task.isCancelled {
+            let status = records.status
             // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
-            let shared = try? await partition.db.settings.partitioned?.definitions.current(
-                partition.db, ageMax: Self.definitionInterval)
-            if shared !== definitions { (definitions, idleAt) = (shared, nil) }
-            guard status.supportsDerivedIndex, status != idleAt else { continue }
-            let start = ContinuousClock.now
-            do {
-                // Resting as long as a step took leaves half of the time to clients.
-                if try await step() { pause = ContinuousClock.now - start } else { idleAt = status }
-            } catch {
-                logger.debug(
-                    "FHIR indexing will be retried", metadata: ["cause": "\(error.diagnostics)"])
-                pause = Self.retryInterval
+            let definitions = lease?.latest(db, ageMax: Self.definitionInterval)
+            let pause = status.supportsDerivedIndex ? await pauseAfterStep() : nil
+            counted = partition.caches.hasHolds ? 1 : 0
+            if let pause {
+                try? await Task.sleep(for: pause)
+            } else {
+                await SharedPoller.background.wait {
+                    records.status != status
+                        || lease?.latest(db, ageMax: Self.definitionInterval) !== definitions
+                }
             }
+        }
+    }
+
+    /// - Returns: nil if there was nothing to do.
+    private func pauseAfterStep() async -> Duration? {
+        let start = ContinuousClock.now
+        do {
+            // Resting as long as a step took leaves half of the time to clients.
+            return try await step() ? ContinuousClock.now - start : nil
+        } catch {
+            logger.debug(
+                "FHIR indexing will be retried", metadata: ["cause": "\(error.diagnostics)"])
+            return Self.retryInterval
         }
     }
 

@@ -3,13 +3,11 @@ import FHIRSearch
 import Logging
 import Primitives
 import RecordModel
-import Threading
 
 /// Runs one task for each Subscription that is on, while this node leads the keyspace. So a slow endpoint delays only
 /// its own notifications.
 package struct SubscriptionDispatcher: Sendable {
-    private static let interval: Duration = .milliseconds(200)
-    private static let workerInterval: Duration = .milliseconds(50)
+    private static let workerPoller = SharedPoller(every: .milliseconds(50))
     private static let retryInterval: Duration = .seconds(1)
 
     private let replica: Partition
@@ -30,20 +28,17 @@ package struct SubscriptionDispatcher: Sendable {
     /// Until the task is cancelled.
     package func run() async {
         var workers: [String: Task<Void, Never>] = [:]
-        let loop = LeaderLoop(every: Self.interval, startsAtOnce: true) {
-            replica.records.status.ledTerm
-        }
-        await loop.run(remembering: RecordServiceStatus?.none) { listedAt in
-            let status = replica.records.status
-            guard status != listedAt, let ids = await list() else { return }
-            listedAt = status
-            for id in workers.keys where !ids.contains(id) {
-                workers.removeValue(forKey: id)?.cancel()
+        let records = replica.records
+        while !Task.isCancelled {
+            let status = records.status
+            let ids = status.isLeader ? await list() : []
+            if let ids {
+                for id in workers.keys where !ids.contains(id) {
+                    workers.removeValue(forKey: id)?.cancel()
+                }
+                for id in ids where workers[id] == nil { workers[id] = Task { await serve(id) } }
             }
-            for id in ids where workers[id] == nil { workers[id] = Task { await serve(id) } }
-        } whileFollowing: {
-            for worker in workers.values { worker.cancel() }
-            workers = [:]
+            await SharedPoller.background.wait { ids == nil || records.status != status }
         }
         for worker in workers.values { worker.cancel() }
         for worker in workers.values { await worker.value }
@@ -104,9 +99,8 @@ package struct SubscriptionDispatcher: Sendable {
     private func wait(
         whileStatusIs status: RecordServiceStatus, until deadline: ContinuousClock.Instant?
     ) async {
-        while (try? await Task.sleep(for: Self.workerInterval)) != nil {
-            if replica.records.status != status { return }
-            if let deadline, deadline <= .now { return }
+        await Self.workerPoller.wait { [records = replica.records] in
+            records.status != status || deadline.map { $0 <= .now } == true
         }
     }
 }

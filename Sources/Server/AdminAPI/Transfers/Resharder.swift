@@ -64,9 +64,10 @@ package final class Resharder: Sendable {
                 guard let revision = store.revision(of: .system), revision != seen,
                     let report = try? await store.keyspaces(linearizable: false, .system).get()
                 else { return }
+                let maps = report.shardMaps.filter { !$0.isPartitionedBase }
                 // A task that is about to end must be started again.
-                seen = report.shardMaps.isEmpty ? revision : nil
-                for keyspace in report.shardMaps.map(\.keyspace)
+                seen = maps.isEmpty ? revision : nil
+                for keyspace in maps.map(\.keyspace)
                 where tended.withLock({ $0.insert(keyspace.name).inserted }) {
                     group.addTask { [self] in
                         await tend(keyspace)

@@ -17,13 +17,12 @@ final class ProgressTracker: Sendable {
         _ positions: [PeerProbe.Position], from node: NodeID, own: [PeerProbe.Position],
         at now: ContinuousClock.Instant
     ) {
+        let reported = Dictionary(positions.map { ($0.group, $0) }) { first, _ in first }
         peers.withLock { peers in
             var peer = peers[node] ?? Peer(lastProbe: now)
             peer.lastProbe = now
             for mine in own {
-                guard let theirs = positions.first(where: { $0.group == mine.group }) else {
-                    continue
-                }
+                guard let theirs = reported[mine.group] else { continue }
                 let committed = max(mine.commitIndex, theirs.commitIndex)
                 peer.replicas[mine.group] = (theirs, Self.lag(of: theirs, behind: committed))
             }

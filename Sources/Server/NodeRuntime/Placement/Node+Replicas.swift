@@ -10,6 +10,9 @@ extension Node {
         placements.membership.roster.allPlacements.filter { !$0.isDeleted }.map(\.keyspace)
     }
 
+    /// The revision of group 0 from which this node knows the placements.
+    package var placementRevision: UInt64 { placements.membership.roster.placementRevision }
+
     /// This node's replica of a created keyspace; nil unless it serves.
     package func servingReplica(of keyspace: KeyspaceID) -> ReplicaID? {
         guard let placement = placements.membership.roster.placement(of: keyspace.group),

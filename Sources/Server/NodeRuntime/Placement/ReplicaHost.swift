@@ -24,6 +24,8 @@ final class ReplicaHost: NodeComponent {
     private let changed: @Sendable () -> Void
     private let wishes = Mailbox<(revision: UInt64, entries: [ReplicaList.Entry])>(capacity: 1)
     private let reached: Mutex<ReplicaList>
+    /// The last revision that this start has followed completely. A stored list may be only partly at its revision.
+    private let followed = Mutex<UInt64?>(nil)
 
     /// - Parameter changed: called after a replica has been opened or erased.
     init(
@@ -50,7 +52,7 @@ final class ReplicaHost: NodeComponent {
     }
 
     func follow(_ records: PlacementRecords) {
-        guard
+        guard followed.withLock({ $0 != records.revision }),
             records.hasRestored
                 || !current.entries.contains(where: { RestoredKeyspaces.includes($0.replica) })
         else {
@@ -82,6 +84,7 @@ final class ReplicaHost: NodeComponent {
                     try open(entry, &list)
                 }
                 reached.withLock { $0 = list }
+                followed.withLock { $0 = revision }
                 if list.entries != before { changed() }
             }
         } catch is Stopping {
