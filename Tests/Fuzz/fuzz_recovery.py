@@ -13,6 +13,9 @@ MANIFEST = {
     "clusterId": "1", "created": TIME, "covered": TIME, "keepUntil": TIME, "recipients": [], "sealed": "",
     "keyspaces": [{"name": "fhir", "afterRevision": 0, "revision": 2, "compactRevision": 0, "lastWrite": TIME,
                    "rowCount": 1, "stateDigest": "", "agreeing": 1, "voters": 1, "packs": [PACK]}]}
+COLUMNS = {"templates": [{"name": "", "afterRevision": 0, "revision": 0, "compactRevision": 0, "lastWrite": TIME, "rowCount": 0,
+                          "stateDigest": "", "agreeing": 0, "voters": 0, "packs": []}],
+           "order": [1, 1], "names": ["a", "b"], "revisions": [7, -2]}
 BASE64 = "A" * 43
 
 
@@ -42,5 +45,6 @@ def write_seeds(corpus: Path) -> None:
         bytes.fromhex("0101000000000000008080808001000000"), bytes.fromhex("01050100000001000001080000000001020304"),
         b"1_9_2:3:" + b"ab" * 32 + b":1:7:2"]
     (corpus / "seed-exclusion").write_bytes(f"\3ann@{TIME}..{TIME}".encode())
+    (corpus / "seed-columns").write_bytes(b"\2" + json.dumps(COLUMNS).encode())
     for selector, seed in enumerate(seeds):
         (corpus / f"seed-{selector}").write_bytes(bytes([selector]) + seed)

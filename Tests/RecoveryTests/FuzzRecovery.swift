@@ -4,9 +4,11 @@ import AuditTrail
 import BackupRepository
 import BoltFile
 import Cryptography
+import Foundation
 import ObjectStorage
 import Primitives
 import RecordModel
+import SnapshotArchive
 
 import RecoveryTools
 import StoreAPI
@@ -42,7 +44,8 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
         _ = (
             try? SignedDocument(verifying: bytes, named: ""),
             try? ChainManifest(decoding: bytes, named: ""),
-            try? AuditEndorsement.signers(in: bytes, named: "")
+            try? AuditEndorsement.signers(in: bytes, named: ""),
+            try? ChainManifest(decoding: segmentContent(columns: bytes), named: "")
         )
     case 3:
         if let rule = try? Exclusions.Rule(parsing: text) {
@@ -116,6 +119,17 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
         try? file?.forEach(in: "key") { _, _ in }
     }
     return true
+}
+
+/// A segment of version 4 that has only the unchanged groups in `columns`.
+func segmentContent(columns: Bytes) throws -> Bytes {
+    let (time, frame) = (UTCTime(microseconds: 0), Data(try Zstandard.compress(columns)))
+    return Bytes(
+        """
+        {"format":"spine-recovery-point","formatVersion":4,"kind":"segment","origin":"scheduled","sequence":1,
+        "clusterId":"1","created":"\(time)","covered":"\(time)","keepUntil":"\(time)","recipients":[],"sealed":"",
+        "keyspaces":[],"unchanged":{"uncompressedBytes":\(columns.count),"zstd":"\(frame.base64EncodedString())"}}
+        """.utf8)
 }
 
 /// The parser checks the signature first, so this signs the input, as the list of an index's blocks.

@@ -118,6 +118,8 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package var keepUntil: UTCTime
     package var recipients: [String]
     package var keyspaces: [Keyspace]
+    /// Only in `storedForm`. Everywhere else, `keyspaces` has all groups.
+    var unchanged: UnchangedGroups?
     /// nil if authentication was off.
     package var policy: ArchivedPolicy.Summary?
     /// `ClusterSettings.text`.
@@ -161,7 +163,16 @@ package struct ChainManifest: Codable, Hashable, Sendable {
 extension ChainManifest {
     package init(decoding content: Bytes, named object: String) throws(BackupProblem) {
         self = try SignedDocument.decode(
-            content, format: Manifest.format, versions: 2...3, named: object)
+            content, format: Manifest.format, versions: 2...4, named: object)
+        if let packed = unchanged.take() {
+            guard kind == .segment, formatVersion >= 4, let all = packed.merged(with: keyspaces)
+            else {
+                throw BackupProblem(
+                    .malformed, object: object,
+                    "is not a valid manifest: its unchanged groups are invalid")
+            }
+            keyspaces = all
+        }
         if let fault {
             throw BackupProblem(.malformed, object: object, "is not a valid manifest: \(fault)")
         }

@@ -152,7 +152,8 @@ package struct ChainWriter: Sendable {
             if manifest.kind == .point, manifest.origin.isCurrent {
                 manifest.archiveFrom = try await archiveStart(of: manifest, begunAt: begun)
             }
-            let document = try await SignedDocument(signing: manifest, with: signing)
+            let document = try await SignedDocument(
+                signing: try manifest.storedForm(), with: signing)
             let (key, file) = (ChainManifest.key(manifest.sequence), document.bytes)
             guard manifest.sequence <= ChainManifest.sequenceMax else {
                 throw BackupProblem(

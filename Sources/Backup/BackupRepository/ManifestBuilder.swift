@@ -47,6 +47,10 @@ package struct ManifestBuilder: Sendable {
     /// As in `ChainManifest`.
     package var settings = ""
     package var splitBytes: [String: UInt64] = [:]
+    /// From level 4, a segment stores its unchanged groups compactly.
+    package var clusterLevel = ClusterLevel.three
+    /// Fewer unchanged groups stay readable, since they take only about 3 KB.
+    package var unchangedMin = 8
     private var users: (summary: ArchivedPolicy.Summary, encoded: Bytes?)?
 
     package init(
@@ -134,14 +138,23 @@ package struct ManifestBuilder: Sendable {
             keyspaces[index].stateDigest = try sealed.commitment(
                 index, rowCount: keyspaces[index].rowCount)
         }
+        var version = base != nil || keyspaces.contains(where: \.needsVersion3) ? 3 : 2
+        let unchanged = keyspaces.indices.filter { keyspaces[$0].isUnchanged }
+        if kind == .segment, clusterLevel >= .four, unchanged.count >= unchangedMin,
+            let latest = unchanged.map({ keyspaces[$0].lastWrite }).max()
+        {
+            version = 4
+            // It is only an upper bound, and each distinct time would need a template.
+            for index in unchanged { keyspaces[index].lastWrite = latest }
+        }
         return ChainManifest(
-            formatVersion: base != nil || keyspaces.contains(where: \.needsVersion3) ? 3 : 2,
+            formatVersion: version,
             kind: kind, origin: origin, base: base, clusterId: "\(cluster)", created: now,
             covered: covered ?? keyspaces.map(\.lastWrite).max() ?? now, keepUntil: keepUntil,
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,
             policy: users?.summary, settings: settings.isEmpty ? nil : settings,
             splitBytes: splitBytes.isEmpty ? nil : splitBytes,
-            sealed: try sealed.sealed(to: policy.recipients))
+            sealed: try sealed.sealed(to: policy.recipients, inRuns: version >= 4))
     }
 
     /// Packs that were uploaded stay until pruning removes them.

@@ -9,8 +9,10 @@ import RecordModel
 /// confirm a guess at its records. The manifest states a salted hash of each instead.
 package struct SealedDetails: Sendable {
     private static let version: UInt8 = 1
+    /// Equal neighbours are stored once. With general compression, the length would reveal more of the keys.
+    private static let versionWithRuns: UInt8 = 2
 
-    package struct Keyspace: Sendable {
+    package struct Keyspace: Equatable, Sendable {
         package var digest: LogicalDigest
         package var metadata: KeyspaceMetadata
         /// False for a segment that lists only the leases that its rows name.
@@ -39,11 +41,17 @@ package struct SealedDetails: Sendable {
         return Hex.encode(try Crypto.sha256(writer.bytes))
     }
 
-    func sealed(to recipients: [AgeRecipient]) throws(CryptoError) -> String {
+    func sealed(to recipients: [AgeRecipient], inRuns: Bool) throws(CryptoError) -> String {
         var writer = ByteWriter()
-        writer.write(Self.version)
+        writer.write(inRuns ? Self.versionWithRuns : Self.version)
         writer.writeRaw(salt)
-        for keyspace in keyspaces { keyspace.encode(into: &writer) }
+        var rest = keyspaces[...]
+        while let keyspace = rest.first {
+            let length = inRuns ? rest.prefix { $0 == keyspace }.count : 1
+            if inRuns { writer.writeVarint(UInt64(length)) }
+            keyspace.encode(into: &writer)
+            rest.removeFirst(length)
+        }
         if let policy { writer.writeLengthPrefixed(policy) }
         return Data(try Age.encrypt(writer.bytes, to: recipients)).base64EncodedString()
     }
@@ -77,10 +85,19 @@ package struct SealedDetails: Sendable {
     private init(_ bytes: Bytes, count: Int, hasPolicy: Bool) throws(DecodingFailure) {
         var reader = ByteReader(bytes)
         let version = try reader.read(UInt8.self, "version")
-        guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
+        guard version == Self.version || version == Self.versionWithRuns else {
+            throw .unsupportedVersion(UInt64(version))
+        }
         salt = Bytes(try reader.readRaw(count: 32, "salt"))
         keyspaces = []
-        for _ in 0..<count { keyspaces.append(try Keyspace(decoding: &reader)) }
+        while keyspaces.count < count {
+            let offset = reader.offset
+            let length: UInt64 = version == Self.version ? 1 : try reader.readVarint("run")
+            guard 1...UInt64(count - keyspaces.count) ~= length else {
+                throw .invalid(field: "run", offset: offset)
+            }
+            keyspaces += repeatElement(try Keyspace(decoding: &reader), count: Int(length))
+        }
         if hasPolicy { policy = Bytes(try reader.readLengthPrefixed("policy")) }
         try reader.expectEnd()
     }

@@ -106,8 +106,11 @@ final class ModelCoordinator {
     }
 
     private func builder(_ kind: ChainManifest.Kind) -> ManifestBuilder {
-        ManifestBuilder(
+        var builder = ManifestBuilder(
             kind, origin: .scheduled, store: chain.store, policy: policy, now: cluster.now)
+        // Mixes all versions of manifests in one chain.
+        (builder.clusterLevel, builder.unchangedMin) = (.four, 2)
+        return builder
     }
 
     private func writer(_ kind: ChainManifest.Kind) -> PartWriter {

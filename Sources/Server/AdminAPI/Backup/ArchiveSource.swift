@@ -27,6 +27,7 @@ struct ArchiveSource: Sendable {
         var builder = ManifestBuilder(
             kind, origin: .scheduled, store: repository, policy: policy, now: cut)
         builder.settings = archive.settings().text
+        builder.clusterLevel = store.clusterLevel
         return builder
     }
 
