@@ -9,6 +9,7 @@ from Harness.checks import check
 from lib import processes
 from lib.backups import seconds_between, wait_archived
 from lib.spinectl import Spinectl
+from lib.timing import timing
 from Recovery.support import BUCKET, client, content, manifests, moment, values
 
 
@@ -113,6 +114,7 @@ def test_a_copy_in_s3_is_locked_and_restores(site, server):
 def test_an_idle_cluster_writes_little(site):
     cluster = site.cluster(3)
     cluster.ok("keyspace", "create", "notes")
+    cluster.ok("keyspace", "create", "fhir-parts", "--partitions", 16)
     repository = enable(site, cluster)
 
     def pause():
@@ -121,8 +123,20 @@ def test_an_idle_cluster_writes_little(site):
 
     with check("segments become rare, and each still proves that nothing changed"):
         processes.wait_until("a pause", lambda: pause() > 11, 2 * PATIENCE, 0.5)
+        assert manifests(repository)[-1].stat().st_size <= 4_000
         with site.restored(repository, "--to-time", content(manifests(repository)[-1])["covered"]) as restored:
             assert values(restored) == {}
+    with check("a write does not wait for the next idle segment"):
+        count = len(manifests(repository))
+        processes.wait_until("a segment", lambda: len(manifests(repository)) > count, PATIENCE, 0.1)
+        covered = content(manifests(repository)[-1])["covered"]
+        processes.wait_until("skipped cuts", lambda: seconds_between(covered, moment()) > 4, PATIENCE, 0.2)
+        cluster.ok("put", "a", "b", "--keyspace", "notes")
+        written = moment()
+        cut = processes.wait_until("the write's segment", lambda: next((
+            one["covered"] for one in map(content, manifests(repository)[count:]) if any(group["packs"] for group in one["keyspaces"])), None), PATIENCE, 0.2)
+        timing("the cut after a write to an idle cluster, s", seconds_between(written, cut), "<", 3)
+        processes.wait_until("another pause", lambda: pause() > 11, 2 * PATIENCE, 0.5)
     with check("a deletion does not wait for the next idle segment"):
         count = len(manifests(repository))
         processes.wait_until("a segment", lambda: len(manifests(repository)) > count, PATIENCE, 0.1)

@@ -11,11 +11,27 @@ extension Archiver {
     /// Of a hold that need not move. Each renewal is a write, which wakes an idle group.
     private static let holdRenewal: Duration = .seconds(120)
 
+    /// Whether a segment without changes need not be stored.
+    private func maySkipSegment(at covered: UTCTime) -> Bool {
+        guard let segments, mayStall, failures == nil else { return false }
+        return .now - max(changedAt, wokenAt()) > interval * Self.activeIntervals
+            && covered < segments.covered.adding(seconds: settings.idleSeconds)
+    }
+
     mutating func startSegment() async throws {
         nextSegment = .now + interval
         mayStall = store.clusterLevel >= .three
         let covered = store.now
         var groups = try await source.archive.groups()
+        let positions =
+            maySkipSegment(at: covered) && groups.allSatisfy(\.unreachable.isEmpty)
+            ? LocalPositions(of: groups.map(\.id), in: store) : nil
+        if lastCut.wasIdle, positions != nil, positions == lastCut.positions,
+            source.archive.settings().text == lastSettings.0
+        {
+            return
+        }
+        lastCut = (positions, false)
         for index in groups.indices where closed.contains(groups[index].id) {
             groups[index].isRestored = true
         }
@@ -83,10 +99,8 @@ extension Archiver {
             && parts.count == lastParts.count
             && parts.allSatisfy { lastParts[$0.key].map($0.value.repeats) == true }
         if !isIdle || lastSettings != (builder.settings, builder.splitBytes) { changedAt = .now }
-        if mayStall, failures == nil,
-            .now - max(changedAt, wokenAt()) > interval * Self.activeIntervals,
-            covered < planner.covered.adding(seconds: settings.idleSeconds)
-        {
+        if maySkipSegment(at: covered) {
+            lastCut.wasIdle = true
             segments?.abandon()
             return
         }

@@ -63,6 +63,8 @@ struct Archiver {
     /// What the last segment said of each group, by identity, and when one last said something new.
     var lastParts: [String: ManifestPart] = [:]
     var changedAt = ContinuousClock.now
+    /// As the last cut found them, and whether that cut was dropped because it had nothing new.
+    var lastCut: (positions: LocalPositions?, wasIdle: Bool) = (nil, false)
     /// What the last segment said of the cluster.
     var lastSettings: (String, [String: UInt64]) = ("", [:])
     /// The groups whose last part says that they wait for their restore.

@@ -48,6 +48,8 @@ package final class BackupScheduler: Sendable {
             HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
         var running: (settings: Revision, signer: String, task: Task<Void, Never>)?
         var disabledAt: Revision?
+        // The progress record names every group, so it is decoded only after a change.
+        var lastRead: (revision: Revision?, records: BackupRecords)?
         func stopArchiver() async {
             guard let task = running?.task else { return }
             task.cancel()
@@ -57,12 +59,15 @@ package final class BackupScheduler: Sendable {
         }
         func reconcile(isLeader: Bool) async {
             let revision = store.revision(of: .system)
+            let known =
+                lastRead?.revision == revision && store.isTrusted(.system) ? lastRead?.records : nil
             guard revision != disabledAt,
-                let (records, status) = try? await status(.serializable, context)
+                let (records, status) = try? await status(.serializable, context, reusing: known)
             else {
                 if !isLeader { await stopArchiver() }
                 return
             }
+            lastRead = (revision, records)
             state.withLock { $0.status = status }
             let isWanted = records.settings != nil && !status.paused && isLeader
             if let running,
@@ -138,10 +143,13 @@ package final class BackupScheduler: Sendable {
         store.location(of: .fhir) == .here && state.withLock { !$0.status.alarm.isEmpty }
     }
 
-    func status(_ mode: ReadMode, _ context: RequestContext) async throws -> (
-        BackupRecords, Spine_V1_BackupStatus
-    ) {
-        let records = try await BackupRecords.read(mode, store, context)
+    func status(_ mode: ReadMode, _ context: RequestContext, reusing known: BackupRecords? = nil)
+        async throws -> (
+            BackupRecords, Spine_V1_BackupStatus
+        )
+    {
+        let records =
+            if let known { known } else { try await BackupRecords.read(mode, store, context) }
         var status = Spine_V1_BackupStatus()
         let now = store.now
         status.nowUs = now.microseconds
