@@ -53,19 +53,19 @@ class ScaledCluster(LocalCluster):
         self.start()
         self.wait_serving()
         while len(self.nodes) < self.size:
-            self.add_storage_member()
+            self.add_member("--storage")
         self.wait_serving()
         for number in range(keyspaces):
             self.keyspaces.append(f"bench-{number}")
             self.ctl("keyspace", "create", self.keyspaces[-1], "--replicas", REPLICAS)
         processes.wait_until("an even placement of the replicas", self.is_placed, PATIENCE_SECONDS, 0.5)
 
-    def add_storage_member(self) -> None:
+    def add_member(self, kind: str) -> None:
         index = len(self.nodes)
         name, port = f"n{index + 1}", self.voters[0].client_port + 10 * index
         node = Node(name, self.voters[index % len(self.voters)].zone, port, port + 1, port + 2,
                     self.folder / name, self.folder / name / "data")
-        added = self.ctl("member", "add", name, "--storage", "--peer-urls", node.peer, "--zone", node.zone)
+        added = self.ctl("member", "add", name, kind, "--peer-urls", node.peer, "--zone", node.zone)
         self.join_flags[name] = shlex.split(" ".join(added["options"]))
         self.nodes.append(node)
         self.start([node])
