@@ -45,3 +45,12 @@ def test_small_run_measures_both_clusters(binaries, folder):
         assert len(lines[change, 3]["seconds"]) == 4 and f"write pause at a {change}" in result.stdout, lines[change, 3]
     assert "total CPU per put, 9 nodes over 3" in result.stdout and "disk per node, 9 nodes over 3" in result.stdout
     assert sorted((folder / "data").rglob("*")) == [own.parent, own], "only the user's files remain"
+
+
+@pytest.mark.full
+def test_the_groups_suite_measures_a_small_base(binaries, folder):
+    result = run_suite("groups", binaries, folder, "--quick", "--seconds", "1")
+    assert result.returncode == 0, result.stdout[-1000:] + result.stderr[-1000:]
+    line = json.loads((folder / "lines").read_text())
+    assert line["rebuilt"] == line["partitions"] and line["manifest_bytes"] <= 4_000 and line["doctor_lines"] > 0, line
+    assert not any((folder / "data").iterdir())
