@@ -52,6 +52,8 @@ final class SnapshotFetcher {
     /// A snapshot that is fetched so soon after an urgent one is urgent from its beginning: with rests the log would
     /// run away from it as well.
     private static let urgencyKept: UInt64 = 600_000_000_000
+    /// Until the state guard has given up an engine in which an installation met damage.
+    private static let guardPatience: UInt64 = 60_000_000_000
 
     private struct Fetch {
         var metadata: SnapshotMetadata
@@ -72,6 +74,7 @@ final class SnapshotFetcher {
     /// Nanoseconds of CLOCK_MONOTONIC.
     private var urgentUntil: [GroupID: UInt64] = [:]
     private var nextQuestion: UInt64
+    private var pendingExit: (time: UInt64, reason: String)?
 
     /// - Parameter firstQuestion: differs between starts, so that a late part fits no other question.
     init(environment: Environment, firstQuestion: UInt64) {
@@ -100,9 +103,16 @@ final class SnapshotFetcher {
         }
     }
 
-    private var nextLook: UInt64? { fetches.values.map { $0.askedAt + Self.retryPause }.min() }
+    private var nextLook: UInt64? {
+        let retry = fetches.values.map { $0.askedAt + Self.retryPause }.min()
+        return [retry, pendingExit?.time].compactMap(\.self).min()
+    }
 
     private func look(_ now: UInt64) {
+        if let exit = pendingExit, exit.time <= now {
+            pendingExit = nil
+            environment.fatal(exit.reason)
+        }
         for group in fetches.keys.sorted() {
             guard let fetch = fetches[group], fetch.askedAt + Self.retryPause <= now else {
                 continue
@@ -207,7 +217,8 @@ final class SnapshotFetcher {
         if !environment.admitsSnapshot(group, bytes) {
             return "the disk or the quota has too little free space for another replica"
         }
-        let needed = environment.bytesLeftMin + UInt64(bytes)
+        // A full member learns from group 0 which replicas it may erase.
+        let needed = environment.bytesLeftMin / (group == .system ? 2 : 1) + UInt64(bytes)
         guard let left = environment.bytesLeft(), left < needed else { return nil }
         return
             "\(left >> 20) MiB of disk are free, and \(needed >> 20) MiB must stay free; add space "
@@ -252,19 +263,7 @@ final class SnapshotFetcher {
         do throws(RecordStoreError) {
             tell(group, try store.install(fetch.incoming))
         } catch {
-            let what = "group \(group): failed to install a group snapshot"
-            let reason =
-                "\(what): \(error). Restart the node; it resumes from the old or the new state"
-            guard environment.stateGuard.takesOver(error, what) else {
-                return environment.fatal(reason)
-            }
-            // The group stays held, so the node must end even if the guard finds no member to rebuild from.
-            fetches[group] = nil
-            Task { [fatal = environment.fatal] in
-                try await Task.sleep(for: .seconds(60))
-                fatal(reason)
-            }
-            return
+            return installationFailed(group, error)
         }
         fetches[group] = nil
         environment.consensus.postRegardless(
@@ -287,6 +286,25 @@ final class SnapshotFetcher {
                 "group": "\(group)", "index": "\(index)", "bytes": "\(fetch.bytes)",
                 "milliseconds": "\(took / 1_000_000)", "urgent": "\(isUrgent(group))",
             ])
+    }
+
+    /// Damage must not end in a plain exit: the next start would meet it again.
+    private func installationFailed(_ group: GroupID, _ error: RecordStoreError) {
+        let what = "group \(group): failed to install a group snapshot"
+        if error.isDamageToShard {
+            // The next installation does not depend on the rows of a distrusted state.
+            environment.stateGuard.distrust(group, "\(what): \(error)")
+            end(group, "\(error)")
+            environment.apply.postRegardless(.release(group))
+            return
+        }
+        fetches[group] = nil
+        let reason = "\(what): \(error). Restart the node; it resumes from the old or the new state"
+        guard environment.stateGuard.takesOver(error, what) else {
+            return environment.fatal(reason)
+        }
+        // The group stays held, so the node must end even if the guard finds no member to rebuild from.
+        pendingExit = pendingExit ?? (monotonicNanoseconds() + Self.guardPatience, reason)
     }
 
     private func tell(_ group: GroupID, _ installation: RecordStore.Installation) {
