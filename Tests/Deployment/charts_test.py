@@ -199,3 +199,24 @@ def test_api_server_accepts_the_objects_and_limits_permissions(binaries, folder)
         for extra, expected in (([], [STRICT]), ([LENIENT], [LENIENT]), ([], [])):
             api.helm_upgrade("spine", "default", {"zones": {"source": "podLabel"}, "extraArgs": extra})
             assert handling_flags(json.loads(run("kubectl", "get", "statefulset/spine", "-o", "json"))) == expected
+
+
+@pytest.mark.parametrize(("metrics", "unavailable", "expected"), [
+    ({"p-1": 0, "p-0": 0}, "", "POST /pods/p-1/eviction"), ({"p-1": 12, "p-0": 0}, "", "POST /pods/p-0/eviction"),
+    ({"p-1": 12, "p-0": 1}, "", "not replacing p-1: 12 keyspaces"), ({"p-1": 1}, "p-1", "not replacing p-1: 1 keyspaces"),
+    ({"p-1": None}, "", "POST /pods/p-1/eviction"), ({}, "", "not replacing p-1: its metrics"),
+    ({}, "p-0", "POST /pods/p-0/eviction"), ({"p-1": 0, "p-0": 0}, "p-2", "not replacing p-1 p-0: waiting for p-2")])
+def test_the_controller_asks_a_member_before_it_evicts(folder, metrics, unavailable, expected):
+    """the controller evicts no member that a degraded keyspace needs"""
+    # A file stands in for each pod that responds. None is a release without the metric.
+    for pod, groups in metrics.items():
+        (folder / pod).write_text("spine_zones 3\n" + ("" if groups is None else f"spine_groups_blocking_restart {groups}\n"))
+    script = CHARTS / "spine" / "scripts" / "control.sh"
+    functions, _ = script.read_text().split('\nrm -f "$DONE"\n')
+    said = run("bash", "-c", f"""CLUSTER=p NAMESPACE=n PEER_DOMAIN=peers
+        {functions}
+        curl() {{ [[ $* =~ http://(p-.).peers:2381/metrics ]] && cat "${{BASH_REMATCH[1]}}" 2>/dev/null; }}
+        send() {{ echo "$1 $2"; }}
+        CORE="" stopped=() outdated=(p-1 p-0) unavailable=({unavailable}) uids=([p-0]=a [p-1]=b)
+        replace_one 2>&1""", script, cwd=folder)
+    assert expected in said and said.count("POST") == expected.count("POST"), said

@@ -87,10 +87,21 @@ survey() {
     done
 }
 
+# objection POD: prints why its member must not stop now, if so. A ready pod may have a replica that has fallen behind,
+# and a member may have no pod. Releases up to 0.3.0 lack the metric, so readiness alone decides for them.
+objection() {
+    local metrics pattern=$'\nspine_groups_blocking_restart ([1-9][0-9]*)'
+    if ! metrics=$(curl --silent --fail --max-time 10 --noproxy '*' "http://$(host "$1"):2381/metrics"); then
+        [ "${unavailable[*]}" = "$1" ] || echo "its metrics on port 2381 cannot be read"
+    elif [[ $metrics =~ $pattern ]]; then
+        echo "${BASH_REMATCH[1]} keyspaces or shards have an unhealthy replica, and would stop without it; see spinectl doctor"
+    fi
+}
+
 # Replaces at most one pod. The API server also checks an eviction against the disruption budget, so a concurrent node
 # drain cannot take a second member.
 replace_one() {
-    local pod options
+    local pod options reason objections=""
     for pod in "${stopped[@]}"; do
         report "replacing $pod, which is outdated and not running"
         send DELETE "$CORE/pods/$pod" json "{\"preconditions\":{\"uid\":\"${uids[$pod]}\"}}"
@@ -98,12 +109,17 @@ replace_one() {
     done
     for pod in "${outdated[@]}"; do
         [[ ${#unavailable[@]} == 0 || ${unavailable[*]} == "$pod" ]] || continue
+        reason=$(objection "$pod")
+        if [ -n "$reason" ]; then
+            objections=${objections:-"$pod: $reason"}
+            continue
+        fi
         report "replacing $pod, which is outdated"
         options="\"metadata\":{\"name\":\"$pod\"},\"deleteOptions\":{\"preconditions\":{\"uid\":\"${uids[$pod]}\"}}"
         send POST "$CORE/pods/$pod/eviction" json "{\"apiVersion\":\"policy/v1\",\"kind\":\"Eviction\",$options}"
         return
     done
-    report "not replacing ${outdated[*]}: waiting for ${unavailable[*]}"
+    report "not replacing ${objections:-${outdated[*]}: waiting for ${unavailable[*]}}"
 }
 
 # Succeeds if every claim requests at least its size. A claim can grow only once it is bound, and never shrinks.

@@ -12,7 +12,7 @@ spec:
     - ports: [{port: 2380}]
       from:
         - podSelector: {{- include "spine.allMembers" . | nindent 12 }}
-    - ports: [{port: 2379}]
+    - ports: [{port: 2379}, {port: 2381}]
       from:
         - podSelector:
             matchLabels: {{- include "spine.releaseLabels" . | nindent 14 }}
@@ -28,7 +28,7 @@ spec:
   {{- with .Values.networkPolicy.egress }}
   egress:
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
-    - ports: [{port: 2379}, {port: 2380}]
+    - ports: [{port: 2379}, {port: 2380}, {port: 2381}]
       to:
         - podSelector: {{- include "spine.allMembers" $ | nindent 12 }}
     {{- range . }}
