@@ -94,6 +94,7 @@ lossyfs                   -       apart  Tests/Durability/lossyfs_test.py
 power-loss,power-loss-enc -       apart  Tests/Durability/power_loss_test.py
 replacement               -       apart  Tests/Durability/replacement_test.py
 group-snapshots           -       apart  Tests/Durability/snapshot_test.py
+sickness                  -       apart  Tests/Durability/sickness_test.py
 space                     -       apart  Tests/Durability/space_test.py
 stalls                    -       apart  Tests/Durability/stall_test.py
 sync-order                -       apart  Tests/Durability/sync_order_test.py

@@ -1,5 +1,5 @@
-"""Too little room: the alarm NOSPACE stops writes before a disk is full, reads and deletions go on, and
-writes come back with the space. And what is compacted by itself gives space back."""
+"""Too little room: a member stops storing data before its disk is full, the others go on, and it
+comes back with the space. And what is compacted by itself gives space back."""
 
 import errno
 import json
@@ -32,6 +32,10 @@ def refusal(call, *arguments, **fields):
 def wait_refused(client, seconds=20):
     processes.wait_until(
         "alarm", lambda: refusal(client.put, b"probe", b"x") == NO_SPACE, seconds)
+
+
+def wait_alarm(client, is_raised=True):
+    processes.wait_until("the alarm's change", lambda: bool(client.status()["errors"]) == is_raised, 60)
 
 
 def wait_taken(client, seconds=20):
@@ -126,21 +130,23 @@ def disk(folder):
 
 
 @pytest.mark.full
-def test_a_full_disk_of_one_member_stops_only_writes(disk, clusters):
+def test_a_full_disk_of_one_member_stops_no_writes(disk, clusters):
     cluster = clusters.serving(
         data_root=lambda node: disk if node.name == "n1" else node.folder,
         flags=["--disk-reserve-bytes", str(RESERVE), "--log-bytes-kept", str(8 * MIB)])
     first, second = (etcd.Client(node.endpoint) for node in cluster.nodes[:2])
     first.put(b"kept", b"1")
     ballast = disk / "ballast"
-    with check("a disk that another program fills stops writes everywhere"):
+    with check("a disk that another program fills raises the alarm, and the majority takes writes"):
         wait_reserve(disk)
         with open(ballast, "wb") as file:
             os.posix_fallocate(file.fileno(), 0, free_bytes(disk) - RESERVE // 8)
-        wait_refused(first)
-        wait_refused(second)
+        wait_alarm(first)
+        wait_alarm(second)
+        wait_taken(first)
+        wait_taken(second)
         assert health(cluster) == {"health": "false", "reason": "ALARM NOSPACE"}
-        assert health(cluster, "?exclude=NOSPACE") == {"health": "true"}
+        processes.wait_until("health", lambda: health(cluster, "?exclude=NOSPACE") == {"health": "true"}, 20)
     with check("meanwhile reads, deletions and compaction go on"):
         assert first.get(b"kept")["kvs"][0]["value"] == b"1"
         assert first.delete(b"kept")["deleted"] == 1
@@ -149,18 +155,17 @@ def test_a_full_disk_of_one_member_stops_only_writes(disk, clusters):
         errors = second.status()["errors"]
         member = first.status()["header"]["member_id"]
         assert errors == [f"memberID:{member} alarm:NOSPACE ".encode()], errors
-    with check("writes come back with the space, without an operator"):
+    with check("the alarm ends with the space, without an operator"):
         ballast.unlink()
         wait_taken(first)
         wait_taken(second)
-        assert second.status()["errors"] == []
+        wait_alarm(second, False)
     check_no_byte_free(cluster, disk, ballast)
     with check("a disk that fills by writes never stops the member"):
-        written = 0
-        while refusal(second.put, b"filler/%d" % written, os.urandom(MIB)) is None:
-            written += 1
-            assert written * MIB < DISK, "more was taken than there is room for"
-        wait_refused(second)
+        written = DISK // MIB
+        for number in range(written):
+            processes.wait_until("a write", lambda key=b"filler/%d" % number: refusal(second.put, key, os.urandom(MIB)) is None, 60)
+        wait_alarm(second)
         assert reserve_bytes(disk) > 0 and cluster.nodes[0].running(), cluster.nodes[0].log_tail()
         assert len(list(first.all(b"filler/", b"filler0", page=20))) == written
 
@@ -173,28 +178,27 @@ def check_no_byte_free(cluster, disk, ballast):
     wait_reserve(disk)
     traffic = Traffic(cluster.nodes)
     try:
-        with check("without a free byte on its disk a member refuses writes, and nothing else"):
+        with check("without a free byte on its disk a member keeps running, and no write is refused for space"):
             processes.wait_until("load", lambda: len(traffic.taken) > 100, 20)
             fill(ballast)
             for node in cluster.nodes:
-                wait_refused(etcd.Client(node.endpoint))
+                wait_alarm(etcd.Client(node.endpoint))
+            taken = len(traffic.taken)
 
-            def lives_on_reserve():
+            def outlasts_writes():
                 fill(ballast)  # what the member gives back, too
-                for number in range(50):
-                    client.delete(b"gone/%d" % number)
-                return reserve_bytes(disk) < RESERVE
+                return len(traffic.taken) > taken + 300
 
-            processes.wait_until("need of the reserve", lives_on_reserve, 60)
-            assert traffic.refusals == {NO_SPACE}, traffic.refusals
-            assert not traffic.unread, traffic.unread[:5]
+            processes.wait_until("writes", outlasts_writes, 90)
+            assert NO_SPACE not in traffic.refusals, traffic.refusals
         with check("it takes writes again without a restart, and has lost none"):
             ballast.unlink()
             for node in cluster.nodes:
                 wait_taken(etcd.Client(node.endpoint))
+            wait_alarm(client, False)
             assert reserve_bytes(disk) >= RESERVE, "the next full disk finds no reserve"
             traffic.stop()
-            assert not traffic.unread, traffic.unread[:5]
+            assert all(name == full.name for name, *_ in traffic.unread), traffic.unread[:5]
             assert [node.pid for node in cluster.nodes if node.running()] == started, full.log_tail()
             for node in cluster.nodes:
                 found = {kv["key"] for kv in etcd.Client(node.endpoint).all(b"load/", b"load0", page=500)}
@@ -203,7 +207,7 @@ def check_no_byte_free(cluster, disk, ballast):
         traffic.stop()
     with check("a member starts without a free byte on its disk"):
         fill(ballast)
-        wait_refused(client)
+        wait_alarm(client)
         cluster.kill([full])
         fill(ballast)
         assert free_bytes(disk) == 0
@@ -211,9 +215,9 @@ def check_no_byte_free(cluster, disk, ballast):
         # A connection that was refused once is tried again only while somebody calls.
         processes.wait_until(
             "reads", lambda: refusal(etcd.Client(full.endpoint).get, b"probe") is None, 60)
-        assert refusal(etcd.Client(full.endpoint).put, b"probe", b"x") == NO_SPACE
-        ballast.unlink()
         wait_taken(etcd.Client(full.endpoint))
+        ballast.unlink()
+        wait_alarm(client, False)
 
 
 @pytest.fixture

@@ -109,6 +109,15 @@ import PeerProtocol
         #expect(try Self.decode(PeerFrame.integrity(message + [1]).encoded()) == .probe(Self.probe))
     }
 
+    @Test(arguments: Sickness.allCases)
+    func aSicknessFollowsTheListsOfAProbe(sickness: Sickness) throws {
+        var probe = Self.probe
+        probe.sickness = sickness
+        let encoded = PeerFrame.probe(probe).encoded()
+        #expect(Bytes(encoded.suffix(3)) == [0, 0, sickness.rawValue])
+        #expect(try Self.decode(encoded) == .probe(probe))
+    }
+
     @Test func logPositionsFollowTheOtherFieldsOfAProbe() throws {
         var probe = Self.probe
         probe.positions = [

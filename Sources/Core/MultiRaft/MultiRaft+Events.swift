@@ -56,6 +56,9 @@ extension MultiRaft {
             turn.effects.faults.append(.foreignSeat(message.group, message.from, speaker: peer))
             return
         }
+        guard let message = isolation.intake == nil ? message : admitted(message, at: place) else {
+            return
+        }
         wakeIfLeaderIsLost(place)
         let (incarnation, keepsLeases) = (batch.incarnation, batch.keepsLeases)
         step(at: place, .received(message)) {

@@ -27,6 +27,8 @@ extension MultiRaft {
             countSleeper(place, by: -1)
         }
         places[group] = nil
+        isolation.missed[group] = nil
+        isolation.intake?.refusedIn[group] = nil
         waiting.removeAll { $0 == group }
         heldHeartbeats.removeAll { $0.message.group == group }
         let last = slots.count - 1

@@ -34,6 +34,9 @@ package struct MultiRaft: Sendable {
     package let settings: MultiRaftSettings
     /// The semantics level that a leader gives the entry of a command.
     package var semantics: @Sendable (Bytes) -> SemanticsLevel = { _ in .first }
+    /// Whether a command makes the state grow. Asked only while this node is full.
+    package var addsData: @Sendable (Bytes) -> Bool = { _ in true }
+    var isolation = IsolationState()
 
     /// In no order that means anything; `places` finds them.
     var slots: [GroupSlot] = []

@@ -28,7 +28,8 @@ extension EtcdService {
     private func status(_ wire: Etcdserverpb_StatusRequest, _ call: ServiceCall) throws(EtcdError) {
         let named = try call.keyspace()
         // A storage member has no replica of `default`.
-        let keyspace = store.location(of: named) == .here ? named : .system
+        let isHeld = store.location(of: named) == .here || store.status(of: named) != nil
+        let keyspace = isHeld ? named : .system
         guard let status = store.status(of: keyspace), let revision = store.revision(of: keyspace)
         else {
             throw .stopped

@@ -1,3 +1,4 @@
+import MultiRaft
 import Primitives
 import RPC
 import RecordModel
@@ -9,6 +10,8 @@ import WireProtocol
 /// `/readyz/linearizable_read` asks for one of them, `?exclude=` leaves one out.
 struct Probe: Hashable, Sendable {
     enum Check: String, CaseIterable, Sendable {
+        /// Not etcd's, and listed only while it fails: the member is sick, and the others can serve without it.
+        case sickness
         /// No alarm CORRUPT that concerns this member.
         case dataCorruption = "data_corruption"
         /// This member answers from what it has.
@@ -59,7 +62,9 @@ extension HTTPStatusService {
                 if let why = await failure(of: check, in: probe, context) {
                     report += "[-]\(check.rawValue) failed: \(why)\n"
                     hasFailed = true
-                } else if ![.drain, .shutdown, .replicas].contains(check) {
+                    // The reads could wait for the disk for longer than a load balancer does.
+                    if check == .sickness { break }
+                } else if ![.sickness, .drain, .shutdown, .replicas].contains(check) {
                     report += "[+]\(check.rawValue) ok\n"
                 }
             }
@@ -76,6 +81,12 @@ extension HTTPStatusService {
     {
         if check == .shutdown { return isShuttingDown() ? Self.shuttingDown : nil }
         if check == .replicas { return await catchUp.failure(store, context) }
+        if check == .sickness {
+            guard let sickness = store.health(context).sickness,
+                store.safety[.system]?.survives(losing: [store.member]) == true
+            else { return nil }
+            return Self.reason(sickness)
+        }
         if check == .drain {
             return store.health(context).isDrained ? "the member is drained for maintenance" : nil
         }
@@ -142,6 +153,7 @@ extension HTTPStatusService {
         }
         let isSerializable = Self.values(of: "serializable", in: query).first == "true"
         if !isSerializable, !servesClients() { return say(Self.catchesUp) }
+        if !isSerializable, health.sickness == .hung { return say(Self.reason(Sickness.hung)) }
         if !isSerializable, isShuttingDown() { return say(Self.shuttingDown) }
         Task { say(await readFailure(linearizable: !isSerializable, context).map(Self.reason)) }
     }
@@ -153,9 +165,8 @@ extension HTTPStatusService {
 
     /// - Returns: nil: every keyspace that serves clients can be read.
     private func readFailure(linearizable: Bool, _ context: RequestContext) async -> NodeError? {
-        for keyspace in store.location(of: .default) == .here
-            ? [KeyspaceID.default, .fhir] : [.system]
-        {
+        let served = [KeyspaceID.default, .fhir].filter { store.location(of: $0) == .here }
+        for keyspace in served.isEmpty ? [.system] : served {
             let restore: Result<RestoreProgress, NodeError> = await store.value(
                 .probe(linearizable: linearizable), context.with(keyspace), { $0.restoreProgress })
             switch restore {
@@ -176,6 +187,10 @@ extension HTTPStatusService {
             guard words[0] == name else { return nil }
             return words.count > 1 ? words[1] : ""
         }
+    }
+
+    private static func reason(_ sickness: Sickness) -> String {
+        "the member is sick: \(sickness.explanation)"
     }
 
     /// In words that need no escaping.

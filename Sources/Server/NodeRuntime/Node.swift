@@ -31,6 +31,7 @@ package final class Node: Sendable {
     let exporter: MetricsExporter
     private let placementKeeper = MembershipKeeper()
     private let zones: ZoneMonitor
+    let sickness: SicknessMonitor
     private let healing: SelfHealing
     private let snapshots: SnapshotManager
     private let reclaimer: SpaceReclaimer
@@ -97,7 +98,7 @@ package final class Node: Sendable {
             stores: storage.stores, directory: directory, mark: recovered.mark,
             disputes: recovered.disputes, consensus: context.mailboxes.consensus, roster: roster,
             own: context.id, metrics: context.metrics, logger: context.logger,
-            untrusted: { later.node?.endWatches(of: $0) }, fatal: context.fatal)
+            untrusted: { later.node?.endWatches(of: $0, with: .untrusted) }, fatal: context.fatal)
         let gauge = SpaceGauge(context, storage: storage, roster: roster)
         snapshots = SnapshotManager(context, storage: storage, stateGuard: stateGuard, gauge: gauge)
         integrity = IntegrityChecker(
@@ -111,7 +112,9 @@ package final class Node: Sendable {
                 electionTimeout: configuration.electionTimeout, stateGuard: stateGuard))
         reads = ReadCoordinator(context, stateGuard: stateGuard)
         proposer = Proposer(context, reads: reads, firstSequence: generator.next() >> 1)
-        alarms = AlarmManager(context, proposer: proposer, reads: reads, roster: roster)
+        alarms = AlarmManager(context, proposer: proposer, reads: reads, roster: roster) {
+            later.node?.sickness.enforce()
+        }
         level = LevelManager(
             context: context, proposer: proposer, reads: reads, directory: directory,
             levels: LevelTracker(directory.identity.level))
@@ -148,7 +151,10 @@ package final class Node: Sendable {
             stateGuard: stateGuard)
         membership = MembershipManager(
             context, proposer: proposer, reads: reads, transport: transport, clock: clock,
-            roster: roster, levels: level.levels, directory: directory, directories: directories,
+            roster: roster, levels: level.levels,
+            monitor: HealthMonitor(
+                context, roster: roster, levels: level.levels, peers: peerHealth),
+            directory: directory, directories: directories,
             eventLoops: eventLoops,
             removed: removed)
         rewriter = TableRewriter(context, storage: storage, stateGuard: stateGuard)
@@ -168,7 +174,12 @@ package final class Node: Sendable {
         usage = monitor
         prober = PeerProber(
             context: context, clock: clock, level: level, transport: transport, roster: roster,
-            health: peerHealth, offerChanged: { [keeper = membership.keeper] in keeper.wake() })
+            health: peerHealth, monitor: membership.monitor,
+            offerChanged: { [keeper = membership.keeper] in keeper.wake() })
+        sickness = SicknessMonitor(
+            context, membership: membership, alarms: alarms, health: peerHealth,
+            runs: try RunRecord(directory: directory.path, logger: context.logger),
+            paused: { later.node?.endWatches(of: $0, with: .noLeader) })
         zones = ZoneMonitor(context)
         healing = SelfHealing(context, membership: membership, alarms: alarms)
         activator = RestoreActivator(
@@ -180,6 +191,7 @@ package final class Node: Sendable {
         addMetrics { monitor.metricsText }
         addMetrics { [placements] in placements.availabilityMetrics }
         addMetrics { [healing] in healing.metricsText }
+        addMetrics { [sickness] in sickness.metricsText }
         addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }
         addMetrics { [rewriter] in rewriter.metricsText }
         addMetrics { [engine = storage.engine] in engine.statistics.metricsText }
@@ -202,6 +214,7 @@ package final class Node: Sendable {
         let transport = replicator.transport
         try await replicator.outlastEarlierPromise()
         let clocks = try leases.leaseClocks()
+        sickness.start(disks: storage.directory.reserves.map(\.disk))
         try await transport.listen(
             on: configuration.peerListeners, limits: configuration.processLimits)
         transport.dial()
@@ -246,17 +259,19 @@ package final class Node: Sendable {
         membership.keeper.wake()
         Task { await membership.publishMember() }
         let space = SpaceMonitor(
-            context: context, alarms: alarms, storage: storage, reclaimer: reclaimer)
+            context: context, alarms: alarms, storage: storage, reclaimer: reclaimer,
+            sickness: sickness)
         let corruption = IntegrityMonitor(context: context, alarms: alarms, stateGuard: stateGuard)
         let retention = RetentionScheduler(
             context: context, proposer: proposer, reads: reads, clock: prober.clock)
         periodicTasks.withLock {
             $0 = [
                 Task { await space.run() }, Task { await corruption.run() },
+                Task { await sickness.run() },
                 Task { await retention.compactRegularly() },
                 Task { await retention.letGoRegularly() },
                 Task { await zones.run() }, Task { await prober.run() },
-                Task { await exporter.followZones() },
+                Task { await membership.monitor.run() },
                 Task { await healing.run() }, Task { await placements.run() },
                 Task { await membership.requestRebuildWhileQuarantined() },
             ]
@@ -308,9 +323,9 @@ package final class Node: Sendable {
 
     /// The group's state is not to be shown any more: whoever follows it goes on at another member, and does not
     /// wait here for news that do not come. Any thread.
-    private func endWatches(of group: GroupID) {
-        watching.endWatches(of: group)
-        watching.feed.feeds.end(of: group)
+    private func endWatches(of group: GroupID, with error: NodeError) {
+        watching.endWatches(of: group, with: error)
+        watching.feed.feeds.end(of: group, with: error)
     }
 
     /// Refuses new requests, stops the threads in the order of a write's path, and flushes the state.
@@ -337,6 +352,7 @@ package final class Node: Sendable {
         await threads.apply.join()
         proposer.abandonAll()
         await replicator.transport.close()
+        sickness.runs.stoppedCleanly()
         storage.close(logger: context.logger)
     }
 }

@@ -13,6 +13,7 @@ final class NodeContext: Sendable {
     let logger: Logger
     let metrics = NodeMetrics()
     let board = StatusBoard()
+    let conditions = ConditionBoard()
     let mailboxes = Mailboxes()
     let decisions = DecisionLog()
     let stores: KeyspaceRegistry

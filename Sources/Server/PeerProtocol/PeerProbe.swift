@@ -1,3 +1,4 @@
+import MultiRaft
 import Primitives
 import RecordModel
 
@@ -22,6 +23,8 @@ package struct PeerProbe: Hashable, Sendable {
     package var positions: [Position] = []
     /// The groups in which the sender's replica is quarantined. Sent only with positions, from cluster level 3.
     package var quarantined: [GroupID] = []
+    /// In every probe of a sick member, from cluster level 4. The lists before it are then written even if empty.
+    package var sickness: Sickness?
 
     /// How far the sender's replica of a group has come.
     package struct Position: Hashable, Sendable {
@@ -60,16 +63,17 @@ package struct PeerProbe: Hashable, Sendable {
         writer.write(isResponse)
         writer.write(incarnation)
         writer.write(requestedAt)
-        if !positions.isEmpty { writer.writeVarint(UInt64(positions.count)) }
+        if !positions.isEmpty || sickness != nil { writer.writeVarint(UInt64(positions.count)) }
         for position in positions {
             writer.write(position.group.rawValue)
             writer.write(position.commitIndex.rawValue)
             writer.write(position.appliedIndex.rawValue)
         }
-        if !positions.isEmpty, !quarantined.isEmpty {
+        if !positions.isEmpty && !quarantined.isEmpty || sickness != nil {
             writer.writeVarint(UInt64(quarantined.count))
             for group in quarantined { writer.write(group.rawValue) }
         }
+        if let sickness { writer.write(sickness.rawValue) }
         return writer.bytes
     }
 
@@ -85,8 +89,11 @@ package struct PeerProbe: Hashable, Sendable {
         incarnation = try reader.read("incarnation")
         requestedAt = try reader.read("requestedAt")
         // They are only displayed, so a probe without readable positions still counts.
-        positions = (try? Self.readPositions(&reader)) ?? []
-        if !positions.isEmpty { quarantined = (try? Self.readGroups(&reader)) ?? [] }
+        guard let positions = try? Self.readPositions(&reader) else { return }
+        self.positions = positions
+        guard let quarantined = try? Self.readGroups(&reader) else { return }
+        if !positions.isEmpty { self.quarantined = quarantined }
+        sickness = (try? reader.read(UInt8.self, "sickness")).flatMap(Sickness.init(rawValue:))
     }
 
     private static func readGroups(_ reader: inout ByteReader) throws(DecodingFailure) -> [GroupID]

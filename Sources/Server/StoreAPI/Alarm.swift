@@ -25,6 +25,8 @@ package struct Alarm: Hashable, Sendable {
         case rebuild = 3
         /// Members hold different data, and no majority agrees.
         case dispute = 4
+        /// Replaces `disk` from cluster level 4. Only the groups that cannot do without the member refuse writes.
+        case fullMember = 5
     }
 
     /// 0: of no one member.
@@ -33,7 +35,7 @@ package struct Alarm: Hashable, Sendable {
     package var cause: Cause
 
     /// What a majority holds is safe to go on with.
-    package var stopsWrites: Bool { cause != .rebuild }
+    package var stopsWrites: Bool { cause != .rebuild && cause != .fullMember }
 
     package init(member: NodeID, kind: Kind, cause: Cause) {
         self.member = member

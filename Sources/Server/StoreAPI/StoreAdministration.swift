@@ -92,6 +92,10 @@ package struct MemberHealth: Sendable {
     /// Of this member, and of each peer that has sent it a probe since it started.
     package var progress: [NodeID: MemberProgress]
     package var isDrained = false
+    /// This member's own; nil while it is well.
+    package var sickness: Sickness?
+    /// This member's groups that refuse writes because they depend on a full disk.
+    package var groupsWithoutSpace: Set<GroupID> = []
 
     package init(
         alarms: [Alarm], wrongClocks: [NodeID], hasFoundDamage: Bool, stateBytes: Int,

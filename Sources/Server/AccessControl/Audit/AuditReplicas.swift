@@ -128,7 +128,10 @@ package final class AuditReplicas: StoreService {
         let block = try AuditBlock(decoding: Bytes(request.block))
         let chain = try served(request.group, block.checkpoint.member)
         // The alarm does not stop an audit group's writes, because a trim must write its floor.
-        guard !store.health(.system).alarms.contains(where: { $0.kind == .noSpace }) else {
+        let health = store.health(.system)
+        guard !health.groupsWithoutSpace.contains(chain.keyspace.group),
+            !health.alarms.contains(where: { $0.kind == .noSpace && $0.stopsWrites })
+        else {
             throw EtcdError.noSpace
         }
         guard

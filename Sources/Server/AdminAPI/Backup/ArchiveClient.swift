@@ -70,7 +70,10 @@ package struct ArchiveClient: Sendable {
         )
             -> ArchiveGroup
         {
-            let unreachable = Set(holders).subtracting(report.reachable)
+            let unreachable = Set(holders).filter {
+                !report.reachable.contains($0)
+                    || [.full, .hung, .looping].contains(report.health[$0][id.group])
+            }
             return ArchiveGroup(
                 id: id, created: created,
                 holders: holders.map {

@@ -20,8 +20,14 @@ final class AlarmManager: NodeComponent {
     private let roster: PeerRoster
     /// The newest record of the alarms that this node has seen.
     private let alarmBoard = Mutex(AlarmRecord())
+    private let changed: @Sendable () -> Void
 
-    init(_ context: NodeContext, proposer: Proposer, reads: ReadCoordinator, roster: PeerRoster) {
+    /// - Parameter changed: called when `knownAlarms` has changed. It must not block.
+    init(
+        _ context: NodeContext, proposer: Proposer, reads: ReadCoordinator, roster: PeerRoster,
+        changed: @escaping @Sendable () -> Void
+    ) {
+        self.changed = changed
         self.context = context
         self.proposer = proposer
         self.reads = reads
@@ -32,7 +38,7 @@ final class AlarmManager: NodeComponent {
     private var alarmedKeyspaces: [KeyspaceID] {
         stores.keyspaces.filter {
             $0.isPlaced ? board.status(of: $0.group)?.role == .leader : $0 != .system
-        }
+        }.filter { !context.conditions.isPaused($0.group) }
     }
 
     /// The alarms as this node has heard of them, without asking anybody.
@@ -118,16 +124,20 @@ final class AlarmManager: NodeComponent {
 
     /// Makes a newer record the one that Status, `/health` and the metrics report.
     private func publish(_ record: AlarmRecord) {
-        let raised = alarmBoard.withLock { board -> [Alarm] in
-            guard board.revision < record.revision else { return [] }
+        let raised = alarmBoard.withLock { board -> [Alarm]? in
+            guard board.revision < record.revision else { return nil }
             defer { board = record }
             return record.alarms.filter { !board.alarms.contains($0) }
         }
+        guard let raised else { return }
+        changed()
         for alarm in raised {
             logger.warning(
                 alarm.stopsWrites
                     ? "alarm raised: writes are refused until it is cleared; see spinectl alarm list"
-                    : "alarm raised: a member's data is corrupt and is being replaced; the other members keep serving",
+                    : alarm.cause == .fullMember
+                        ? "alarm raised: a member's disk is full; keyspaces that cannot do without it refuse writes"
+                        : "alarm raised: a member's data is corrupt and is being replaced; the other members keep serving",
                 metadata: ["alarm": "\(alarm.kind.name)", "member": "\(alarm.member)"])
         }
     }
@@ -169,6 +179,7 @@ extension AlarmChange {
             // What an operator asks for stays until an operator ends it.
             var alarms = alarms
             if alarm.cause == .request { alarms[place] = alarm }
+            if alarm.cause == .fullMember, alarms[place].cause == .disk { alarms[place] = alarm }
             return (alarms, alarms[place])
         case .clear(let member, let kind, let cause):
             let alarm = alarms.first {

@@ -64,7 +64,8 @@ struct SpaceWatch: Sendable {
         if let alarm {
             if alarm.cause == .quota, hasErased, quota == 0 || used <= quota { return .clear }
             // Otherwise data above the quota is an operator's to look at, as in etcd.
-            guard alarm.cause == .disk, disks.allSatisfy(hasRoomAgain) else { return .fine }
+            guard alarm.cause == .disk || alarm.cause == .fullMember, disks.allSatisfy(hasRoomAgain)
+            else { return .fine }
             return .clear
         }
         for case let disk? in disks where disk.left < leftMin { return .raise(.disk) }
@@ -93,6 +94,7 @@ struct SpaceMonitor: NodeComponent {
     let alarms: AlarmManager
     let storage: NodeStorage
     let reclaimer: SpaceReclaimer
+    let sickness: SicknessMonitor
 
     /// Until the task is cancelled.
     func run() async {
@@ -123,24 +125,36 @@ struct SpaceMonitor: NodeComponent {
                 disks.append(disk)
             }
             let freed = reclaimer.freed
-            switch watch.verdict(
+            let verdict = watch.verdict(
                 disks: disks, used: UInt64(storage.stateBytes), alarm: own, hasErased: freed != nil)
-            {
+            sickness.measured(disks, verdict)
+            switch verdict {
+            case .fine where own?.cause == .disk && sickness.isEnabled:
+                // It was raised below cluster level 4.
+                await raise(.fullMember)
             case .fine: if let freed { reclaimer.acknowledge(freed) }
-            case .raise(let cause):
+            case .raise(let found):
+                let cause = found == .disk && sickness.isEnabled ? .fullMember : found
                 let left = disks.map { $0.map { "\($0.free)+\($0.held)" } ?? "unknown" }
                 logger.warning(
-                    "no space: writes are refused; free disk space, or raise --quota-backend-bytes",
+                    cause == .fullMember
+                        ? "no space: this member stores no new data; free disk space"
+                        : "no space: writes are refused; free disk space, or raise --quota-backend-bytes",
                     metadata: [
                         "cause": "\(cause)", "free+reserve": "\(left.joined(separator: " "))",
                         "state": "\(storage.stateBytes)",
                     ])
-                _ = await alarms.change(.raise(Alarm(member: id, kind: .noSpace, cause: cause)))
+                await raise(cause)
             case .clear:
                 logger.notice("enough space is free again")
                 _ = await alarms.change(.clear(member: id, .noSpace, raisedBy: own?.cause))
             }
         }
+    }
+
+    /// The next interval repeats an attempt that failed.
+    private func raise(_ cause: Alarm.Cause) async {
+        _ = await alarms.change(.raise(Alarm(member: id, kind: .noSpace, cause: cause)))
     }
 
     /// - Returns: what there is afterwards.

@@ -188,6 +188,8 @@ final class Applier: Sendable {
             stalled.add(Self.work(work.group, work.range.first, work.range.through))
             return true
         }
+        metrics.applyActivity.begin()
+        defer { metrics.applyActivity.end() }
         guard let entries = work.range.entries else { return read(work, &line, &stalled) }
         let start = monotonicNanoseconds()
         defer { line.took(monotonicNanoseconds() - start, entries: entries.count, of: work.group) }

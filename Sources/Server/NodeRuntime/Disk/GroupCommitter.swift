@@ -54,6 +54,8 @@ final class GroupCommitter: Sendable {
             var due: [LogTasks.Task] = []
             while mailbox.take(into: &waiting, until: due.isEmpty ? sealAt : monotonicNanoseconds())
             {
+                metrics.logActivity.begin()
+                defer { metrics.logActivity.end() }
                 if var batch = waiting.first {
                     for later in waiting.dropFirst() { batch.follow(with: later) }
                     if try write(batch) {

@@ -10,7 +10,7 @@ package enum RejoinMark {
     private static let ownNames: Set<String> = [
         "identity", "origin", "addresses", "keys", "peers", "starts", "begun", "promise", "rebuild",
         "disputes", "scrub", "restored", "restored-policy", "state.incoming", "state.damaged",
-        "state.discarded", "replicas", "restored-keyspaces",
+        "state.discarded", "replicas", "restored-keyspaces", RunRecord.fileName,
     ]
 
     package static func exists(in path: String) -> Bool { access("\(path)/\(fileName)", F_OK) == 0 }

@@ -1,3 +1,4 @@
+import MultiRaft
 import Primitives
 import Synchronization
 
@@ -6,6 +7,7 @@ final class PeerHealth: Sendable {
     private struct Peer {
         var lastProbe: ContinuousClock.Instant
         var quarantined: [GroupID]
+        var sickness: Sickness?
     }
 
     private let silenceMax: Duration
@@ -16,10 +18,14 @@ final class PeerHealth: Sendable {
     init(electionTimeout: Duration) { silenceMax = PeerProber.probeInterval + electionTimeout / 2 }
 
     /// - Parameter quarantined: nil if the probe does not say.
-    func receivedProbe(from node: NodeID, quarantined: [GroupID]?, at now: ContinuousClock.Instant)
-    {
+    func receivedProbe(
+        from node: NodeID, quarantined: [GroupID]?, sickness: Sickness? = nil,
+        at now: ContinuousClock.Instant
+    ) {
         peers.withLock {
-            $0[node] = Peer(lastProbe: now, quarantined: quarantined ?? $0[node]?.quarantined ?? [])
+            $0[node] = Peer(
+                lastProbe: now, quarantined: quarantined ?? $0[node]?.quarantined ?? [],
+                sickness: sickness)
         }
     }
 
@@ -32,6 +38,9 @@ final class PeerHealth: Sendable {
     func isSuspected(_ node: NodeID, at now: ContinuousClock.Instant = .now) -> Bool {
         peers.withLock { $0[node] }.map { now - $0.lastProbe > silenceMax } ?? false
     }
+
+    /// As the member last reported it, however long ago.
+    func sickness(of node: NodeID) -> Sickness? { peers.withLock { $0[node]?.sickness } }
 
     func quarantined(on node: NodeID) -> [GroupID] {
         peers.withLock { $0[node]?.quarantined ?? [] }

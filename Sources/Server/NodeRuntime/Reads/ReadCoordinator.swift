@@ -50,6 +50,9 @@ final class ReadCoordinator: NodeComponent {
         guard !context.isStopping else { return run(.failure(.stopping)) }
         // It would wait for the state that is to come.
         guard stores[keyspace.group]?.trust == .trusted else { return run(.failure(.untrusted)) }
+        if linearizable, context.conditions.isPaused(keyspace.group) {
+            return run(.failure(.noLeader))
+        }
         if linearizable && !isProbe { board.requested(keyspace.group) }
         waitingReads.withLock { $0.add() }
         let waiter = ReadWaiter(deadline: context.requestDeadline, asked: enduringNanoseconds()) {

@@ -82,6 +82,7 @@ final class ConsensusLoop: TurnTaking {
         self.environment = environment
         self.multi = multi
         self.multi.semantics = { Command.semantics(ofEncoded: $0) }
+        self.multi.addsData = { (try? Command(decoding: $0))?.body.takesSpace ?? true }
         tickAt = monotonicNanoseconds() + environment.tick
         self.multi.started()
     }

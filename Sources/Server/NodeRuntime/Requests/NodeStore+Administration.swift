@@ -53,6 +53,8 @@ extension NodeStore {
         node.membership.roster.shardMap(of: keyspace)
     }
 
+    package var safety: ClusterSafety { node.membership.monitor.safety }
+
     package func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? {
         node.placements.availability(of: keyspace)
     }
@@ -106,6 +108,14 @@ extension NodeStore {
             progress: node.prober.progress.report(own: node.prober.positions, of: node.id, at: .now)
         )
         health.isDrained = node.membership.isDrained
+        health.sickness = node.context.conditions.sick[node.id]
+        health.groupsWithoutSpace = node.context.conditions.isolation.withoutSpace
+        // To an etcd client, full disks that stop `default` stop the cluster.
+        if health.groupsWithoutSpace.contains(KeyspaceID.default.group) {
+            for index in health.alarms.indices where health.alarms[index].cause == .fullMember {
+                health.alarms[index].cause = .disk
+            }
+        }
         return health
     }
 

@@ -41,6 +41,9 @@ final class Proposer: NodeComponent {
         guard store?.takes(body) != false else {
             return completion(.failure(.untrusted))
         }
+        if lacksSpace(for: body, in: keyspace) {
+            return refuseForSpace(body, in: keyspace, by: actor, completion: completion)
+        }
         guard store?.alarms.refusal(of: body) != nil else {
             return propose(body, to: keyspace, by: actor, completion: completion)
         }
@@ -73,7 +76,9 @@ final class Proposer: NodeComponent {
         var proposals: [NodeProposal] = []
         proposals.reserveCapacity(commands.count)
         for (body, completion) in commands {
-            if store?.takes(body) == false || store?.alarms.refusal(of: body) != nil {
+            if store?.takes(body) == false || store?.alarms.refusal(of: body) != nil
+                || lacksSpace(for: body, in: keyspace)
+            {
                 submit(body, to: keyspace, by: actor, completion: completion)
             } else if let proposal = prepare(body, for: keyspace, by: actor, completion) {
                 proposals.append(proposal)
@@ -105,6 +110,8 @@ final class Proposer: NodeComponent {
             return nil
         }
         guard !context.isStopping else { return refuse(.stopping) }
+        // This replica would not apply the command. A retry is forwarded to another.
+        guard !context.conditions.isPaused(keyspace.group) else { return refuse(.noLeader) }
         let refusal = body.resourceWriteRefusal(
             in: keyspace, isResourceKey: context.configuration.isResourceKey)
         if let refusal { return refuse(.refused(refusal)) }
@@ -131,6 +138,34 @@ final class Proposer: NodeComponent {
         return NodeProposal(
             sequence: sequence, group: keyspace.group, command: command,
             deadline: MonotonicTime(nanoseconds: context.requestDeadline))
+    }
+
+    /// An audit group must write to trim itself. `AuditReplicas` refuses its new blocks instead.
+    private func lacksSpace(for body: Command.Body, in keyspace: KeyspaceID) -> Bool {
+        context.conditions.lacksSpace(keyspace.group) && body.takesSpace
+            && keyspace.auditGroup == nil
+    }
+
+    /// A session's write may be a retry, which must not be refused if an earlier attempt takes effect.
+    private func refuseForSpace(
+        _ body: Command.Body, in keyspace: KeyspaceID, by actor: String?,
+        completion: @escaping ProposalCompletion
+    ) {
+        guard case .write(_, let token?) = body else {
+            return completion(.failure(.refused(.noSpace)))
+        }
+        let lastIndex = board.status(of: keyspace.group)?.lastIndex ?? .zero
+        reads.read(keyspace, linearizable: true) { [self] result in
+            switch result {
+            case .failure: completion(.failure(.noLeader))
+            case .success(let reader) where (try? reader.isNew(token)) != true:
+                propose(body, to: keyspace, by: actor, completion: completion)
+            case .success(let reader):
+                // The earlier attempt may be among the entries that are not committed yet.
+                completion(
+                    .failure(reader.appliedIndex < lastIndex ? .overloaded : .refused(.noSpace)))
+            }
+        }
     }
 
     /// Whether a command is refused before it is put into the log, which a full disk has no room for. The

@@ -32,7 +32,9 @@ final class FeedBoard: Sendable {
     func applied(_ group: GroupID) { for stream in streams(of: group) { stream.applied() } }
 
     /// The group's state is not to be shown any more.
-    func end(of group: GroupID) { for stream in streams(of: group) { stream.ended(.untrusted) } }
+    func end(of group: GroupID, with error: NodeError) {
+        for stream in streams(of: group) { stream.ended(error) }
+    }
 
     private func streams(of group: GroupID) -> [any ChangeObserver] {
         state.withLock { Array(($0.streams[group] ?? [:]).values) }

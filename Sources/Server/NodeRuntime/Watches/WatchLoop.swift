@@ -93,9 +93,9 @@ final class WatchLoop {
         case .applied: break
         case .read(let group, let epoch, let result):
             if shards[group]?.epoch == epoch { shards[group]!.hub.wasRead(result) }
-        case .unreadable(let group):
+        case .unreadable(let group, let error):
             for (id, handler) in streams where handler.keyspace.group == group {
-                handler.end(.untrusted)
+                handler.end(error)
                 // At once: whoever comes next must not wait for what could not be read.
                 closed(id)
             }

@@ -68,7 +68,9 @@ final class WatchService: Sendable {
     }
 
     /// Ends the group's streams: their clients ask another member. Any thread.
-    func endWatches(of group: GroupID) { inputs.postRegardless(.unreadable(group)) }
+    func endWatches(of group: GroupID, with error: NodeError) {
+        inputs.postRegardless(.unreadable(group, error))
+    }
 
     /// Ends the streams and hands over the threads, which end by themselves.
     func close() -> [DedicatedThread] {
@@ -134,7 +136,7 @@ final class WatchService: Sendable {
                     usleep(Self.pause)
                     reads.postRegardless(next)
                 } else {
-                    endWatches(of: work.group)
+                    endWatches(of: work.group, with: .untrusted)
                 }
             }
         }

@@ -40,7 +40,7 @@ enum WatchInput: Sendable {
     case applied
     case read(GroupID, epoch: UInt64, WatchReadResult)
     /// The group's state is not to be shown any more, or its events cannot be read.
-    case unreadable(GroupID)
+    case unreadable(GroupID, NodeError)
     /// Ends every stream: the node stops.
     case stop
 }

@@ -1,0 +1,32 @@
+import MultiRaft
+import Primitives
+import Synchronization
+
+/// Where `SicknessMonitor` posts which members are sick, and what follows for this member's groups. Any thread.
+final class ConditionBoard: Sendable {
+    private struct State {
+        var sickness: Sickness?
+        var sick: [NodeID: Sickness] = [:]
+        var isolation = Isolation()
+    }
+
+    private let state = Mutex(State())
+
+    /// This member's own report; nil while it is well.
+    var sickness: Sickness? { state.withLock { $0.sickness } }
+    /// Those that count, this member included. A silent member keeps the sickness that it last reported.
+    var sick: [NodeID: Sickness] { state.withLock { $0.sick } }
+    var isolation: Isolation { state.withLock { $0.isolation } }
+
+    func isPaused(_ group: GroupID) -> Bool {
+        state.withLock { $0.isolation.paused.contains(group) }
+    }
+
+    func lacksSpace(_ group: GroupID) -> Bool {
+        state.withLock { $0.isolation.withoutSpace.contains(group) }
+    }
+
+    func post(sick: [NodeID: Sickness], own: Sickness?, isolation: Isolation) {
+        state.withLock { $0 = State(sickness: own, sick: sick, isolation: isolation) }
+    }
+}

@@ -1,0 +1,39 @@
+// Preloaded into a server, makes its disk look full or hang, by the byte in the file SICK_DISK_FILE,
+// which the test changes while the server runs:
+//
+//   'f'  statvfs reports no free space. Writes still succeed, as they do on the server's reserve
+//   'h'  fsync and fdatasync wait
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/statvfs.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static int (*real_statvfs)(const char *, struct statvfs *);
+static volatile const char *state;
+
+__attribute__((constructor)) static void start(void) {
+    int file = open(getenv("SICK_DISK_FILE"), O_RDONLY);
+    void *mapped = mmap(NULL, 1, PROT_READ, MAP_SHARED, file, 0);
+    if (mapped == MAP_FAILED) abort();
+    close(file);
+    state = mapped;
+    real_statvfs = dlsym(RTLD_NEXT, "statvfs");
+}
+
+int statvfs(const char *path, struct statvfs *status) {
+    int result = real_statvfs(path, status);
+    if (result == 0 && *state == 'f') status->f_bavail = status->f_bfree = 0;
+    return result;
+}
+
+static int synced(long call, int file) {
+    while (*state == 'h') usleep(20000);
+    return (int)syscall(call, file);
+}
+
+int fsync(int file) { return synced(SYS_fsync, file); }
+int fdatasync(int file) { return synced(SYS_fdatasync, file); }
