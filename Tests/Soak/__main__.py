@@ -15,6 +15,7 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 from lib import processes
 from lib.cluster import ClusterError
 
+from Soak import timing
 from Soak.administration import ADMINISTRATION
 from Soak.connections import Unexpected
 from Soak.faults import FAULTS
@@ -39,12 +40,18 @@ def parse_arguments() -> argparse.Namespace:
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--seconds", type=positive, default=60, help="begin no step after this time (default: 60)")
     length.add_argument("--steps", type=positive, help="take exactly this many steps, each an administrative action with a fault")
-    parser.add_argument("--restores", type=positive, default=3, help="restores to random times, besides --latest (default: 3)")
+    parser.add_argument("--megabytes", type=positive, default=0,
+                        help="a long run: keep overwriting this much data, and check that memory, descriptors and disk level off")
+    parser.add_argument("--restores", type=positive, help="restores to random times, besides --latest (default: 3, and none in a long run)")
     parser.add_argument("--only", action="append", default=[], choices=[action.__name__ for action in (*ADMINISTRATION, *FAULTS)],
                         help="use only this administrative action, or this fault; repeatable")
     parser.add_argument("--s3", action="store_true", help="keep the backups in MinIO instead of a directory")
     parser.add_argument("--dir", type=Path, help="where each seed gets a directory, which stays if it fails (default: $TMPDIR)")
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.megabytes and arguments.steps:
+        parser.error("--megabytes takes --seconds, not --steps")
+    arguments.restores = arguments.restores or (0 if arguments.megabytes else 3)
+    return arguments
 
 
 def commit() -> str:
@@ -63,7 +70,7 @@ def keep_histories(world: World) -> None:
 def run_seed(arguments: argparse.Namespace, seed: int) -> bool:
     folder = Path(tempfile.mkdtemp(prefix=f"soak-{seed}-", dir=arguments.dir)).resolve()
     print(f"seed {seed}, commit {commit()}, in {folder}", flush=True)
-    world = World(folder, arguments.bin.resolve(), seed, arguments.s3)
+    world = World(folder, arguments.bin.resolve(), seed, arguments.s3, arguments.megabytes)
     if reason := world.deployment.no_power_loss:
         print(f"skipped power loss, for which kill -9 stands in: {reason}", flush=True)
     scenario = Scenario(world, seed, Limits(arguments.seconds, arguments.steps, arguments.restores, arguments.only))
@@ -80,9 +87,10 @@ def run_seed(arguments: argparse.Namespace, seed: int) -> bool:
         shutil.rmtree(folder)
         return True
     keep_histories(world)
+    length = f"--seconds {arguments.seconds} --megabytes {arguments.megabytes}" if arguments.megabytes else f"--steps {max(1, scenario.steps)}"
     print("\n        ".join([
         f"FAILED  seed {seed}", *list(dict.fromkeys(world.problems))[:PROBLEMS_SHOWN], f"logs and data: {folder}",
-        f"repeat with: Cluster/run soak --seed {seed} --steps {max(1, scenario.steps)} --restores {arguments.restores}"
+        f"repeat with: Cluster/run soak --seed {seed} {length}" + f" --restores {arguments.restores}" * bool(arguments.restores)
         + "".join(f" --only {name}" for name in arguments.only) + " --s3" * arguments.s3]), flush=True)
     return False
 
@@ -90,6 +98,7 @@ def run_seed(arguments: argparse.Namespace, seed: int) -> bool:
 def main() -> None:
     arguments = parse_arguments()
     processes.exit_on_signals()
+    timing.PATIENCE_SECONDS += arguments.megabytes // 2
     if arguments.dir:
         arguments.dir.mkdir(parents=True, exist_ok=True)
     first = secrets.randbelow(1 << 31) if arguments.seed is None else arguments.seed

@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random
 
 from Durability import lossyfs
+from Durability.sickdisk import SickDisks
 from FHIR.subscriptions_test import Receiver
 from lib import otlp
 from lib.cluster import Node, free_base_port, http_get
@@ -25,8 +26,8 @@ VOTERS = 3
 # the SCR has the other.
 NHS_BASES = PDS_BASE, CARE_BASE = "fhir-pds", "fhir-care"
 SUBSCRIPTIONS_PER_CALLER = 2
-# A short log makes members that were away fetch snapshots. The clients log in only once.
-FLAGS = ["--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20), "--auth-token-ttl", "43200",
+# The clients log in only once.
+FLAGS = ["--disk-reserve-bytes", str(1 << 20), "--auth-token-ttl", "43200",
          "--heartbeat-interval", str(HEARTBEAT_MILLISECONDS), "--election-timeout", str(ELECTION_MILLISECONDS)]
 
 
@@ -36,11 +37,18 @@ class Deployment(SecuredCluster):
     Without FUSE the disks are plain directories, and `no_power_loss` gives the reason.
     """
 
-    def __init__(self, folder: Path, binaries: Path, chance: Random) -> None:
+    def __init__(self, folder: Path, binaries: Path, chance: Random, megabytes: int) -> None:
         port = free_base_port(VOTERS + 1)
         self.receiver = otlp.Receiver()
         tracing = ["--otlp-endpoint", self.receiver.url, "--trace-sample-ratio", "0.1"]
         super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE, *tracing])
+        # A short log makes members that were away fetch snapshots.
+        self.flags += ["--log-bytes-kept", str(max(8, megabytes // 8) << 20)]
+        if megabytes:
+            # Memory levels off only once the cache is full.
+            self.flags += ["--cache-bytes", str(max(64, megabytes // 32) << 20)]
+        self.sick_disks = SickDisks(folder)
+        self.wrap = self.sick_disks.wrap
         self.webhook = Receiver()
         self.flags += ["--pds-base", PDS_BASE, "--scr-base", CARE_BASE, "--eps-base", PDS_BASE,
                        "--fhir-subscription-hosts", self.webhook.address,
@@ -50,7 +58,7 @@ class Deployment(SecuredCluster):
         port += 10 * VOTERS
         self.storage = Node("s1", chance.choice(self.voters).zone, port, port + 1, port + 2, self.folder / "s1", scheme="https")
         self.members = [*self.voters, self.storage]
-        self.no_power_loss: str | None = lossyfs.why_unusable()
+        self.no_power_loss: str | None = "a long run measures the real disk" if megabytes else lossyfs.why_unusable()
         self.disks = {node.name: lossyfs.Disk(node.folder / "disk") for node in self.members}
         for node in self.members:
             node.data = self.disks[node.name].mount_point / "data"
@@ -99,7 +107,8 @@ class Deployment(SecuredCluster):
 
     def command(self, node: Node) -> list[object]:
         if node is self.storage:
-            return [self.server, "--data-dir", node.data, "--listen-client-urls", node.client, "--listen-peer-urls", node.peer,
+            return [*self.wrap(node), self.server, "--data-dir", node.data,
+                    "--listen-client-urls", node.client, "--listen-peer-urls", node.peer,
                     "--advertise-client-urls", node.client, "--listen-fhir-urls", node.fhir.removesuffix("/fhir"),
                     *self.join_flags, *self.security(node), *self.flags]
         words: list[object] = super().command(node)

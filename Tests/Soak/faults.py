@@ -9,9 +9,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
+from Durability.sickdisk import FULL, HUNG, readiness
 from lib import processes
 from lib.cluster import Node
 
+from .model import now
 from .waiting import Failure, eventually, require
 from .world import World
 
@@ -63,6 +65,34 @@ def lose_zone(world: World, chance: Random) -> None:
     with _outage(world, nodes):
         deployment.kill(nodes)
         world.await_writes()
+
+
+def full_disk(world: World, chance: Random) -> None:
+    """Its clients stay, because it forwards their requests."""
+    node = chance.choice(world.deployment.nodes)
+    world.await_well()
+    world.log(f"  affecting {node.name}")
+    _sicken(world, node, FULL, "disk is full", chance)
+
+
+def hung_disk(world: World, chance: Random) -> None:
+    node = chance.choice(world.deployment.voters)
+    world.await_well()
+    with _outage(world, [node]):
+        _sicken(world, node, HUNG, "does not respond", chance)
+
+
+def _sicken(world: World, node: Node, state: bytes, saying: str, chance: Random) -> None:
+    """The member must leave the load balancer, and return without a restart."""
+    def is_isolated() -> None:
+        require(saying in (text := readiness(world.deployment, node, "sickness")), text)
+
+    with world.deployment.sick_disks.making(node, state):
+        eventually(f"the isolation of {node.name}", is_isolated)
+        time.sleep(chance.uniform(2, 8))
+        world.await_writes()
+        world.await_archive(now())
+    world.await_well()
 
 
 def damage_table(world: World, chance: Random) -> None:
@@ -123,4 +153,5 @@ def _exchange(first: Path, second: Path) -> None:
         raise OSError(ctypes.get_errno(), f"cannot exchange {first} and {second}")
 
 
-FAULTS: list[Callable[[World, Random], None]] = [kill, pause, power_loss, lose_zone, damage_table, absent_repository]
+FAULTS: list[Callable[[World, Random], None]] = [
+    kill, pause, power_loss, lose_zone, damage_table, absent_repository, full_disk, hung_disk]

@@ -4,6 +4,7 @@ import pytest
 from Harness.checks import check
 
 from Soak.check_history import check_histories
+from Soak.check_levels import check_levels
 from Soak.check_restore import Manifest, Restore, check_restore
 from Soak.model import NEVER, REVERTER, Change, History, Outcome, Read, Revert, Version, Write, format_time
 
@@ -153,3 +154,9 @@ def test_a_restore_may_lack_the_writes_that_it_names():
     warning = f"keyspace scripts was deleted before it was archived again: its writes after {format_time(18 * SECOND)} are missing"
     expect("a restore that names the writes that it lacks",
            check_restore(histories, MANIFESTS, Restore(25 * SECOND, {"scripts": {A: FIRST}}, warning)), None)
+
+
+def test_only_lasting_growth_is_a_leak():
+    levels = {("leak", "descriptors"): list(range(100, 160)), ("step", "disk MiB"): [100] * 45 + [1100] * 15,
+              ("cache", "memory MiB"): [min(20 * number, 400) for number in range(60)]}
+    assert list(check_levels(levels)) == ["descriptors of leak did not level off: 109, 129, 149"]

@@ -10,6 +10,7 @@ from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
 from .apis import FHIR, KeyValues, is_fhir, is_partitioned
+from .ballast import BALLAST
 from .check_restore import Contents, Manifest, Restore, check_restore
 from .client import MARKER, NAMES, PARTITIONS
 from .connections import Connections
@@ -57,7 +58,8 @@ def _restore(world: World, moment: int, words: list[str], replays: bool) -> Rest
     cluster.prepare()
     result = Spinectl(world.binaries).run(
         "snapshot", "restore", *world.trust[1:], "--identity", world.identity, *words, "--data-dir", cluster.nodes[0].data,
-        "--admin-password-file", cluster.password_file("root"), "--encryption-key-file", cluster.encryption_key)
+        "--admin-password-file", cluster.password_file("root"), "--encryption-key-file", cluster.encryption_key,
+        seconds=600 + world.megabytes)
     world.log(f"spinectl snapshot restore {' '.join(words)}: {result.returncode} {result.stderr}", is_detail=True)
     if result.returncode == 1:
         return result.stderr
@@ -70,9 +72,11 @@ def _restore(world: World, moment: int, words: list[str], replays: bool) -> Rest
             cluster.ctl("root").ok("user", "grant-role", "root", role, *cluster.connection)
         connections = Connections(cluster, "root")
         names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection)
-                 if row["name"] not in ("system", *NHS_BASES) and not row["name"].startswith("audit_")]
+                 if row["name"] not in ("system", BALLAST, *NHS_BASES) and not row["name"].startswith("audit_")]
         restore = Restore(moment, {name: contents(cluster, connections, name) for name in names}, result.stderr)
         restore.problems += check_bases(world.nhs_histories, connections, cluster.nodes[0], moment)
+        if world.ballast and words == ["--latest"]:
+            restore.problems += world.ballast.check(connections, cluster.nodes[0])
         if replays:
             restore.problems += check_replay(world, cluster, connections, moment, partial(contents, cluster, connections))
         return restore

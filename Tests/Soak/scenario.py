@@ -8,7 +8,9 @@ from functools import partial
 from random import Random
 
 from .administration import ADMINISTRATION
+from .ballast import BALLAST
 from .check_history import check_histories
+from .check_levels import check_levels, sampling, thirds
 from .check_telemetry import check_telemetry
 from .death import lose_member
 from .deployment import NHS_BASES
@@ -23,6 +25,10 @@ from .world import World
 Action = Callable[[World, Random], None]
 # These two depend on the machine.
 DOCTOR_SKIPS = "disk-latency,disk-space"
+# A long run takes these once, because each may copy all its data or add a keyspace.
+COSTLY = ("compact_and_back_up", "restore_beside", "rotate_signers")
+# These restart no member, which would hide a leak.
+STEADY = ["create_or_delete", "split", "merge", "pause", "full_disk", "hung_disk"]
 
 
 @dataclass
@@ -52,9 +58,13 @@ class Scenario:
         world = self.world
         world.set_up()
         first = now()
-        self._take_steps()
+        if world.megabytes:
+            self._run_long()
+        else:
+            self._take_steps(self.limits.seconds, self.limits.only)
         if world.problems:
             return
+        world.await_well()
         lose_member(world, self._chance("death"))
         last = self._settle()
         world.deployment.shut_down()
@@ -70,10 +80,25 @@ class Scenario:
         """Separate generators keep the choices the same when the timing differs."""
         return Random(f"{self.seed} {purpose}")
 
-    def _take_steps(self) -> None:
-        world, deadline = self.world, time.monotonic() + self.limits.seconds
-        pairs = zip(shuffled(ADMINISTRATION, self.limits.only, self._chance("administration")),
-                    shuffled(FAULTS, self.limits.only, self._chance("faults")))
+    def _run_long(self) -> None:
+        world, half = self.world, self.limits.seconds / 2
+        world.load_ballast(self.limits.seconds)
+        self._take_steps(half, self.limits.only)
+        if world.problems:
+            return
+        with sampling(world.deployment.nodes, half) as levels:
+            self._take_steps(half, STEADY)
+        if world.problems:
+            return
+        for (name, resource), values in levels.items():
+            world.log(f"{resource} of {name}: {', '.join(map(str, thirds(values)))}")
+        world.problems += check_levels(levels)
+
+    def _take_steps(self, seconds: float, only: list[str]) -> None:
+        world, deadline = self.world, time.monotonic() + seconds
+        actions = (action for number, action in enumerate(shuffled(ADMINISTRATION, only, self._chance("administration")))
+                   if not world.megabytes or only or number < len(ADMINISTRATION) or action.__name__ not in COSTLY)
+        pairs = zip(actions, shuffled(FAULTS, only, self._chance("faults")))
         for administer, fault in itertools.islice(pairs, self.limits.steps):
             if world.problems or (self.limits.steps is None and time.monotonic() > deadline):
                 return
@@ -100,6 +125,10 @@ class Scenario:
 
         world = self.world
         groups = [f"audit_{number + 1}" for number in range(world.audit_groups)]
+        if world.ballast:
+            groups.append(BALLAST)
+            world.ballast.finish()
+            world.problems += world.ballast.check(world.root_connections, world.deployment.nodes[0])
         workloads = list(world.workloads.values())
         concurrently(world.lives.finish, world.quota.finish, *(workload.stop_clients for workload in workloads))
         world.problems += world.pds_events.finish()

@@ -1,4 +1,4 @@
-"""`Cluster/run soak`: one fixed seed, and with --full two fresh ones (docs/internals/soak.md)."""
+"""`Cluster/run soak`: one fixed seed, and with --full fresh ones (docs/internals/soak.md)."""
 
 import subprocess
 import sys
@@ -18,7 +18,13 @@ def soak(binaries, *words):
 
 
 def test_a_fixed_seed(binaries):
-    soak(binaries, "--seed", "14938", "--steps", "6", "--restores", "1")
+    faults = ("kill", "pause", "power_loss", "lose_zone", "damage_table", "absent_repository")
+    soak(binaries, "--seed", "14938", "--steps", "6", "--restores", "1", *(f"--only={fault}" for fault in faults))
+
+
+@pytest.mark.full
+def test_a_full_and_a_hung_disk(binaries):
+    soak(binaries, "--steps", "4", "--restores", "1", "--only", "full_disk", "--only", "hung_disk")
 
 
 @pytest.mark.full

@@ -18,5 +18,5 @@ RETRY_SECONDS = 0.3 * SLOWDOWN
 POLL_SECONDS = 1 * SLOWDOWN
 # Autopilot's delay.
 DEAD_AFTER_SECONDS = 5 * SLOWDOWN
-# A cluster that needs longer for anything is stuck.
+# A cluster that needs longer for anything is stuck. A long run adds the time to copy its data.
 PATIENCE_SECONDS = 90 * SLOWDOWN

@@ -6,8 +6,9 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import TypeVar
 
+from . import timing
 from .connections import Unavailable
-from .timing import PATIENCE_SECONDS, RETRY_SECONDS
+from .timing import RETRY_SECONDS
 
 Result = TypeVar("Result")
 
@@ -18,13 +19,13 @@ class Failure(Exception):
 
 def eventually(what: str, attempt: Callable[[], Result], pause: float = RETRY_SECONDS) -> Result:
     """Repeats `attempt` while it raises `Unavailable`."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + timing.PATIENCE_SECONDS
     while True:
         try:
             return attempt()
         except Unavailable as error:
             if time.monotonic() > deadline:
-                raise Failure(f"{what}: not within {PATIENCE_SECONDS} s: {error}") from None
+                raise Failure(f"{what}: not within {timing.PATIENCE_SECONDS} s: {error}") from None
         time.sleep(pause)
 
 

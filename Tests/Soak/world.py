@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import threading
 import time
 from functools import partial
@@ -11,8 +12,10 @@ from typing import Any
 
 from lib import s3
 from lib.backups import make_identity
+from lib.cluster import Node
 
 from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
+from .ballast import BALLAST, Ballast
 from .client import PARTITIONS
 from .connections import Connections, Unavailable
 from .deployment import NHS_BASES, Deployment
@@ -37,12 +40,14 @@ BUCKET = "backups"
 
 
 class World:
-    def __init__(self, folder: Path, binaries: Path, seed: int, uses_s3: bool = False) -> None:
+    def __init__(self, folder: Path, binaries: Path, seed: int, uses_s3: bool = False, megabytes: int = 0) -> None:
+        self.megabytes = megabytes
+        self.ballast: Ballast | None = None
         self.folder, self.binaries, self.seed = folder, binaries, seed
         self.prescriptions: Prescriptions | None = None
         self.s3 = s3.Server(folder / "s3") if uses_s3 else None
         self.chance = Random(f"{seed} world")
-        self.deployment = Deployment(folder, binaries, Random(f"{seed} deployment"))
+        self.deployment = Deployment(folder, binaries, Random(f"{seed} deployment"), megabytes)
         self.repository = folder / "volume" / "repository"
         self.identity = folder / "identity.txt"
         self.auditing = self.chance.choice(("writes", "all"))
@@ -111,13 +116,19 @@ class World:
         self.quota = SubscriptionQuota(REST(deployment, self.connections), REST(deployment, self.root_connections))
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
-                             "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS}s")
+                             "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS + self.megabytes}s")
         self.trust = ["--repository", location, "--signer", status["signer"]]
         for history in histories:
             self._start_workload(history)
         self.heal()
         self.log(f"serving, with {deployment.storage.name} in {deployment.storage.zone} and auditing of {self.auditing} "
                  f"in {self.audit_groups} groups{', durably' if self.is_audit_durable else ''}")
+
+    def load_ballast(self, seconds: float) -> None:
+        self._create(BALLAST, False)
+        self.ballast = Ballast(self.deployment, self.root_connections, self.megabytes, seconds)
+        self.heal()
+        self.log(f"loaded {self.megabytes} MiB")
 
     def _add_reviewer(self) -> None:
         self.insist("role", "add", OVERRIDE)
@@ -192,6 +203,19 @@ class World:
 
         eventually(f"the archive through {format_time(moment)}", attempt, pause=POLL_SECONDS)
 
+    def await_well(self) -> None:
+        """Several faults in a row can look like a crash loop."""
+        def is_well(node: Node) -> None:
+            try:
+                metrics = self.deployment.get(f"{node.client}/metrics", COMMAND_SECONDS).decode()
+            except OSError as error:
+                raise Unavailable(str(error)) from None
+            signs = re.findall(r"^spine_(?:member_sick\S+|groups_paused) [1-9].*", metrics, re.MULTILINE)
+            require(not signs, signs)
+
+        for node in self.deployment.nodes:
+            eventually(f"the recovery of {node.name}", partial(is_well, node), pause=POLL_SECONDS)
+
     def heal(self) -> None:
         """Waits until every member serves, every keyspace accepts writes and the archive advances."""
         moment = now()
@@ -200,6 +224,8 @@ class World:
         self.await_archive(moment)
 
     def shut_down(self) -> None:
+        if self.ballast:
+            self.ballast.stops.set()
         if self.prescriptions:
             self.prescriptions.traffic.abandon()
         for workload in self.workloads.values():
