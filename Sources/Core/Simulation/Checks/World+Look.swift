@@ -4,8 +4,16 @@ import Primitives
 
 // The checkers' look at one event of one replica. The names are those of the thesis, figure 3.2.
 extension World {
-    func look(_ node: Node, _ seat: Seat, _ core: MultiRaft) {
-        guard let raft = core.group(spec(seat).id) else { return }
+    /// Copying a replica is most of the cost, so one whose outline is unchanged is usually skipped.
+    func look(_ node: Node, _ seat: Seat, isForced: Bool = false) {
+        let id = spec(seat).id
+        guard let outline = node.core?.report(on: id)?.outline else { return }
+        let isSampled = checks.isSampled(every: 131)
+        guard
+            isForced || isSampled || seat.isWanted || budget.isLost(seat)
+                || seat.last?.matches(outline) != true,
+            let raft = node.core?.group(id)
+        else { return }
         let glance = Glance(raft)
         let before = seat.last ?? glance
         let isFirst = seat.last == nil
@@ -31,7 +39,7 @@ extension World {
             checkElected(seat, raft)
         }
         notePaths(before, glance)
-        if checks.isSampled(every: 131) { checkInvariants(seat, raft) }
+        if isSampled { checkInvariants(seat, raft) }
         guard before != glance else { return }
         trace.mix(glance.term.rawValue &+ glance.commitIndex.rawValue << 24)
         trace.mix(glance.lastIndex.rawValue)

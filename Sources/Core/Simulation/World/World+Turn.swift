@@ -42,9 +42,7 @@ extension World {
         event(&node.core!)
         noteForfeits(leases, node, at: reading)
         if options.isTraced { traceSteps(node) }
-        // One copy for all: it is most of what a look costs.
-        guard let core = node.core else { return }
-        for seat in node.seats where seat.isRunning { look(node, seat, core) }
+        for seat in node.seats where seat.isRunning { look(node, seat) }
     }
 
     private func handle(_ notice: Notice, at node: Node) {
@@ -107,6 +105,11 @@ extension World {
         let wall = wallClock(node)
         tell(node) { done = $0.endTurn(now: clock, wallClock: wall) }
         guard let effects = done else { return }
+        // One configuration can replace another without any change of the outline.
+        for change in effects.configurationChanges {
+            guard let place = node.place(of: change.group, specs) else { continue }
+            look(node, node.seats[place], isForced: true)
+        }
         checkTurn(node, effects)
         checkDeadlines(effects, node, sleepers: node.sleepers)
         node.sleepers = []
