@@ -15,11 +15,6 @@ from lib.timing import timing
 FRESH_SECONDS = 60
 LIMIT_SECONDS = 500
 RUNS_MIN = 20
-# Nothing failed, and a history is undecided.
-UNKNOWN_EXIT_CODE = 3
-# Histories for which the search gave up say nothing. Each run has two.
-UNKNOWN_SHARE_MAX = 0.02
-UNKNOWN_FREE = 4
 # Of some 15,000 cells of the recovery matrix.
 MATRIX_CELLS_MIN = 5000
 
@@ -48,11 +43,6 @@ def digests(run):
     return re.findall(r"digest ([0-9a-f]+)", run.stdout)
 
 
-def expect_decided(runs, unknown, detail):
-    with check(f"of {2 * runs} histories nearly all are decided ({unknown} are not)"):
-        assert unknown <= max(UNKNOWN_FREE, UNKNOWN_SHARE_MAX * 2 * runs), detail
-
-
 def test_rare_and_regression_seeds(simulator):
     """The committed seeds that are named one by one."""
     source = (ROOT / "Sources/Core/Simulation/CommittedSeeds.swift").read_text()
@@ -61,18 +51,15 @@ def test_rare_and_regression_seeds(simulator):
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         runs = list(pool.map(lambda seed: simulate(simulator, "--seed", seed, "--jobs", "1"), seeds))
     for run in runs:
-        assert run.returncode in (0, UNKNOWN_EXIT_CODE) and digests(run), told(run)
-    undecided = [told(run) for run in runs if run.returncode]
-    expect_decided(len(runs), len(undecided), undecided)
+        assert run.returncode == 0 and digests(run), told(run)
 
 
 @pytest.mark.full
 def test_committed_seeds(simulator):
     run = simulate(simulator, "--committed", seconds=2 * LIMIT_SECONDS)
-    totals = re.search(r"totals: (\d+) runs, 0 failed, .* (\d+) undecided histories", run.stdout)
+    totals = re.search(r"totals: (\d+) runs, 0 failed, .* 0 undecided histories", run.stdout)
     with check("no committed seed fails, and they reach every path"):
-        assert run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run)
-    expect_decided(int(totals[1]), int(totals[2]), told(run))
+        assert run.returncode == 0 and totals, told(run)
     print(run.stdout.strip().splitlines()[-1] if run.stdout.strip() else "", flush=True)
 
 
@@ -112,6 +99,25 @@ def test_move_through_four_voters_is_found(simulator):
         assert run.returncode == 1 and "a move leaves 2 of 4 voters" in run.stdout, told(run)
 
 
+# Every sixteenth seed from 12 has sick members.
+SICK = ("--worker", "--seed", "12", "--stride", "16")
+
+
+def test_sick_members_hurt_only_themselves(simulator):
+    run = simulate(simulator, *SICK, "--seeds", "2")
+    assert run.returncode == 0, told(run)
+    assert "sickReplicaRebuilt" in run.stdout and "safeMembersStopped" in run.stdout, told(run)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("lie, sign", [
+    ("unconfirmedRemovals", "loses its healthy majority"), ("healingByHeartbeat", "can heal, but"),
+    ("safetyByHeartbeat", "is called safe without"), ("noIsolation", "is led by sick node")])
+def test_sabotage_beside_sick_members_is_found(simulator, lie, sign):
+    run = simulate(simulator, *SICK, "--seeds", "60", "--sabotage", lie)
+    assert run.returncode == 1 and sign in run.stdout, told(run)
+
+
 @pytest.mark.full
 def test_crash_or_hang_is_a_failure(simulator):
     run = simulate(simulator, "--seed", "15", "--cycles", "1", "--sabotage", "crash")
@@ -139,9 +145,9 @@ def check_fresh(simulator, seconds, seeds=None):
     """Seeds that nobody has tried: a batch ends at its first failure, and prints the command that repeats it."""
     amount = ["--seeds", str(seeds)] if seeds else ["--minutes", f"{seconds / 60:.3f}"]
     run = simulate(simulator, *amount, seconds=seconds + LIMIT_SECONDS)
-    totals = re.search(r"totals: (\d+) runs, 0 failed, .* (\d+) undecided histories", run.stdout)
+    totals = re.search(r"totals: (\d+) runs, 0 failed, .* 0 undecided histories", run.stdout)
     with check("no fresh seed fails"):
-        assert run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run)
+        assert run.returncode == 0 and totals, told(run)
     if not seeds:
         timing(f"fresh seeds simulated in {seconds} s, seeds", int(totals[1]), ">=", RUNS_MIN)
     if not seeds and int(totals[1]) < RUNS_MIN:
@@ -150,7 +156,6 @@ def check_fresh(simulator, seconds, seeds=None):
     else:
         with check(f"{totals[1]} fresh seeds are enough"):
             assert int(totals[1]) >= RUNS_MIN, told(run)
-    expect_decided(int(totals[1]), int(totals[2]), told(run))
     for line in run.stdout.splitlines():
         if line.startswith(("simulate:", "totals:")):
             print(f"        {line[:600]}", flush=True)

@@ -60,6 +60,14 @@ package enum Sabotage: String, CaseIterable, Hashable, Sendable {
     case undetectedStalls
     /// A move promotes the new replica, and removes the old one in a later change.
     case movesInTwoSteps
+    /// A leader removes a voter without confirming the progress of the others.
+    case unconfirmedRemovals
+    /// The planner takes every reachable member for healthy.
+    case healingByHeartbeat
+    /// So does the answer to what a group can lose.
+    case safetyByHeartbeat
+    /// Sick members keep their leaders.
+    case noIsolation
 }
 
 /// What a run found.
@@ -157,6 +165,10 @@ package enum RarePath: String, CaseIterable, Hashable, Sendable {
     case replicaMoved
     /// A leader hands over because the planner asked it to.
     case leaderBalanced
+    /// Autopilot begins to move a replica off a full, hung or looping member.
+    case sickReplicaRebuilt
+    /// Writes went on without members that were called safe to stop.
+    case safeMembersStopped
     case damageFound
     case entryRepaired
     case voteUnknown
@@ -174,8 +186,6 @@ package enum RarePath: String, CaseIterable, Hashable, Sendable {
     /// What a quorum holds waits for another zone, for an election timeout.
     case zoneRuleUnmet
     case zoneRuleOverridden
-    /// An entry is committed that no quorum of full members holds.
-    case witnessInQuorum
     /// A preferred voter leads, because the leader before it found it stable.
     case priorityHandover
     /// A deadline wakes a group.

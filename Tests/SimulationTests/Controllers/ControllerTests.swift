@@ -52,7 +52,8 @@ struct ControllerViolation: Error, CustomStringConvertible {
         run(
             seeds: Array(0..<40) + [400],
             reaching: [
-                "rebuilt", "replaced", "rebuild refused", "replacement refused", "late step",
+                "rebuilt", "replaced", "sick replaced", "rebuild refused", "replacement refused",
+                "late step",
             ]
         ) {
             try HealingModel(seed: $0).run()

@@ -9,8 +9,8 @@ import Primitives
 /// A group is its configuration, which changes while a majority is healthy. Its leader promotes only healthy members,
 /// but has no guard against removals, so the checks test the controllers alone.
 ///
-/// Fault model: members are cut off for a while, and a minority of the voters dies or is quarantined. The leader
-/// changes. Each step is lost, or takes effect late and repeatedly. Health, views and members' records are stale.
+/// Fault model: members are cut off for a while, and a minority of the voters dies, falls sick or is quarantined.
+/// The leader changes. Each step is lost, or takes effect late and repeatedly. Health, views and members' records are stale.
 final class HealingModel {
     private static let deadAfter = 4
 
@@ -22,6 +22,8 @@ final class HealingModel {
     private var oldViews: [GroupView] = []
     private var zones: [NodeID: ZoneID] = [:]
     private var running: Set<NodeID> = []
+    /// They respond, and may even seem caught up.
+    private var sick: Set<NodeID> = []
     private var quarantined: NodeID?
     private var cutOffUntil: [NodeID: Int] = [:]
     private var silence = SilenceTracker()
@@ -35,7 +37,8 @@ final class HealingModel {
 
     private var record: Membership { records[records.count - 1] }
     private var reachable: Set<NodeID> { running.filter { cutOffUntil[$0, default: 0] <= now } }
-    private var healthy: Set<NodeID> { reachable.filter { $0 != quarantined } }
+    private var well: Set<NodeID> { reachable.subtracting(sick) }
+    private var healthy: Set<NodeID> { well.filter { $0 != quarantined } }
 
     /// Each zone has one voter and one standby.
     init(seed: UInt64) throws {
@@ -128,6 +131,7 @@ final class HealingModel {
         let unsound = record.members.filter { member in
             member.role != .learner
                 && (!running.contains(member.node) || member.node == quarantined
+                    || sick.contains(member.node)
                     || views.contains {
                         !$0.isSettled
                             || !$0.configuration.voters.contains(
@@ -136,20 +140,20 @@ final class HealingModel {
         }
         guard unsound.count < size / 2 else { return }
         let node = chance.pick(record.voters).node
-        guard running.contains(node), node != quarantined else { return }
+        guard running.contains(node), node != quarantined, !sick.contains(node) else { return }
         if chance.below(2) == 0, quarantined == nil {
             quarantined = node
         } else if record.members.contains(where: { $0.isStandby && zones[$0.node] == zones[node] })
         {
-            running.remove(node)
+            if now.isMultiple(of: 2) { running.remove(node) } else { sick.insert(node) }
         }
     }
 
     // MARK: Controllers
 
     private func heal() throws {
-        let silentSeconds = silence.observe(record, reachable: reachable, at: .seconds(now))
-        for node in reachable { lastHeard[node] = now }
+        let silentSeconds = silence.observe(record, reachable: well, at: .seconds(now))
+        for node in well { lastHeard[node] = now }
         if let node = quarantined, reachable.contains(node), record.canRebuild(node) {
             let others = record.voters.map(\.node).filter { $0 != node }
             let areHealthy = healthy.isSuperset(of: others)
@@ -163,7 +167,7 @@ final class HealingModel {
             silentSeconds: silentSeconds, zones: zones)
         {
             if sometimes(4) { cutOffUntil[dead] = nil }
-            let (isBack, before) = (reachable.contains(dead), record)
+            let (isBack, before) = (well.contains(dead), record)
             guard try request(.autopilotReplace(dead, by: standby)) else {
                 reached.insert("replacement refused")
                 continue
@@ -174,7 +178,7 @@ final class HealingModel {
             try ControllerViolation.unless(
                 before.voters.count == size && before.staying == before.members,
                 "autopilot begins a replacement during another")
-            reached.insert("replaced")
+            reached.insert(sick.contains(dead) ? "sick replaced" : "replaced")
             return
         }
     }
@@ -182,7 +186,7 @@ final class HealingModel {
     /// As `MembershipManager.change`. Members may fail between the census and the write.
     private func request(_ request: MaintenanceRequest) throws -> Bool {
         var health = MembershipHealth(started: Set(zones.keys), alive: reachable, zones: zones)
-        health.caughtUp = healthy
+        (health.caughtUp, health.sick) = (reachable.filter { $0 != quarantined }, sick)
         guard
             case .success(let next) = Result(catching: {
                 try record.granting(.maintenance(request), health)

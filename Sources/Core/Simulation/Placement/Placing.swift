@@ -4,7 +4,7 @@ import Primitives
 
 /// The state of a run in which the production planner moves groups between nodes.
 ///
-/// Group 0 stores the placements, and every node has a copy of it. The members' conditions and the measurements are
+/// Group 0 stores the placements, and every node has a copy of it. The membership and the measurements are
 /// not sent over the simulated network: the planner reads them here, with noise.
 struct Placing {
     /// The true demand of one placed group.
@@ -12,6 +12,8 @@ struct Placing {
         var bytes: UInt64
         var requestsPerSecond: Double
     }
+
+    enum Mark { case drained, leaving }
 
     static let nodes = 7
     static let founders = 3
@@ -23,16 +25,23 @@ struct Placing {
         } + [GroupSpec(id: .system, machine: .registers, share: 0)]
 
     var chance: Chance
+    /// It is a `SickRun`.
+    let hasSickMembers: Bool
     /// The operator may also remove a member. A group can then lose a voter or a zone by right.
     let removesMembers: Bool
     var preferred = ZoneID.unknown
-    /// The one node that the operator drains or removes.
-    var marked: (node: NodeID, condition: PlacementPlanner.Node.Condition)?
+    /// The nodes that the operator drains or removes.
+    var marks: [NodeID: Mark] = [:]
+    /// When each order of a `SickRun` was first given.
+    var plannedAt: [GroupOrder: UInt64] = [:]
     var demands: [GroupID: Demand] = [:]
 
     /// nil for most runs. The choice takes no random draw, so it leaves the other seeds as they are.
     init?(_ options: SimulationOptions) {
-        guard options.seed % 16 == 9, options.faults.contains(.membership), !options.isTraced else {
+        hasSickMembers = options.seed % 16 == 12
+        guard options.seed % 16 == 9 || hasSickMembers, options.faults.contains(.membership),
+            !options.isTraced
+        else {
             return nil
         }
         chance = Chance(seed: options.seed, stream: 40)
@@ -40,9 +49,12 @@ struct Placing {
         for spec in Self.specs where spec.id.isPlaced { drawDemand(of: spec.id) }
     }
 
+    /// A record store would only make a `SickRun` slower.
+    var specs: [GroupSpec] { Self.specs.filter { !hasSickMembers || $0.machine == .registers } }
+
     mutating func drawDemand(of group: GroupID) {
         demands[group] = Demand(
-            bytes: chance.skewed(0...1_000) << 20,
+            bytes: chance.skewed(0...(hasSickMembers ? 80 : 1_000)) << 20,
             requestsPerSecond: Double(chance.skewed(0...2_000)))
     }
 
@@ -71,5 +83,11 @@ struct PlacementProcess {
     /// Groups whose look has not ended. As in the daemon, one look follows another.
     var busy: Set<GroupID> = []
     var usage = ClusterUsage()
-    var silentSince: [NodeID: UInt64] = [:]
+}
+
+extension Placement {
+    var shown: String {
+        "\(replicasWanted) wanted: "
+            + replicas.map { "\($0.id) on \($0.node) \($0.state)" }.joined(separator: ", ")
+    }
 }

@@ -20,14 +20,45 @@ extension World {
         }
     }
 
+    var hasSickMembers: Bool { placing?.hasSickMembers == true }
+    var zonesOfNodes: [NodeID: ZoneID] {
+        Dictionary(uniqueKeysWithValues: nodes.map { ($0.id, $0.zone) })
+    }
+
+    /// Autopilot is on in a `SickRun`.
+    var placedMembership: Membership {
+        let members = nodes.map { node in
+            let (mark, isStorage) = (placing?.marks[node.id], node.number >= founders)
+            var member = ClusterMember(
+                node.id, role: mark == .leaving ? .leaving : isStorage ? .learner : .voter,
+                addresses: [])
+            (member.isDrained, member.isStorage) = (mark == .drained, isStorage)
+            return member
+        }
+        let cluster = Membership(
+            members: members, zonePolicy: ZonePolicy(preferred: placing?.preferred ?? .unknown))
+        do {
+            return try cluster.granting(
+                .maintenance(.autopilot(deadAfterSeconds: hasSickMembers ? 5 : nil)),
+                MembershipHealth(started: [], alive: []))
+        } catch {
+            preconditionFailure("autopilot is refused: \(error)")
+        }
+    }
+
+    func beginPlacing() {
+        schedule(.monitors, in: 0)
+        schedule(.placement, in: 0)
+    }
+
     func followPlacements() {
         guard let pause = placing?.chance.skewed(5_000...200_000) else { return }
-        schedule(.placement, in: pause)
+        schedule(.placement, in: hasSickMembers ? pause / 2 : pause)
         // These phases check what happens without requests, or with a fixed set of voters.
         guard !isQuiet, drill == nil, minority == nil else { return }
         for node in nodes where node.isUp && node.pausedUntil <= now {
             guard let records = placements(at: node) else { continue }
-            hostReplicas(node, records)
+            if !node.isHung { hostReplicas(node, records) }
             guard node.isUp else { continue }
             lookAtLedGroups(node, records)
             plan(at: node, records)
@@ -51,8 +82,8 @@ extension World {
         guard let place = node.place(of: .system, specs),
             let version = records.versions[placement.group]
         else { return }
-        let replicas = placement.replicas.map { "\($0.id) on \($0.node) \($0.state)" }
-        trace.note(now, "node \(node.id) writes the placement of \(placement.group): \(replicas)")
+        trace.note(
+            now, "node \(node.id) writes the placement of \(placement.group): \(placement.shown)")
         write(
             placement.encoded(), to: PlacementSnapshot.key(of: placement.group), over: version,
             at: node, place)
@@ -73,7 +104,7 @@ extension World {
             if let seat = node.seats.first(where: { $0.group == group && !$0.isGivenUp }) {
                 if seat.replica != wanted {
                     checkErasing(seat)
-                    giveUp(seat, at: node)
+                    if hasSickMembers { erase(seat, at: node) } else { giveUp(seat, at: node) }
                 } else if own?.state == .joining {
                     introduce(placement, at: node)
                 }
@@ -90,6 +121,16 @@ extension World {
         }
     }
 
+    /// Without a restart, once no work of the replica is in flight.
+    private func erase(_ seat: Seat, at node: Node) {
+        guard !node.isLogBusy, !node.isApplyBusy, node.notices.isEmpty else { return }
+        trace.note(now, "node \(node.id) erases replica \(seat.replica) of group \(spec(seat).id)")
+        (seat.isRunning, seat.isGivenUp, seat.last, node.earlier) = (false, true, nil, nil)
+        let group = spec(seat).id
+        tell(node) { $0.remove(group) }
+        endTurn(node)
+    }
+
     private func introduce(_ placement: Placement, at node: Node) {
         tell(node) { core in
             for replica in placement.replicas {
@@ -104,23 +145,18 @@ extension World {
         for placement in records.placements where !node.placement.busy.contains(placement.group) {
             guard node.core?.group(placement.group)?.role == .leader,
                 let view = node.core?.view(of: placement.group),
-                !nextSteps(of: placement, seeing: view).isEmpty
+                !nextSteps(of: placement, seeing: view, at: node).isEmpty
             else { continue }
             read(.system, at: node, then: .records(view))
         }
     }
 
-    func nextSteps(of placement: Placement, seeing view: GroupView) -> [PlacementStep] {
-        let cluster = Membership(
-            members: nodes.map { node in
-                var member = ClusterMember(node.id, role: .voter, addresses: [])
-                member.isDrained = placing?.marked.map { $0 == (node.id, .drained) } ?? false
-                return member
-            }, zonePolicy: ZonePolicy(preferred: placing?.preferred ?? .unknown))
-        let zones = Dictionary(uniqueKeysWithValues: nodes.map { ($0.id, $0.zone) })
-        return placement.nextSteps(
-            seeing: view, in: cluster, zones: zones, isOverridden: false,
-            exchanges: options.sabotage != .movesInTwoSteps)
+    func nextSteps(of placement: Placement, seeing view: GroupView, at node: Node)
+        -> [PlacementStep]
+    {
+        placement.nextSteps(
+            seeing: view, in: placedMembership, zones: zonesOfNodes, isOverridden: false,
+            exchanges: options.sabotage != .movesInTwoSteps, health: node.monitor.health)
     }
 
     private func read(_ group: GroupID, at node: Node, then next: PlacementProcess.Read) {
@@ -150,8 +186,9 @@ extension World {
             guard let records = placements(at: node),
                 let placement = records.placement(of: view.group)
             else { return }
-            for step in nextSteps(of: placement, seeing: view) {
+            for step in nextSteps(of: placement, seeing: view, at: node) {
                 switch step {
+                case .order(let order) where hasSickMembers: carryOutChecked(order, at: node)
                 case .order(let order): carryOut(order, at: node)
                 case .record(let record):
                     read(

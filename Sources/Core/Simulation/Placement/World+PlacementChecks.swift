@@ -6,7 +6,7 @@ import Primitives
 extension World {
     /// A move adds before it removes, and keeps the zones. Called for each entry when it is first committed.
     func checkPlaced(_ entry: Checks.EntryName, of group: Int) {
-        guard specs[group].id.isPlaced, placing != nil,
+        guard specs[group].id.isPlaced, placing?.hasSickMembers == false,
             let configuration = checks.groups[group].configurations[entry]
         else { return }
         checkSurvivesZoneLoss(configuration, at: entry.index, of: group)
@@ -66,9 +66,11 @@ extension World {
             guard let group = specs.firstIndex(where: { $0.id == placement.group }),
                 let view = leader(of: group)?.node.core?.view(of: placement.group), view.isSettled,
                 view.configuration.voters.incoming == placement.replicas.map(\.id).sorted(),
-                nextSteps(of: placement, seeing: view).isEmpty
+                nextSteps(of: placement, seeing: view, at: node).isEmpty
             else { return "group \(placement.group) does not follow its placement" }
-            if let marked = placing?.marked?.node, placement.replica(on: marked) != nil {
+            if let marked = placement.replicas.map(\.node).first(where: {
+                placing?.marks[$0] != nil
+            }) {
                 return "node \(marked) still has a replica of group \(placement.group)"
             }
         }

@@ -4,16 +4,11 @@ import Primitives
 
 // The leader of group 0, or a node that believes to be it, plans. An operator keeps giving it reasons to.
 extension World {
-    /// Microseconds of silence after which a node counts as down.
-    static let downAfter: UInt64 = 700_000
     /// Measurements age this many times faster than virtual time passes, because a run lasts seconds.
     private static let usageSpeed = 100.0
 
     func plan(at node: Node, _ records: PlacementSnapshot) {
-        guard node.core?.group(.system)?.role == .leader else {
-            node.placement.silentSince = [:]
-            return
-        }
+        guard node.core?.group(.system)?.role == .leader else { return }
         var planner = planner(at: node, records)
         let moves = planner.planLeaders(preferring: placing?.preferred ?? .unknown)
         node.placement.usage.noteOrdered(moves)
@@ -22,6 +17,9 @@ extension World {
             if reaches(node, leader) { post(.leaderMove(move), to: leader) }
         }
         for placement in planner.plan(revision: records.revision) {
+            if let move = planner.rebuild(in: placement), node.monitor.sick[move.from] != nil {
+                reach(.sickReplicaRebuilt)
+            }
             write(placement, over: records, at: node)
         }
     }
@@ -38,21 +36,10 @@ extension World {
         node.placement.usage.record(
             nodes.filter { reaches(node, $0) }.map(measure), placements: records.placements,
             at: Double(now) / 1e6 * Self.usageSpeed)
-        let members = nodes.map { member in
-            let since = reaches(node, member) ? nil : node.placement.silentSince[member.id] ?? now
-            node.placement.silentSince[member.id] = since
-            let marked = placing?.marked.flatMap { $0.node == member.id ? $0.condition : nil }
-            let silent = since.map { now - $0 >= Self.downAfter }
-            let condition: PlacementPlanner.Node.Condition =
-                marked == .leaving
-                ? .leaving : silent.map { $0 ? .down : .idle } ?? marked ?? .available
-            return PlacementPlanner.Node(member.id, zone: member.zone, condition)
-        }
-        return PlacementPlanner(
-            nodes: members, placements: records.placements, usage: node.placement.usage)
+        return node.monitor.healing.planner(observation(at: node, records))
     }
 
-    private func reaches(_ from: Node, _ to: Node) -> Bool {
+    func reaches(_ from: Node, _ to: Node) -> Bool {
         to.isUp && to.pausedUntil <= now && !network.isCut(from.number, to.number)
             && !network.isCut(to.number, from.number)
     }
@@ -80,8 +67,8 @@ extension World {
         switch deedChance.below(6) {
         case 0, 1:
             let removes = placing?.removesMembers == true && deedChance.below(2) == 0
-            placing?.marked = (node.id, removes ? .leaving : .drained)
-        case 2: placing?.marked = nil
+            placing?.marks = [node.id: removes ? .leaving : .drained]
+        case 2: placing?.marks = [:]
         case 3: placing?.preferred = deedChance.below(2) == 0 ? node.zone : .unknown
         default: placing?.drawDemand(of: deedChance.pick(specs.map(\.id).filter(\.isPlaced)))
         }

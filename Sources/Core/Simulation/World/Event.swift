@@ -47,6 +47,8 @@ enum Event {
     case reconcile
     /// Each node looks at the placements.
     case placement
+    /// Each node probes the others, and updates its view of their health.
+    case monitors
     /// A reconciler's order arrives.
     case order(GroupOrder, node: Int)
     case mend(Mending)

@@ -106,16 +106,22 @@ extension World {
     /// A compare-and-swap in group 0.
     func write(_ value: Bytes, to key: Bytes, over revision: Revision, at node: Node, _ place: Int)
     {
+        submit(.compareAndPut(.modRevision(revision), value), to: key, at: node, place)
+    }
+
+    /// No client waits for the result.
+    func submit(_ action: KeyRequest.Action, to key: Bytes, at node: Node, _ place: Int) {
         let sequence = node.nextSequence
         node.nextSequence += 1
         node.proposals[sequence] = ProposalUnderWay(seat: place, asker: .steward, serial: 0)
         let command = RegisterCommand(
             id: ProposalID(node: node.id, incarnation: node.incarnation, sequence: sequence),
-            key: key, action: .compareAndPut(.modRevision(revision), value))
+            key: key, action: action)
         post(
             .propose(
                 NodeProposal(
-                    sequence: sequence, group: .system, command: command.encoded(),
+                    sequence: sequence, group: spec(node.seats[place]).id,
+                    command: command.encoded(),
                     deadline: deadline(of: node))), to: node)
     }
 

@@ -161,7 +161,7 @@ final class World {
                 GroupSpec(id: GroupID(3), machine: .registers, share: 2),
             ]
         if reconciles { groups.append(GroupSpec(id: .system, machine: .registers, share: 0)) }
-        specs = placing == nil ? groups : Placing.specs
+        specs = placing?.specs ?? groups
         var shellChance = Chance(seed: options.seed, stream: 14)
         hasDaemonsShell = shellChance.below(6) == 0 && stage == nil && !options.isTraced
         var drawn = Self.settings(&shape)
@@ -227,12 +227,12 @@ final class World {
         beginSessions()
         beginRecords()
         beginReconciling()
-        if placing != nil { schedule(.placement, in: 0) }
+        if placing != nil { beginPlacing() }
         beginHurting()
     }
 
     func run() -> Report {
-        begin()
+        if hasSickMembers { SickRun(world: self).run() } else { begin() }
         while report.failures.isEmpty, cyclesLeft > 0, report.events < options.eventsMax,
             let (time, event) = queue.pop()
         {
@@ -276,7 +276,7 @@ final class World {
     }
 
     func handle(_ event: Event) {
-        if holdIfStalled(event) { return }
+        if holdIfStalled(event) || holdIfHung(event) { return }
         switch event {
         case .deliver(let packet): deliver(packet)
         case .tick(let number, let life):
@@ -322,6 +322,7 @@ final class World {
         case .deed: doDeed()
         case .operatorActs: operatorActs()
         case .reconcile: reconcile()
+        case .monitors: runMonitors()
         case .placement: followPlacements()
         case .order(let order, let number): deliver(order, to: nodes[number])
         case .mend(let mending): mend(mending)
