@@ -162,8 +162,7 @@ def sample(site, node, name, keyspace):
 
 def keyspace_findings(site, node):
     report = json.loads(site.run("doctor", "--skip", DOCTOR_SKIPS, "-o", "json", at=node).stdout)
-    return [(finding["severity"], name, finding["summary"].partition(" (")[2])
-            for finding in report["findings"] if finding["check"] == "keyspaces" for name in finding["keyspaces"]]
+    return [(finding["severity"], finding["summary"]) for finding in report["findings"] if finding["check"] == "keyspaces"]
 
 
 @pytest.mark.full
@@ -187,7 +186,7 @@ def test_a_lost_majority_is_reported(site):
             assert [(one["hasMajority"], len(one["missing"])) for one in shown if one["name"] == group] == [(False, 2)], shown
         assert re.search(rf"^{group}\s+unavailable\s+1/3\s", site.ok("keyspace", "list"), re.MULTILINE)
         missing = ", ".join(sorted([storage.name, second.name]))
-        assert ("critical", group, f"1 of 3 replicas run; missing: {missing})") in keyspace_findings(site, others[0])
+        assert ("critical", f"keyspace {group} has no majority (1 of 3 replicas run; missing: {missing})") in keyspace_findings(site, others[0])
     site.start([storage, second])
     site.wait_serving()
     wait_placed(site, "the members' return")

@@ -274,6 +274,9 @@ import Testing
             report.lines.count <= 30 && report.lines.allSatisfy { $0.count < 200 },
             "\(report.lines)")
         #expect(report.findings.compactMap(\.keyspaces?.count) == [256])
+        let json = String(decoding: try JSONEncoder().encode(report), as: UTF8.self)
+        #expect(
+            json.contains("keyspace fhir-gp.200 is degraded (2 of 3 replicas run; missing: n1)"))
         #expect(
             report.findings.filter { $0.causes == ["n1"] }.map(\.check) == [
                 .members, .quorum, .zones, .keyspaces,

@@ -212,7 +212,7 @@ def test_a_killed_restore_into_a_running_cluster(site, backup, stage):
     else:
         with check("it is reported, and backups continue without it"):
             assert {row["name"]: row["status"] for row in target.json("keyspace", "list")}["past"] == "restoring"
-            assert "being restored, and do" in target.run("doctor", "--output", "json").stdout
+            assert "is being restored" in target.run("doctor", "--output", "json").stdout
             wait_archived(site.ctl, target, PATIENCE)
             assert "past" not in target.ok("snapshot", "create", site.path("point"))
         with check("an abort deletes it"):

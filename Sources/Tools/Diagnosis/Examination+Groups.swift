@@ -27,8 +27,9 @@ extension Examination {
             return cannotCheck(
                 "the list of keyspaces is unavailable: \(facts.keyspaces.reason ?? "")")
         }
-        let restoring = keyspaces.filter(\.isRestoring).map(\.group.name)
-        if !restoring.isEmpty {
+        let closed = keyspaces.filter(\.isRestoring).map(\.group.name)
+        for restoring in groupsKeyspaces ? [closed] : closed.map({ [$0] }) where !restoring.isEmpty
+        {
             report(
                 .warning, nil,
                 "\(Words.keyspaces(restoring)) "
@@ -49,7 +50,9 @@ extension Examination {
                     "Start the members whose replicas `spinectl keyspace describe` shows as joining or leaving.",
                 .keyspaces, keyspaces: stuck)
         }
-        for same in keyspaces.grouped(by: \.group.unhealthy) {
+        let parts =
+            groupsKeyspaces ? keyspaces.grouped(by: \.group.unhealthy) : keyspaces.map { [$0] }
+        for same in parts {
             let stopped = same.filter { !$0.group.safety.isAvailable }
             report(
                 .critical, stopped.filter { $0.group.safety.spareVoters < 0 },

@@ -54,6 +54,8 @@ package struct Gap: Encodable, Hashable, Sendable {
 struct Examination {
     let check: Check
     let facts: ClusterFacts
+    /// Keyspaces with the same fault share a finding.
+    var groupsKeyspaces = true
     private(set) var findings: [Finding] = []
     private(set) var gaps: [Gap] = []
 

@@ -14,10 +14,13 @@ package struct Report: Encodable, Sendable {
     package private(set) var checks: [Outcome] = []
     /// The critical ones first.
     package private(set) var findings: [Finding] = []
+    /// For JSON: with a finding for each keyspace, since programs look for its name in the summary.
+    private var itemized: [Finding] = []
     package private(set) var gaps: [Gap] = []
 
     private enum CodingKeys: String, CodingKey {
-        case healthy, checks, findings
+        case healthy, checks
+        case itemized = "findings"
         case gaps = "unchecked"
     }
 
@@ -31,14 +34,19 @@ package struct Report: Encodable, Sendable {
             var examination = Examination(check, facts)
             examination.run()
             found += examination.findings
+            itemized +=
+                check == .keyspaces
+                ? Examination.findingsOfEachKeyspace(facts) : examination.findings
             gaps += examination.gaps
             let status: Outcome.Status =
                 !examination.findings.isEmpty
                 ? .failed : examination.gaps.isEmpty ? .passed : .incomplete
             checks.append(Outcome(name: check, status: status))
         }
-        findings =
-            found.filter { $0.severity == .critical } + found.filter { $0.severity != .critical }
+        func bySeverity(_ all: [Finding]) -> [Finding] {
+            all.filter { $0.severity == .critical } + all.filter { $0.severity != .critical }
+        }
+        (findings, itemized) = (bySeverity(found), bySeverity(itemized))
         healthy = findings.isEmpty && gaps.isEmpty
     }
 
@@ -69,6 +77,13 @@ package struct Report: Encodable, Sendable {
 }
 
 extension Examination {
+    fileprivate static func findingsOfEachKeyspace(_ facts: ClusterFacts) -> [Finding] {
+        var examination = Examination(.keyspaces, facts)
+        examination.groupsKeyspaces = false
+        examination.run()
+        return examination.findings
+    }
+
     fileprivate mutating func run() {
         // These two say why nothing responded.
         if check != .members, check != .quorum, !facts.members.contains(where: \.isReachable) {
