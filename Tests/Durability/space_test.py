@@ -198,7 +198,7 @@ def check_no_byte_free(cluster, disk, ballast):
             wait_alarm(client, False)
             assert reserve_bytes(disk) >= RESERVE, "the next full disk finds no reserve"
             traffic.stop()
-            assert all(name == full.name for name, *_ in traffic.unread), traffic.unread[:5]
+            assert not traffic.unread, traffic.unread[:5]
             assert [node.pid for node in cluster.nodes if node.running()] == started, full.log_tail()
             for node in cluster.nodes:
                 found = {kv["key"] for kv in etcd.Client(node.endpoint).all(b"load/", b"load0", page=500)}
