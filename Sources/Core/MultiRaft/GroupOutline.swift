@@ -42,6 +42,19 @@ extension MultiRaft {
             isLearner: slots[place].isLearner, appliedIndex: slots[place].appliedIndex)
     }
 
+    package mutating func outline(of group: GroupID) -> GroupOutline? {
+        guard let place = places[group] else { return nil }
+        return slots[place].outline
+    }
+
+    /// The term and the configuration of the leader lease that this node's replica holds. It copies no group.
+    package mutating func leaderLease(of group: GroupID, at now: MonotonicTime) -> (
+        term: Term, configuration: LogIndex
+    )? {
+        guard let place = places[group] else { return nil }
+        return slots[place].leaderLease(at: now)
+    }
+
     /// How many groups are here, how many of them sleep, and what they have done.
     package mutating func tally() -> (groups: Int, asleep: Int, counters: MultiRaftCounters) {
         (slots.count, asleepCount, counters)

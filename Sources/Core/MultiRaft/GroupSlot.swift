@@ -70,6 +70,10 @@ struct GroupSlot: Sendable {
 
     mutating func setSickNodes(_ nodes: [NodeID]) { raft.sickNodes = nodes }
 
+    mutating func leaderLease(at now: MonotonicTime) -> (Term, LogIndex)? {
+        raft.holdsLeaderLease(at: now) ? (raft.term, raft.configurationIndex) : nil
+    }
+
     private mutating func followRaft() {
         outline.follow(&raft)
         if firstTermLed == nil, outline.role == .leader { firstTermLed = outline.term }

@@ -7,12 +7,12 @@ extension World {
     /// Copying a replica is most of the cost, so one whose outline is unchanged is usually skipped.
     func look(_ node: Node, _ seat: Seat, isForced: Bool = false) {
         let id = spec(seat).id
-        guard let outline = node.core?.report(on: id)?.outline else { return }
+        guard let outline = node.withCore({ $0.outline(of: id) }) else { return }
         let isSampled = checks.isSampled(every: 131)
         guard
             isForced || isSampled || seat.isWanted || budget.isLost(seat)
                 || seat.last?.matches(outline) != true,
-            let raft = node.core?.group(id)
+            let raft = node.withCore({ $0.group(id) })
         else { return }
         let glance = Glance(raft)
         let before = seat.last ?? glance

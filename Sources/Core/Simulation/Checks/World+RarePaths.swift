@@ -13,9 +13,9 @@ extension World {
         let clock = MonotonicTime(nanoseconds: node.lastReading * 1_000)
         return node.seats.compactMap { seat in
             guard seat.isRunning, seat.last?.role == .leader,
-                let raft = node.core?.group(spec(seat).id), raft.holdsLeaderLease(at: clock)
+                let lease = node.withCore({ $0.leaderLease(of: spec(seat).id, at: clock) })
             else { return nil }
-            return (seat, raft.term, raft.configurationIndex)
+            return (seat, lease.term, lease.configuration)
         }
     }
 
@@ -29,9 +29,11 @@ extension World {
     ) {
         let clock = MonotonicTime(nanoseconds: reading * 1_000)
         for held in before where held.seat.isRunning {
-            guard let raft = node.core?.group(spec(held.seat).id), raft.role == .leader,
+            let id = spec(held.seat).id
+            guard node.withCore({ $0.leaderLease(of: id, at: clock) }) == nil,
+                let raft = node.core?.group(id), raft.role == .leader,
                 raft.term == held.term, raft.configurationIndex == held.configuration,
-                !raft.isHibernating, !raft.holdsLeaderLease(at: clock)
+                !raft.isHibernating
             else { continue }
             reach(.leaseForfeited)
         }

@@ -152,17 +152,17 @@ extension World {
             }
         }
         step(node, place) { $0.advanced(now: now) }
-        guard let clock = node.leases.clock, let core = node.core else { return }
+        guard let clock = node.leases.clock, let ticks = node.ticks else { return }
         if checks.isSampled(every: 37) {
             clock.checkInvariants(since: node.leases.earlier)
             node.leases.earlier = clock
         }
         let tick = clock.nextLook.map { time in
             let wait = time > now ? time.nanoseconds - now.nanoseconds : 0
-            return core.ticks + wait / (self.tick * 1_000) + 1
+            return ticks + wait / (self.tick * 1_000) + 1
         }
         // Of later times it is told when the one that it knows has come.
-        if let known = node.leases.wakeTick, let tick, known <= tick, known > core.ticks { return }
+        if let known = node.leases.wakeTick, let tick, known <= tick, known > ticks { return }
         guard node.leases.wakeTick != tick else { return }
         node.leases.wakeTick = tick
         post(.promised(seat: place), to: node)

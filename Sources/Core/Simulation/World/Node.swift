@@ -77,6 +77,8 @@ final class Node {
 
     // The process.
     var core: MultiRaft?
+    /// `core != nil`, which would copy the core.
+    var hasCore = false
     /// The core at an earlier moment of this life.
     var earlier: MultiRaft?
     var log: ReplicatedLog?
@@ -136,6 +138,7 @@ final class Node {
     func forget() {
         log = nil
         core = nil
+        hasCore = false
         earlier = nil
         notices = []
         isTurnDue = false
@@ -292,4 +295,13 @@ struct ReadUnderWay {
     var client: Int
     var serial: Int
     var request: WorkRequest
+}
+
+extension Node {
+    /// Reads the core in place. A copy costs more than most events.
+    func withCore<Value>(_ read: (inout MultiRaft) -> Value?) -> Value? {
+        hasCore ? read(&core!) : nil
+    }
+
+    var ticks: UInt64? { withCore { $0.ticks } }
 }

@@ -53,6 +53,7 @@ extension World {
         node.core = MultiRaft(
             node: node.id, incarnation: node.incarnation, settings: coreSettings, groups: groups,
             seed: timeChance.word())
+        node.hasCore = true
         node.nextTick = now + tickInterval(node)
         schedule(
             .tick(node: node.number, life: node.life), in: timeChance.within(1...tick))

@@ -14,7 +14,7 @@ extension World {
     private var promisesMax: Int { 8 }
 
     func notePromises(_ entries: [LogEntry], _ node: Node, _ place: Int) {
-        guard !options.isTraced, !isStaged, let core = node.core else { return }
+        guard !options.isTraced, !isStaged, let ticks = node.ticks else { return }
         let seat = node.seats[place]
         for entry in entries {
             guard case .command = entry.payload else { continue }
@@ -23,7 +23,7 @@ extension World {
             guard word % promiseEvery == 0, seat.promises.count < promisesMax else { continue }
             let span = promiseTicks.upperBound - promiseTicks.lowerBound
             seat.promises.append(
-                core.ticks + promiseTicks.lowerBound + word / promiseEvery % (span + 1))
+                ticks + promiseTicks.lowerBound + word / promiseEvery % (span + 1))
             seat.promises.sort()
             post(.promised(seat: place), to: node)
         }
@@ -32,8 +32,8 @@ extension World {
     func setDeadline(_ node: Node, _ seat: Seat) {
         let id = spec(seat).id
         var tick = seat.promises.first
-        if keepsRecords(seat), let lease = node.leases.wakeTick, let core = node.core,
-            lease > core.ticks
+        if keepsRecords(seat), let lease = node.leases.wakeTick, let ticks = node.ticks,
+            lease > ticks
         {
             tick = min(tick ?? lease, lease)
         }
@@ -44,29 +44,29 @@ extension World {
     ///
     /// - Parameter sleepers: groups that slept before the ticks of this turn.
     func checkDeadlines(_ effects: NodeEffects, _ node: Node, sleepers: [GroupID]) {
-        guard let core = node.core else { return }
+        guard let ticks = node.ticks else { return }
         for group in effects.deadlinesReached {
             guard let place = node.place(of: group, specs) else { continue }
             let seat = node.seats[place]
-            seat.promises.removeAll { $0 <= core.ticks }
+            seat.promises.removeAll { $0 <= ticks }
             if sleepers.contains(group) { reach(.deadlineReached) }
-            if core.isAsleep(group) {
+            if node.core?.isAsleep(group) == true {
                 fail("node \(node.id) group \(group) sleeps through its deadline")
             }
             post(.promised(seat: place), to: node)
         }
         for seat in node.seats where seat.isRunning {
             // One that was set in this turn is looked at by the next tick.
-            if let due = seat.promises.first, due + 1 < core.ticks {
+            if let due = seat.promises.first, due + 1 < ticks {
                 fail(
                     "node \(node.id) group \(spec(seat).id) is not told of its deadline at tick "
-                        + "\(due), and it is tick \(core.ticks)")
+                        + "\(due), and it is tick \(ticks)")
             }
         }
     }
 
     func sleepers(_ node: Node) -> [GroupID] {
-        guard let core = node.core, !node.seats.allSatisfy(\.promises.isEmpty) else { return [] }
-        return specs.map(\.id).filter { core.isAsleep($0) }
+        guard node.seats.contains(where: { !$0.promises.isEmpty }) else { return [] }
+        return node.withCore { core in specs.map { $0.id }.filter { core.isAsleep($0) } } ?? []
     }
 }

@@ -119,7 +119,7 @@ extension World {
     /// A seat on a node that has none in the group; it starts at once.
     private func newMember(_ group: Int, _ configuration: Configuration) -> Member? {
         let free = nodes.filter { node in
-            node.isUp && node.core != nil
+            node.isUp && node.hasCore
                 && !node.seats.contains { $0.group == group && !$0.isGivenUp }
         }
         guard !free.isEmpty else { return nil }

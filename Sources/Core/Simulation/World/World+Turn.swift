@@ -36,7 +36,7 @@ extension World {
     /// The one place where a node's core is told something; the checkers look at each replica behind
     /// it.
     func tell(_ node: Node, _ event: (inout MultiRaft) -> Void) {
-        guard node.core != nil else { return }
+        guard node.hasCore else { return }
         let leases = leasesHeld(node)
         let reading = node.lastReading
         event(&node.core!)
@@ -99,7 +99,7 @@ extension World {
     }
 
     func endTurn(_ node: Node) {
-        guard node.isUp, node.core != nil else { return }
+        guard node.isUp, node.hasCore else { return }
         var done: NodeEffects?
         let clock = monotonic(node)
         let wall = wallClock(node)
