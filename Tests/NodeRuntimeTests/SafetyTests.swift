@@ -57,12 +57,17 @@ import Testing
         cluster.seen.placements[0].replicas[1].state = .leaving
         #expect(cluster.safety.groups[0].safety.neededMembers == [NodeID(1), NodeID(2)])
         cluster.set(.unreachable, 2)
-        var watch = ProgressWatch()
-        for second in [0, 10] {
-            watch.observe([:], placements: cluster.seen.placements, at: .seconds(second))
+        func isAvailable(at index: UInt64, outgoing: [UInt64], from node: UInt64) -> Bool {
+            let report = VotersInForce(
+                group: cluster.seen.placements[0].group, index: LogIndex(index),
+                incoming: [NodeID(1)], outgoing: outgoing.map { NodeID($0) })
+            cluster.seen.health.adopt([NodeID(node): [report]])
+            return cluster.safety.groups[0].safety.isAvailable
         }
-        cluster.seen.health.stuckChanges = watch.stuckChanges
-        #expect(!cluster.safety.groups[0].safety.isAvailable)
+        #expect(!isAvailable(at: 7, outgoing: [1, 2], from: 1))
+        #expect(!isAvailable(at: 8, outgoing: [], from: 2), "an unreachable member's report")
+        #expect(isAvailable(at: 8, outgoing: [], from: 1))
+        #expect(isAvailable(at: 7, outgoing: [1, 2], from: 1), "an older report")
     }
 
     /// Each row is a second, node 1's applied index, node 2's commit and applied index, and node 2's health then.

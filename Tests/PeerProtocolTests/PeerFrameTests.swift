@@ -118,6 +118,20 @@ import PeerProtocol
         #expect(try Self.decode(encoded) == .probe(probe))
     }
 
+    @Test func theVotersInForceFollowTheSickness() throws {
+        var probe = Self.probe
+        probe.voters = [
+            VotersInForce(
+                group: GroupID(5), index: LogIndex(9), incoming: [NodeID(7)], zonesNeeded: 2)
+        ]
+        let tail: Bytes = [
+            0, 0, 0, 1, 5, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 2,
+        ]
+        let encoded = PeerFrame.probe(probe).encoded()
+        #expect(Bytes(encoded.suffix(tail.count)) == tail)
+        #expect(try Self.decode(encoded) == .probe(probe))
+    }
+
     @Test func logPositionsFollowTheOtherFieldsOfAProbe() throws {
         var probe = Self.probe
         probe.positions = [

@@ -25,6 +25,8 @@ package struct PeerProbe: Hashable, Sendable {
     package var quarantined: [GroupID] = []
     /// In every probe of a sick member, from cluster level 4. The lists before it are then written even if empty.
     package var sickness: Sickness?
+    /// Of the sender's groups that are changing theirs. Sent only with positions, from cluster level 4.
+    package var voters: [VotersInForce] = []
 
     /// How far the sender's replica of a group has come.
     package struct Position: Hashable, Sendable {
@@ -63,17 +65,28 @@ package struct PeerProbe: Hashable, Sendable {
         writer.write(isResponse)
         writer.write(incarnation)
         writer.write(requestedAt)
-        if !positions.isEmpty || sickness != nil { writer.writeVarint(UInt64(positions.count)) }
+        let hasTail = sickness != nil || !voters.isEmpty
+        if !positions.isEmpty || hasTail { writer.writeVarint(UInt64(positions.count)) }
         for position in positions {
             writer.write(position.group.rawValue)
             writer.write(position.commitIndex.rawValue)
             writer.write(position.appliedIndex.rawValue)
         }
-        if !positions.isEmpty && !quarantined.isEmpty || sickness != nil {
+        if !positions.isEmpty && !quarantined.isEmpty || hasTail {
             writer.writeVarint(UInt64(quarantined.count))
             for group in quarantined { writer.write(group.rawValue) }
         }
-        if let sickness { writer.write(sickness.rawValue) }
+        if hasTail { writer.write(sickness?.rawValue ?? 0) }
+        if !voters.isEmpty { writer.writeVarint(UInt64(voters.count)) }
+        for report in voters {
+            writer.write(report.group.rawValue)
+            writer.write(report.index.rawValue)
+            for nodes in [report.incoming, report.outgoing] {
+                writer.writeVarint(UInt64(nodes.count))
+                for node in nodes { writer.write(node.rawValue) }
+            }
+            writer.write(report.zonesNeeded)
+        }
         return writer.bytes
     }
 
@@ -94,6 +107,30 @@ package struct PeerProbe: Hashable, Sendable {
         guard let quarantined = try? Self.readGroups(&reader) else { return }
         if !positions.isEmpty { self.quarantined = quarantined }
         sickness = (try? reader.read(UInt8.self, "sickness")).flatMap(Sickness.init(rawValue:))
+        voters = (try? Self.readVoters(&reader)) ?? []
+    }
+
+    private static func readVoters(_ reader: inout ByteReader) throws(DecodingFailure)
+        -> [VotersInForce]
+    {
+        var reports: [VotersInForce] = []
+        for _ in 0..<(try reader.readCount("voters")) {
+            reports.append(
+                VotersInForce(
+                    group: GroupID(try reader.read("group")),
+                    index: LogIndex(try reader.read("index")),
+                    incoming: try readNodes(&reader), outgoing: try readNodes(&reader),
+                    zonesNeeded: try reader.read("zonesNeeded")))
+        }
+        return reports
+    }
+
+    private static func readNodes(_ reader: inout ByteReader) throws(DecodingFailure) -> [NodeID] {
+        var nodes: [NodeID] = []
+        for _ in 0..<(try reader.readCount("nodes")) {
+            nodes.append(NodeID(try reader.read("node")))
+        }
+        return nodes
     }
 
     private static func readGroups(_ reader: inout ByteReader) throws(DecodingFailure) -> [GroupID]

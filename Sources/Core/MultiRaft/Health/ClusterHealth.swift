@@ -50,8 +50,8 @@ package struct NodeHealth: Hashable, Sendable {
 /// The health of every replica, as one member sees it.
 package struct ClusterHealth: Hashable, Sendable {
     package var nodes: [NodeID: NodeHealth]
-    /// `ProgressWatch.stuckChanges`.
-    package var stuckChanges: Set<GroupID> = []
+    /// Of the groups that are changing theirs.
+    package var voters: [GroupID: VotersInForce] = [:]
 
     /// - Parameter nodes: any other is unreachable.
     package init(_ nodes: [NodeID: NodeHealth] = [:]) { self.nodes = nodes }

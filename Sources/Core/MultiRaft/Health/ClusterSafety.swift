@@ -26,12 +26,14 @@ package struct ClusterSafety: Sendable {
         }
         for (id, name) in builtIn {
             let safety = membership.safety(zonesMin: zonesMin, voter(in: id))
+                .under(membership.isChangingVoters ? health.voters[id] : nil, voter(in: id))
             groups.append(Group(id: id, name: name, safety: safety))
         }
         for placement in placements where !placement.isDeleted {
-            var safety = placement.safety(zonesMin: zonesMin, voter(in: placement.group))
-            if health.stuckChanges.contains(placement.group) { safety = safety.whenStuck }
-            groups.append(Group(id: placement.group, name: placement.name, safety: safety))
+            let id = placement.group
+            let safety = placement.safety(zonesMin: zonesMin, voter(in: id))
+                .under(placement.isChangingVoters ? health.voters[id] : nil, voter(in: id))
+            groups.append(Group(id: id, name: placement.name, safety: safety))
         }
     }
 

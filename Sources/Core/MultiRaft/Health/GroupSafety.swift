@@ -45,9 +45,12 @@ package struct GroupSafety: Hashable, Sendable {
             transitions: transitions.map { GroupSafety(voters: $0, zonesMin: zonesMin) })
     }
 
-    /// If its change has stopped: a voter has failed since the last step.
-    var whenStuck: GroupSafety {
-        isAvailable ? transitions.first { !$0.isAvailable } ?? self : self
+    /// In a change, the voters in force can lack a majority while the recorded ones have theirs.
+    func under(_ inForce: VotersInForce?, _ voter: (NodeID) -> Voter) -> GroupSafety {
+        guard isAvailable, let quorums = inForce?.quorums(voter) else { return self }
+        return quorums.first { !$0.isAvailable }
+            ?? GroupSafety(
+                voters: voters, zonesRequired: zonesRequired, transitions: transitions + quorums)
     }
 
     package var majority: Int { voters.count / 2 + 1 }

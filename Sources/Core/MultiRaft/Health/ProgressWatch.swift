@@ -35,20 +35,16 @@ package struct ProgressWatch: Sendable {
     }
 
     private var nodes: [NodeID: Node] = [:]
-    private var changes: [GroupID: (replicas: [Placement.Replica], since: Duration)] = [:]
-    /// The groups that have not removed a leaving replica for `lagMax`.
-    package private(set) var stuckChanges: Set<GroupID> = []
 
     package init() {}
 
     /// Time alone changes nothing.
-    package var isIdle: Bool { changes.isEmpty && nodes.values.allSatisfy(\.lags.isEmpty) }
+    package var isIdle: Bool { nodes.values.allSatisfy(\.lags.isEmpty) }
 
     /// - Parameter reports: the latest of each reachable member, the caller's own included.
     package mutating func observe(
         _ reports: [NodeID: [GroupID: Position]], placements: [Placement], at now: Duration
     ) {
-        observeChanges(placements, at: now)
         var highest: [GroupID: LogIndex] = [:]
         for (id, positions) in reports {
             var node = nodes[id] ?? Node(activeAt: now)
@@ -81,18 +77,6 @@ package struct ProgressWatch: Sendable {
                 }
             nodes[id] = node
         }
-    }
-
-    private mutating func observeChanges(_ placements: [Placement], at now: Duration) {
-        let before = changes
-        changes = [:]
-        for placement in placements
-        where placement.replicas.contains(where: { $0.state == .leaving }) {
-            let last = before[placement.group]
-            changes[placement.group] =
-                last?.replicas == placement.replicas ? last : (placement.replicas, now)
-        }
-        stuckChanges = Set(changes.filter { now - $0.value.since >= Self.lagMax }.keys)
     }
 
     private static func lag(

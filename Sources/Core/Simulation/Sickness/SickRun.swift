@@ -136,12 +136,6 @@ struct SickRun {
         let survivors = world.specs.indices.filter { group in
             let id = world.specs[group].id
             guard let answer = safety[id] else { return false }
-            // It takes time to find out that a group has lost its majority in the middle of a change.
-            if records.placement(of: id)?.nodes(.joining, .leaving).isEmpty == false,
-                !seen.health.stuckChanges.contains(id), !world.canCommit(group)
-            {
-                return false
-            }
             return zone.map(answer.survives(losingZone:)) ?? answer.survives(losing: members)
         }
         let stopped = world.nodes.filter {

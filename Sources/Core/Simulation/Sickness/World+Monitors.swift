@@ -8,6 +8,7 @@ struct MonitorProcess {
         var sentAt: UInt64
         var sickness: Sickness?
         var positions: [GroupID: ProgressWatch.Position]
+        var voters: [VotersInForce] = []
     }
 
     /// Two for each of the daemon's seconds.
@@ -20,6 +21,8 @@ struct MonitorProcess {
     var watch = ProgressWatch()
     var health = ClusterHealth()
     var healing = HealingTracker()
+    /// The groups whose voters it reports.
+    var changing: [GroupID] = []
 
     var uptimeSeconds: Int { samples / 2 }
 }
@@ -65,6 +68,9 @@ extension World {
             probe.positions[spec(seat).id] = .init(
                 commit: seat.last?.commitIndex ?? .zero, applied: seat.machine.appliedIndex)
         }
+        probe.voters = node.monitor.changing.compactMap { id in
+            node.withCore { $0.view(of: id).map(VotersInForce.init) }
+        }
         return probe
     }
 
@@ -83,12 +89,13 @@ extension World {
             fresh.mapValues(\.positions), placements: records.placements, at: time)
         let watch = node.monitor.watch
         var health = ClusterHealth()
-        health.stuckChanges = watch.stuckChanges
         for id in fresh.keys {
             health.nodes[id] = watch.health(
                 of: id, reported: ReplicaHealth(node.monitor.sick[id]), infersHang: false)
         }
+        health.adopt(fresh.mapValues(\.voters))
         node.monitor.health = health
+        node.monitor.changing = records.placements.filter(\.isChangingVoters).map(\.group)
         let term = node.core?.group(.system).flatMap { $0.leader == nil ? nil : $0.term }
         let seen = observation(at: node, records)
         node.monitor.healing.observe(seen, term: term, applied: watch.applied, at: time)

@@ -31,11 +31,13 @@ struct PeerProber: NodeComponent {
             progress.retain(members)
             health.retain(members)
             let positions = positions
+            let voters = monitor.voters
             monitor.received(positions, from: id)
             for member in membership.members where member.node != id {
                 var request = probe()
                 if level.clusterLevel >= .two { request.positions = positions }
                 if level.clusterLevel >= .three { request.quarantined = board.quarantined }
+                if level.clusterLevel >= .four { request.voters = voters }
                 transport.send(request, to: member.node)
             }
             logClockAlarms()
@@ -76,6 +78,7 @@ struct PeerProber: NodeComponent {
         let own = probe.positions.isEmpty ? [] : positions
         progress.received(probe.positions, from: peer, own: own, at: .now)
         monitor.received(probe.positions, from: peer)
+        if !probe.positions.isEmpty { monitor.received(voters: probe.voters, from: peer) }
         health.receivedProbe(
             from: peer, quarantined: probe.positions.isEmpty ? nil : probe.quarantined,
             sickness: probe.sickness, at: .now)

@@ -17,6 +17,7 @@ final class HealthMonitor: NodeComponent {
     private let levels: LevelTracker
     private let peers: PeerHealth
     private let reports = Mutex<[NodeID: [PeerProbe.Position]]>([:])
+    private let voterReports = Mutex<[NodeID: [VotersInForce]]>([:])
     private let watch = Mutex(ProgressWatch())
     private let tracker = Mutex(HealingTracker())
     private let isOverridden = Atomic(false)
@@ -34,6 +35,13 @@ final class HealthMonitor: NodeComponent {
         if !positions.isEmpty { reports.withLock { $0[node] = positions } }
     }
 
+    func received(voters: [VotersInForce], from node: NodeID) {
+        voterReports.withLock { $0[node] = voters.isEmpty ? nil : voters }
+    }
+
+    /// Of this member's groups that are changing theirs.
+    var voters: [VotersInForce] { voterReports.withLock { $0[id] ?? [] } }
+
     /// It has an open connection to this member and, unless it runs release 0.1.0, has probed it lately.
     func isReachable(_ node: NodeID) -> Bool { node == id || levels.offer(of: node) != nil }
 
@@ -44,12 +52,12 @@ final class HealthMonitor: NodeComponent {
     var health: ClusterHealth {
         let (watch, sick) = (watch.withLock { $0 }, context.conditions.sick)
         var health = ClusterHealth()
-        health.stuckChanges = watch.stuckChanges
         for node in roster.current.membership.members.map(\.node) where isReachable(node) {
             health.nodes[node] = watch.health(
                 of: node, reported: ReplicaHealth(sick[node]), quarantined: quarantined(on: node),
                 infersHang: levels.committed < .four)
         }
+        health.adopt(voterReports.withLock { $0 })
         return health
     }
 
@@ -79,8 +87,13 @@ final class HealthMonitor: NodeComponent {
     func run() async {
         let start = ContinuousClock.now
         var settled: Inputs?
+        var changing: (revision: UInt64?, groups: [GroupID]) = (nil, [])
         repeat {
             await followZoneRule()
+            if case let revision = roster.placementRevision, revision != changing.revision {
+                changing = (revision, roster.allPlacements.filter(\.isChangingVoters).map(\.group))
+            }
+            await followVoters(of: changing.groups)
             let inputs = currentInputs()
             if inputs != settled { settled = observe(inputs, at: .now - start) ? inputs : nil }
         } while (try? await Task.sleep(for: PeerProber.probeInterval)) != nil
@@ -91,6 +104,16 @@ final class HealthMonitor: NodeComponent {
             $0.view(of: .system)?.configuration.zoneRule.isOverridden == true
         }
         if let found { isOverridden.store(found, ordering: .relaxed) }
+    }
+
+    private func followVoters(of placed: [GroupID]) async {
+        let groups =
+            placed + (roster.current.membership.isChangingVoters ? KeyspaceID.all.map(\.group) : [])
+        guard !groups.isEmpty else { return received(voters: [], from: id) }
+        let found = await mailboxes.withGroups { multi in
+            groups.compactMap { multi.view(of: $0).map(VotersInForce.init) }
+        }
+        received(voters: found ?? [], from: id)
     }
 
     /// While these stay the same and no timer runs, an observation would find nothing new.
