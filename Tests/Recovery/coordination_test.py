@@ -80,6 +80,35 @@ def test_a_stalled_keyspace_delays_only_itself(site):
 
 
 @pytest.mark.full
+def test_a_keyspace_with_a_lost_shard_returns_with_the_later_writes_of_the_others(site):
+    cluster = site.cluster(1)
+    storage, voter = cluster.add_storage("z2"), cluster.founders
+    cluster.wait_serving()
+    cluster.ok("keyspace", "create", "notes", "--replicas", 1, "--sharded", "--split-at", "m")
+    shards = next(row for row in cluster.json("keyspace", "list") if row["name"] == "notes")["shards"]
+    keys = {shard["replicas"][0]["name"]: key for shard, key in zip(shards, "az", strict=True)}
+    lost, kept = keys[storage.name], keys[voter[0].name]
+    cluster.ok("put", "--keyspace", "notes", lost, "before")
+    repository = enable(site, cluster)
+    cluster.kill([storage])
+    processes.wait_until("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"), PATIENCE, 0.3)
+    cluster.ok("put", "--keyspace", "notes", kept, "after", at=voter)
+    end = moment()
+    processes.wait_until("a segment", lambda: content(manifests(repository)[-1])["covered"] > end, PATIENCE, 0.3)
+    restore = ["snapshot", "restore", repository, *site.identity, "--keyspace", "notes", "--as"]
+    result = cluster.run(*restore, "copy", "--latest", at=voter)
+    assert result.returncode == 0, result
+    expected = {lost.encode(): b"before", kept.encode(): b"after"}
+    assert values(cluster, "copy") == expected
+    with check("the printed target gives the same under the old name"):
+        cluster.ok("keyspace", "delete", "notes", "--confirm", "notes", at=voter)
+        cluster.ok("member", "remove", cluster.ids[storage.name], at=voter)
+        processes.wait_until("the deletion", lambda: all(row["name"] != "notes" for row in cluster.json("keyspace", "list", at=voter)), PATIENCE, 0.3)
+        cluster.ok(*restore, "notes", *re.search(r"--manifest-sha256 \w+", result.stderr)[0].split(), at=voter)
+        assert values(cluster, "notes") == expected
+
+
+@pytest.mark.full
 def test_six_members_share_the_uploads(site):
     cluster = site.cluster(3)
     for zone in ("z1", "z2", "z3"):

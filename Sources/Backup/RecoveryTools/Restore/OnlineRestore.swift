@@ -331,7 +331,8 @@ package final class OnlineRestore {
                 code: .refused,
                 message:
                     "\(name) was made from this very cluster (\(String(node.clusterID, radix: 16))); restore into a "
-                    + "new one, started with another --initial-cluster-token or other addresses")
+                    + "new one, started with another --initial-cluster-token or other addresses, "
+                    + "or restore one keyspace here with --keyspace and --as")
         }
     }
 

@@ -32,6 +32,9 @@ package struct RestorePlan: Sendable {
     /// Includes deleted keyspaces and expunged versions. Such a plan can be examined, but not restored.
     var keepsErased = false
 
+    /// Its last manifest, if some groups are archived beyond `time` there, because another group's archive has stalled.
+    package var stalledManifest: Chain.Entry? { segments.last.flatMap { $0.lag == nil ? nil : $0 } }
+
     /// The whole span.
     init(_ span: Chain.Span, _ chain: Chain) {
         (point, segments, time) = (span.point, chain.segments(of: span), span.end)

@@ -326,11 +326,9 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         var plan = try await RestorePlan(
             chosen, in: focused, base: target.point, identities: identities)
         if newName != nil, case .latest = chosen {
-            // The archive of a running cluster grows, so a second run needs a fixed target.
             plan = try await RestorePlan(
-                .time(plan.time), in: focused, base: target.point, identities: identities)
-            workspace.note(
-                "to continue after an interruption, replace --latest with --to-time \(plan.time)")
+                fixedTarget(of: plan, workspace), in: focused, base: target.point,
+                identities: identities)
         }
         for entry in ([plan.point] + plan.segments).filter({ !$0.isAgreed }).prefix(3) {
             workspace.warn(
@@ -356,6 +354,18 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             source, at: plan.time, holding: holds, groups: shared?.groups ?? [],
             workspace: workspace)
         return (held, plan.time, shared)
+    }
+
+    /// The archive of a running cluster grows, so a second run needs a fixed target. Beside a stalled shard, a time
+    /// would leave out the other shards' later writes.
+    private func fixedTarget(of latest: RestorePlan, _ workspace: Workspace) -> RestoreTarget {
+        let advice = "to continue after an interruption, replace --latest with"
+        guard let manifest = latest.stalledManifest else {
+            workspace.note("\(advice) --to-time \(latest.time)")
+            return .time(latest.time)
+        }
+        workspace.note("\(advice) --manifest-sha256 \(manifest.sha256)")
+        return .manifest(manifest.sequence)
     }
 
     /// nil if the restore places none.
