@@ -1,5 +1,6 @@
 import AccessModel
 import Cryptography
+import MultiRaft
 import struct Foundation.Data
 import Primitives
 import RPC
@@ -23,7 +24,7 @@ package struct AuthService: PolicyService {
                 try await login($0, $1)
             },
             MethodPath.Auth.status: method(Etcdserverpb_AuthStatusRequest.self) { _, _ in
-                let policy = await snapshot().policy
+                let policy = try await snapshot().policy
                 return Etcdserverpb_AuthStatusResponse.with {
                     ($0.header, $0.enabled, $0.authRevision) = (
                         header, policy.isEnabled, policy.revision
@@ -147,20 +148,28 @@ package struct AuthService: PolicyService {
 
     // MARK: Reads
 
+    /// Its copy of the policy may be old, and other members have a quorum.
+    private static let hung = EtcdError(
+        14,
+        "\(EtcdError.notAppliedText) this member's disk does not respond; log in at another member")
+
     /// Without a quorum, this member's copy: an operator must be able to log in and look.
-    private func snapshot() async -> PolicySnapshot {
-        let (waiting, wait) = AsyncStream<Never>.makeStream()
+    private func snapshot() async throws -> PolicySnapshot {
+        let (waiting, wait) = AsyncThrowingStream<Never, any Error>.makeStream()
         controller.cache.confirm { _ in wait.finish() }
         // A member names a leader for a moment after the quorum is lost. A confirmation that begins then fails only
         // after the client's deadline.
         let leaderCheck = Task { [store] in
-            while store.status(of: .system)?.leader != nil {
+            while let status = store.status(of: .system), status.leader != nil {
                 try await Task.sleep(for: .milliseconds(100))
+                if status.ledTerm == nil, store.health(.system).sickness == .hung {
+                    return wait.finish(throwing: Self.hung)
+                }
             }
             wait.finish()
         }
         defer { leaderCheck.cancel() }
-        for await _ in waiting {}
+        for try await _ in waiting {}
         return controller.cache.snapshot
     }
 
@@ -168,7 +177,7 @@ package struct AuthService: PolicyService {
         async throws
         -> Etcdserverpb_AuthenticateResponse
     {
-        let snapshot = await snapshot()
+        let snapshot = try await snapshot()
         guard snapshot.isEnabled else { throw EtcdError.authNotEnabled }
         let principal = snapshot.principal(named: request.name)
         // An unknown name may be a mistyped password, so it is not logged.
