@@ -96,6 +96,13 @@ def test_a_hung_member_is_isolated_and_returns(site, disks):
         wait_isolated(site, hung, "does not respond")
         put(site, hung, "made")
         assert http("GET", f"{hung.client}/livez")[0] == 200
+        with check("it sends a login to another member once its copy of the users may be old"):
+            site.ok("role", "add", "late", at=[other])
+            assert "log in at another member" in str(http("POST", f"{hung.client}/v3/auth/authenticate", {"name": "a", "password": "b"})[1])
+        with check("the removal of a healthy voter is refused, and not in doubt"):
+            member = next(each["id"] for each in site.json("member", "list", at=[other]) if each["name"] == other.name)
+            result = site.run("member", "remove", member, at=[other])
+            assert result.returncode == 1 and "no healthy majority" in result.stderr, result
     wait_back(site, hung)
     put(site, hung, "made")
 

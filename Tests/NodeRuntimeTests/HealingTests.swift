@@ -84,6 +84,8 @@ import Testing
     @Test func aStallNamesItsReason() {
         var cluster = HealingCluster(zones: "abca", groups: [[1, 2, 3]])
         cluster.set(.full, 1, 4)
+        #expect(cluster.stalls == [.noSpace])
+        cluster.set(.hung, 4)
         #expect(cluster.stalls == [.noTarget])
         cluster.seen.membership.autopilotSeconds = nil
         cluster.plan()

@@ -94,6 +94,7 @@ import Testing
         (["spine_audit_copy_failing": 1], "warning authentication n2 audit"),
         ([#"spine_member_sick{cause="full"}"#: 1], "critical members n2 space"),
         ([#"spine_member_sick{cause="hung"}"#: 1], "critical members n2 stalls"),
+        ([#"spine_member_sick{cause="full"}"#: 1, applied: 99], "critical members n2 space"),
         (["spine_member_drained": 1], "warning members n2 membership"),
         (["spine_cluster_level_supported": nil], "warning versions - upgrades"),
         (
@@ -199,6 +200,8 @@ import Testing
         zones.responding = [1, 2, 3]
         facts.zones = .success(zones)
         #expect(found(facts) == ["warning members n3 install"])
+        facts.members[2].health = .hung
+        #expect(found(facts).filter { $0.contains("members") } == ["critical members n3 stalls"])
     }
 
     @Test func failingReads() throws {
@@ -237,6 +240,23 @@ import Testing
             GroupFacts.Voter("n\($0 + 1)", zone: "\($1)", down.contains($0) ? health : .healthy)
         }
         return GroupFacts(name, voters: voters, zonesMin: nil)
+    }
+
+    @Test func theRemedyFitsTheCauseOfAStop() throws {
+        var facts = try cluster()
+        var backup = try facts.backup.get()
+        backup.alarm = "stalled"
+        facts.backup = .success(backup)
+        let groups = [
+            group("full", "abc", down: 0..<2, as: .full), group("lost", "a", down: 0..<1),
+        ]
+        facts.keyspaces = .success(groups.map { KeyspaceFacts($0, replicasWanted: 3) })
+        #expect(
+            Report(facts).findings.map { String($0.action.prefix { !",.;".contains($0) }) }.sorted()
+                == [
+                    "Free space on the full members", "Start or repair the missing members",
+                    "The archive waits for a majority of keyspace lost",
+                ])
     }
 
     @Test func aKeyspaceThatNeedsOneZone() throws {

@@ -539,6 +539,8 @@ extension SpineError {
             code = .refused
         // Not done, and not to be done before somebody has made room.
         case .resourceExhausted where status.message == EtcdError.noSpace.message: code = .refused
+        // A change of members that the cluster could not bear.
+        case .unavailable where status.message == "etcdserver: unhealthy cluster": code = .refused
         case .unavailable, .deadlineExceeded, .cancelled, .unknown, .internalError, .dataLoss,
             .aborted, .resourceExhausted:
             let isCertain = !error.wasSent || Self.isCertainlyNotDone(status.message)

@@ -86,7 +86,9 @@ extension Examination {
         for member in facts.members {
             let name = member.name
             checkSickness(of: member)
-            if let reason = member.endpoint.reason, facts.isUp(member) {
+            if member.health == .hung {
+                // It refuses logins, so its silence is no further fault.
+            } else if let reason = member.endpoint.reason, facts.isUp(member) {
                 report(
                     .warning, name,
                     "\(name) responds to other members, but not to this machine: \(reason)",

@@ -53,7 +53,11 @@ extension Examination {
         let parts =
             groupsKeyspaces ? keyspaces.grouped(by: \.group.unhealthy) : keyspaces.map { [$0] }
         for same in parts {
-            let stopped = same.filter { !$0.group.safety.isAvailable }
+            report(
+                .critical, same.filter(\.group.lacksOnlySpace),
+                ("takes no writes for lack of space", "take no writes for lack of space"),
+                action: "Free space on the full members, or grow their volumes. No data is lost.")
+            let stopped = same.filter { !$0.group.safety.isAvailable && !$0.group.lacksOnlySpace }
             report(
                 .critical, stopped.filter { $0.group.safety.spareVoters < 0 },
                 ("has no majority", "have no majority"),
@@ -129,7 +133,9 @@ extension Examination {
             cannotCheck("the list of keyspaces is unavailable: \(reason)")
         }
         // A keyspace with one replica is not meant to survive any loss.
-        let created = (facts.keyspaces.value ?? []).filter { $0.replicasWanted > 1 }.map(\.group)
+        let created = (facts.keyspaces.value ?? []).filter {
+            $0.replicasWanted > 1 && $0.group.safety.spareVoters >= 0
+        }.map(\.group)
         for groups in created.grouped(by: \.zonesNeededByLayout) {
             let (zones, names) = (groups[0].zonesNeededByLayout, groups.map(\.name))
             guard !vital.isSuperset(of: zones) else { continue }

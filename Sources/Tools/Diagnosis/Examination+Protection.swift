@@ -1,3 +1,5 @@
+import MultiRaft
+
 /// Time, certificates, access control and backups.
 extension Examination {
     /// Half the offset at which a member gets the CLOCK alarm.
@@ -194,7 +196,12 @@ extension Examination {
                 .critical, nil, "scheduled backups are not running",
                 action: "Run `spinectl backup enable`.", .backup)
         }
-        let action = "Run `spinectl backup status`, and check that members reach the repository."
+        let lost = (facts.keyspaces.value ?? []).map(\.group).filter { !$0.safety.isRepairable }
+            .map(\.name)
+        let action =
+            lost.isEmpty
+            ? "Run `spinectl backup status`, and check that members reach the repository."
+            : "The archive waits for a majority of \(Words.keyspaces(lost)); see `spinectl backup status`."
         if let alarm = backup.alarm {
             report(.critical, nil, "alarm BACKUP is active: \(alarm)", action: action, .backup)
         }

@@ -64,7 +64,10 @@ extension Examination {
                 }
                 if applied < index { behind.append("\(keyspace): \(Words.whole(index - applied))") }
             }
-            guard !behind.isEmpty else { continue }
+            // A sick member has a finding of its own, which names the cause.
+            guard !behind.isEmpty, metrics.raised("spine_member_sick", by: "cause").isEmpty else {
+                continue
+            }
             report(
                 .warning, member.name,
                 "\(member.name) has not applied entries committed over "

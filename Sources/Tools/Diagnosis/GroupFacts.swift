@@ -45,6 +45,15 @@ package struct GroupFacts: Sendable {
     var isStuckInChange: Bool { !isAvailable && safety.isAvailable }
     var unhealthy: [Voter] { voters.filter { $0.health != .healthy } }
 
+    /// It takes no writes, and would if its full members had space.
+    var lacksOnlySpace: Bool {
+        let freed = voters.map {
+            Voter($0.name, zone: $0.zone, $0.health == .full ? .healthy : $0.health)
+        }
+        return !safety.isAvailable && voters.contains { $0.health == .full }
+            && GroupFacts(name, voters: freed, zonesMin: safety.zonesRequired).isAvailable
+    }
+
     /// The zones that it would need even if all its voters were healthy.
     var zonesNeededByLayout: [String] {
         let healed = voters.map { Voter($0.name, zone: $0.zone, .healthy) }

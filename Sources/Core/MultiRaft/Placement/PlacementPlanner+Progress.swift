@@ -54,10 +54,11 @@ extension PlacementPlanner {
         // Only autopilot's rebuilds keep to one zone.
         let host = old.flatMap { isGoing($0) ? nil : offset(of: $0.node) }.map { hosts[$0].node }
         if host != nil, !seen.rebuilds { return .autopilotOff }
-        let candidates = available.map { hosts[$0] }.filter {
-            (host == nil || $0.node.zone == host?.zone)
-                && placement.replica(on: $0.node.id)?.state != .serving
+        func fits(_ node: Node) -> Bool {
+            (host == nil || node.zone == host?.zone)
+                && placement.replica(on: node.id)?.state != .serving
         }
+        let candidates = available.map { hosts[$0] }.filter { fits($0.node) }
         if candidates.isEmpty {
             // A standby takes replicas once it has replaced the voter.
             let hasStandby = host.map { host in
@@ -65,7 +66,12 @@ extension PlacementPlanner {
                     silentSeconds: [host.id: .max], zones: seen.zones
                 ).contains { seen.health[$0.standby].overall == .healthy }
             }
-            return hasStandby == true ? .delay : .noTarget
+            if hasStandby == true { return .delay }
+            let hasFullTarget = hosts.contains {
+                fits($0.node) && seen.health[$0.node.id].overall == .full
+                    && ![.drained, .leaving].contains($0.node.condition)
+            }
+            return hasFullTarget ? .noSpace : .noTarget
         }
         if !candidates.contains(where: { bytes(of: index) <= $0.roomBytes }) { return .noSpace }
         if host != nil, let old, !isLost(old, of: placement) { return .delay }

@@ -44,7 +44,20 @@ struct MemberRemoveCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.runOnCluster { client in
-            _ = try await client.removeMember(id.value)
+            do throws(SpineError) {
+                _ = try await client.removeMember(id.value)
+            } catch {
+                if error.code == .outcomeUnknown {
+                    complain(
+                        "the removal may still complete; see `spinectl member list` and `spinectl autopilot status`"
+                    )
+                } else if error.message.hasSuffix("unhealthy cluster") {
+                    complain(
+                        "the remaining voters would have no healthy majority; `spinectl doctor` names the unhealthy ones"
+                    )
+                }
+                throw error
+            }
             try output.print(
                 line: "OK", "member \(hexadecimal(id.value)) removed",
                 json: ["removed": hexadecimal(id.value)])

@@ -119,6 +119,11 @@ struct DrainOptions: ParsableArguments {
             after = try await awaitMoves(off: request.ids, from: after, client)
         }
         let drained = after.members.filter { request.ids.contains($0.id) }
+        for member in drained where !undo && member.voter.health == .unreachable {
+            complain(
+                "warning: \(member.label) is unreachable, so no replica moves off it, and autopilot leaves a drained member alone; remove or replace it if it is lost"
+            )
+        }
         let staying = Set(
             drained.flatMap(\.remaining).filter { !$0.obstacle.isEmpty }.map(\.keyspace)
         ).sorted()
