@@ -48,6 +48,8 @@ class Traffic:
     def __init__(self, connect, pharmacies, prescribers, seed, pause):
         self.connect, self.pharmacies, self.prescribers, self.seed, self.pause = connect, pharmacies, prescribers, seed, pause
         self.ordered, self.told, self.nominated = [], defaultdict(list), []
+        # Releases that were refused after an attempt with an unknown outcome, which may still take effect.
+        self.in_doubt = []
         self.counts, self.stops = Counter(), threading.Event()
         self.pool = ThreadPoolExecutor(3 * len(pharmacies) + len(prescribers))
         self.running, self.is_abandoned = [], False
@@ -95,11 +97,17 @@ class Traffic:
             assert time.monotonic() < deadline and not self.is_abandoned, response
             time.sleep(0.3)
 
-    def _send(self, message, chance):
+    def _send(self, message, chance, releaser=None):
         """Returns the response and the times between which it took effect."""
-        request_id, began = rx.new_id(), time.monotonic()
-        response = self._settled(chance, lambda eps: eps.send(message, request_id))
+        def attempt(eps):
+            attempts.append(eps)
+            return eps.send(message, request_id)
+
+        request_id, began, attempts = rx.new_id(), time.monotonic(), []
+        response = self._settled(chance, attempt)
         ended = time.monotonic()
+        if releaser and response.status == 400 and len(attempts) > 1:
+            self.in_doubt.append((attempt, releaser, began))
         if response.status == 200 and chance.random() < 0.2:
             again = self._settled(chance, lambda eps: eps.send(message, request_id))
             assert (again.status, again.text) == (200, response.text), f"a retry got {again}, not {response}"
@@ -126,7 +134,7 @@ class Traffic:
             self.told[prescription.id].append(Told(result, None, code, *times))
 
     def _release(self, code, prescription, chance):
-        response, times = self._send(prescription.release(code) if prescription else rx.nominated_release(code), chance)
+        response, times = self._send(prescription.release(code) if prescription else rx.nominated_release(code), chance, code)
         if prescription and response.status == 400:
             assert response.code in ("PRESCRIPTION_WITH_ANOTHER_DISPENSER", "INVALID_STATE_TRANSITION", "RESOURCE_NOT_FOUND"), response
             self.counts[response.code] += 1
@@ -169,6 +177,10 @@ class Traffic:
     def check(self):
         """After `stop`."""
         chance = Random(self.seed)
+        for attempt, code, began in self.in_doubt:
+            response = self._settled(chance, attempt)
+            for identity, issue in rx.released(response.json) if response.status == 200 else []:
+                self.told[identity].append(Told("release", issue, code, began, time.monotonic()))
         for code in self.pharmacies:
             while self._release(code, None, chance):
                 pass
@@ -193,7 +205,7 @@ def history_of(view):
 
 def check_history(prescription, told, views):
     """`views`: the tracker's, of each issue."""
-    unmatched, is_cancelled = sorted(told, key=lambda each: each.began), any(each.kind.startswith("R-") for each in told)
+    unmatched, is_cancelled = sorted(told, key=lambda each: each.ended), any(each.kind.startswith("R-") for each in told)
     is_previous_done, latest_start = True, -math.inf
     for issue, view in enumerate(views, 1):
         steps, now = history_of(view)
