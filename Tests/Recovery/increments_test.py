@@ -81,6 +81,32 @@ def test_differential_points_outlive_the_archive(site):
         assert "such as 6h, or off" in cluster.run(*words, "--differential-every", "6").stderr
 
 
+@pytest.mark.full
+def test_manifests_with_unchanged_groups_are_copied_repaired_and_pruned(site):
+    def compact():
+        return [manifest for manifest in manifests(repository) if b'"unchanged"' in manifest.read_bytes()]
+
+    cluster = site.cluster(1)
+    cluster.ok("keyspace", "create", "notes", "--replicas", 1, "--sharded", *(f"--split-at={key}" for key in "bcdefghi"))
+    repository, copy = enable(site, cluster, "--keep-archive", "1s"), site.path("copy")
+    for key in "ae":
+        cluster.ok("put", "--keyspace", "notes", key, key)
+        wait_archived(site.ctl, cluster, PATIENCE)
+    early, oldest = moment(), compact()[0]
+    cluster.ok("backup", "now")
+    processes.wait_until("a second point", lambda: len(points(site, repository)) == 2, PATIENCE, 0.3)
+    cluster.ok("put", "--keyspace", "notes", "z", "z")
+    wait_archived(site.ctl, cluster, PATIENCE)
+    cluster.ok("backup", "disable")
+    site.ctl.ok("backup", "copy", "--repository", repository, "--to", copy)
+    compact()[-1].unlink()
+    assert site.ctl.json("backup", "repair", "--repository", repository, "--from", copy)["manifests"] == 1
+    processes.wait_until("the pruning", lambda: site.ctl.ok("backup", "prune", "--repository", repository) and not oldest.exists(), PATIENCE, 0.5)
+    for source, target, keys in ((copy, ["--to-time", early], "ae"), (repository, ["--latest"], "aez")):
+        with site.restored(source, *target) as restored:
+            assert values(restored, "notes") == {key.encode(): key.encode() for key in keys}
+
+
 def test_a_copy_in_s3_is_locked_and_restores(site, server):
     cluster = site.cluster(1)
     write(cluster, range(3))
