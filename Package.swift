@@ -352,7 +352,6 @@ let package = Package(
         .target(
             name: "RecoveryTools",
             dependencies: [
-                "StoreAPI",
                 "NHSRecords", "StoreAPI", "AccessModel", "AuditTrail",
                 "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
                 "MultiRaft",
