@@ -102,6 +102,28 @@ def test_a_lower_count_does_not_keep_a_replica_that_has_just_stopped(site):
 
 
 @pytest.mark.full
+def test_a_member_without_a_replica_knows_that_a_change_has_lost_its_majority(clusters):
+    def shards():
+        return site.json("keyspace", "describe", "stuck", at=observer)["shards"]
+
+    site = clusters.serving(nodes=1)
+    observer, (kept, *lost) = site.nodes[0], [site.add_storage(zone) for zone in ("z1", "z2", "z3")]
+    site.wait_serving()
+    eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
+    site.ok("keyspace", "create", "stuck", "--sharded", *(f"--split-at={key}" for key in "bcdefghijkl"))
+    for node in lost:
+        processes.suspend(node.pid)
+    try:
+        site.ok("keyspace", "set", "stuck", "--replicas", 1, at=observer)
+        eventually("a shard that is to stay on the running member", lambda: any(
+            [replica["name"] for replica in shard["replicas"] if replica["state"] == "serving"] == [kept.name] for shard in shards()))
+    finally:
+        site.kill(lost)
+    names = {shard["name"] for shard in shards()}
+    eventually("the answer", lambda: set(site.json("zones", at=observer)["safety"]["unavailable"]) == names, pause=0.5)
+
+
+@pytest.mark.full
 def test_counts_change_under_backups_and_restores_have_the_count_of_their_time(site, clusters, spinectl, tmp_path):
     repository, identity = tmp_path / "repository", tmp_path / "identity.txt"
     names = ["scripts", "people", "fhir-gp"]
