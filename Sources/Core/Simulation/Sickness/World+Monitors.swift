@@ -25,6 +25,10 @@ struct MonitorProcess {
     var changing: [GroupID] = []
 
     var uptimeSeconds: Int { samples / 2 }
+
+    mutating func follow(_ records: PlacementSnapshot) {
+        changing = records.placements.filter(\.isChangingVoters).map(\.group)
+    }
 }
 
 // Each node finds out its own sickness and the health of all replicas. Probes take no time, but need a working link.
@@ -68,6 +72,9 @@ extension World {
             probe.positions[spec(seat).id] = .init(
                 commit: seat.last?.commitIndex ?? .zero, applied: seat.machine.appliedIndex)
         }
+        if node.monitor.samples == 1, let records = placements(at: node) {
+            node.monitor.follow(records)
+        }
         probe.voters = node.monitor.changing.compactMap { id in
             node.withCore { $0.view(of: id).map(VotersInForce.init) }
         }
@@ -95,7 +102,7 @@ extension World {
         }
         health.adopt(fresh.mapValues(\.voters))
         node.monitor.health = health
-        node.monitor.changing = records.placements.filter(\.isChangingVoters).map(\.group)
+        node.monitor.follow(records)
         let term = node.core?.group(.system).flatMap { $0.leader == nil ? nil : $0.term }
         let seen = observation(at: node, records)
         node.monitor.healing.observe(seen, term: term, applied: watch.applied, at: time)

@@ -24,6 +24,8 @@ struct PeerProber: NodeComponent {
 
     /// Until the task is cancelled.
     func run() async {
+        // The first probe replaces what this member reported before its restart.
+        await monitor.followVoters()
         repeat {
             let membership = roster.current.membership
             clock.update(membership)

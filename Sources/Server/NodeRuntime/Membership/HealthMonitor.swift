@@ -18,6 +18,7 @@ final class HealthMonitor: NodeComponent {
     private let peers: PeerHealth
     private let reports = Mutex<[NodeID: [PeerProbe.Position]]>([:])
     private let voterReports = Mutex<[NodeID: [VotersInForce]]>([:])
+    private let changing = Mutex<(revision: UInt64?, groups: [GroupID])>((nil, []))
     private let watch = Mutex(ProgressWatch())
     private let tracker = Mutex(HealingTracker())
     private let isOverridden = Atomic(false)
@@ -87,13 +88,9 @@ final class HealthMonitor: NodeComponent {
     func run() async {
         let start = ContinuousClock.now
         var settled: Inputs?
-        var changing: (revision: UInt64?, groups: [GroupID]) = (nil, [])
         repeat {
             await followZoneRule()
-            if case let revision = roster.placementRevision, revision != changing.revision {
-                changing = (revision, roster.allPlacements.filter(\.isChangingVoters).map(\.group))
-            }
-            await followVoters(of: changing.groups)
+            await followVoters()
             let inputs = currentInputs()
             if inputs != settled { settled = observe(inputs, at: .now - start) ? inputs : nil }
         } while (try? await Task.sleep(for: PeerProber.probeInterval)) != nil
@@ -106,7 +103,13 @@ final class HealthMonitor: NodeComponent {
         if let found { isOverridden.store(found, ordering: .relaxed) }
     }
 
-    private func followVoters(of placed: [GroupID]) async {
+    func followVoters() async {
+        let placed = changing.withLock { known in
+            if case let revision = roster.placementRevision, revision != known.revision {
+                known = (revision, roster.allPlacements.filter(\.isChangingVoters).map(\.group))
+            }
+            return known.groups
+        }
         let groups =
             placed + (roster.current.membership.isChangingVoters ? KeyspaceID.all.map(\.group) : [])
         guard !groups.isEmpty else { return received(voters: [], from: id) }
