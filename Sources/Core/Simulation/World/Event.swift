@@ -6,7 +6,7 @@ import RecordStore
 
 /// What can happen in the world. `life` counts a node's starts and stops: what was arranged for an
 /// earlier life does not happen.
-enum Event {
+indirect enum Event {
     case deliver(Packet)
     case tick(node: Int, life: Int)
     /// The consensus thread takes what waits.

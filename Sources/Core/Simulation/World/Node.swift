@@ -6,7 +6,7 @@ import ReplicatedLog
 import StorageEngine
 
 /// Something that the consensus thread of a node is told.
-enum Notice {
+indirect enum Notice {
     case messages(NodeMessages, from: NodeID)
     case durable([InGroup<AppendTicket>])
     case applied(AppliedReport)

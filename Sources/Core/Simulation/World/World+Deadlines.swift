@@ -66,7 +66,9 @@ extension World {
     }
 
     func sleepers(_ node: Node) -> [GroupID] {
-        guard node.seats.contains(where: { !$0.promises.isEmpty }) else { return [] }
+        guard node.seats.contains(where: { !$0.promises.isEmpty }),
+            node.withCore({ $0.tally().asleep }) != 0
+        else { return [] }
         return node.withCore { core in specs.map { $0.id }.filter { core.isAsleep($0) } } ?? []
     }
 }

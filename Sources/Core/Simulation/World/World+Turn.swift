@@ -104,7 +104,7 @@ extension World {
         let clock = monotonic(node)
         let wall = wallClock(node)
         tell(node) { done = $0.endTurn(now: clock, wallClock: wall) }
-        guard let effects = done else { return }
+        guard let effects = done.take() else { return }
         // One configuration can replace another without any change of the outline.
         for change in effects.configurationChanges {
             guard let place = node.place(of: change.group, specs) else { continue }
