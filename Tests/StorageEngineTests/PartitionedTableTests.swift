@@ -152,6 +152,20 @@ import Testing
         #expect(cold.cacheFillBytes > 0 && cold.cacheUsedBytes < cold.cacheCapacityBytes)
     }
 
+    @Test func theFilesOfALargeSnapshotDoNotSlowOtherWrites() throws {
+        let engine = try open()
+        // As many files as a group of 10 GiB has. Each hides a key of level 0, and so lands there.
+        let tables = UInt8(1)...27
+        let replacement = try engine.makeReplacement(
+            of: tables.map { KeySpan(lower: [$0], upper: [$0, 255]) })
+        for table in tables {
+            try engine.put(Self.key(0, table: table), [0])
+            for number in 0..<500 { try replacement.add(Self.key(number, table: table), [table]) }
+        }
+        try replacement.install()
+        #expect(!engine.statistics.isWriteStalled)
+    }
+
     @Test func writeStallsAreCounted() throws {
         let engine = try open { ($0.memtableBytes, $0.memtableCount) = (64 << 10, 2) }
         #expect(engine.statistics.writeStallMicroseconds == 0)

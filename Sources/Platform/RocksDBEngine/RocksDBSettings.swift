@@ -45,8 +45,8 @@ package struct RocksDBSettings: Hashable, Sendable {
     /// Version of the table files, RocksDB's `format_version`: 5 is the newest that 7.8 writes.
     package var tableFormatVersion: UInt32 = 5
 
-    /// Files of level 0 that start a compaction. Commits are slowed at 16 files more than this and
-    /// stopped at 32 more.
+    /// Files of level 0 that start a compaction. Commits are slowed at 32 files more than this and
+    /// stopped at 48 more. An ingestion waits at 15 more.
     package var level0CompactionTrigger = 4
 
     /// A table with `deletionTrigger` deletions among any `deletionWindow` entries that follow each

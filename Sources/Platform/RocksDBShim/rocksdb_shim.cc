@@ -132,8 +132,10 @@ rocksdb::Options make_options(
     options.max_write_buffer_number = settings.memtable_count;
     options.level0_file_num_compaction_trigger = settings.level0_compaction_trigger;
     // Writes are slowed and stopped by a backlog of level 0 a fixed distance above the trigger.
-    options.level0_slowdown_writes_trigger = settings.level0_compaction_trigger + 16;
-    options.level0_stop_writes_trigger = settings.level0_compaction_trigger + 32;
+    // That is 16 files more than RocksDB's default, for those of a group snapshot: they do not overlap, so a
+    // lookup reads one of them.
+    options.level0_slowdown_writes_trigger = settings.level0_compaction_trigger + 32;
+    options.level0_stop_writes_trigger = settings.level0_compaction_trigger + 48;
     // No write stop on the estimate of pending compaction bytes: before 8.7 it can last forever, with no
     // compaction scheduled (facebook/rocksdb#10257). The slowdown and the limits on level 0 remain.
     options.hard_pending_compaction_bytes_limit = 0;
@@ -253,7 +255,8 @@ namespace {
 /// Waits while one memtable or table more would slow writes down until others are written or merged.
 /// RocksDB does so without `allow_write_stall`, but would also wait for merging that itself waits for room
 /// on the disk, and the caller, who may want to shorten the log there, with it.
-void let_merging_go_first(const rocksdb_shim_db &db) {
+/// `further_tables` more must fit into level 0.
+void let_merging_go_first(const rocksdb_shim_db &db, int further_tables = 0) {
     using Properties = rocksdb::DB::Properties;
     const rocksdb::Options options = db.db->GetOptions();
     while (db.errors->first().ok() && !(db.room && db.room->is_waiting())) {
@@ -264,7 +267,7 @@ void let_merging_go_first(const rocksdb_shim_db &db) {
         const bool is_flushing_behind =
             memtables > 0 && int(memtables) + 1 >= options.max_write_buffer_number;
         const bool is_merging_behind =
-            std::atoi(tables.c_str()) + 1 >= options.level0_slowdown_writes_trigger;
+            std::atoi(tables.c_str()) + 1 + further_tables >= options.level0_slowdown_writes_trigger;
         if (!is_flushing_behind && !is_merging_behind) return;
         std::this_thread::sleep_for(std::chrono::milliseconds(5));
     }
@@ -496,6 +499,8 @@ rocksdb_shim_status rocksdb_shim_ingest(
         Status verified = verify_table(db->side_env.get(), file, false);
         if (!verified.ok()) return make_status(verified);
     }
+    constexpr int tables_of_a_snapshot = 16;
+    let_merging_go_first(*db, tables_of_a_snapshot);
     // Most of the memtable goes now, while others write on.
     rocksdb_shim_status flushed = rocksdb_shim_flush(db, true);
     if (flushed.code != rocksdb_shim_ok) return flushed;
