@@ -268,6 +268,30 @@ def test_a_paused_follower_catches_up(load):
 
 
 @pytest.mark.full
+def test_a_snapshot_that_follows_another_is_not_throttled(load):
+    def installations():
+        return [line for line in paused.log_tail(2000).splitlines() if "snapshot installed" in line and " group=1 " in line]
+
+    cluster = load.cluster
+    paused = follower(cluster)
+    load.stop()
+    for count in (1, 2):
+        writes = Load(cluster, count)
+        writes.avoided.add(paused.name)
+        writes.compacts = count > 1
+        os.kill(paused.pid, signal.SIGSTOP)
+        try:
+            for _ in range(2):
+                leave_behind(cluster, paused)
+        finally:
+            # Without writes, the log's growth makes no snapshot urgent.
+            writes.stop()
+            os.kill(paused.pid, signal.SIGCONT)
+        processes.wait_until("an installation", lambda count=count: len(installations()) >= count, 120)
+    assert ["urgent=true" in line for line in installations()[:2]] == [False, True]
+
+
+@pytest.mark.full
 def test_members_are_equal_after_snapshots_and_kills(load, seed):
     check_paused(load.cluster, load)
     # From now on there is less to copy.

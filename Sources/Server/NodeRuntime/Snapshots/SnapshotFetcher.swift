@@ -49,8 +49,8 @@ final class SnapshotFetcher {
     private static let patience: UInt64 = 15_000_000_000
     /// Until the apply thread has come to the end of what it was doing.
     private static let holdPatience: UInt64 = 60_000_000_000
-    /// A snapshot that is fetched so soon after an urgent one is urgent from its beginning: with rests the log would
-    /// run away from it as well.
+    /// A snapshot that is fetched so soon after an urgent or installed one is urgent from its beginning: with rests the log
+    /// would run away from it as well.
     private static let urgencyKept: UInt64 = 600_000_000_000
     /// Until the state guard has given up an engine in which an installation met damage.
     private static let guardPatience: UInt64 = 60_000_000_000
@@ -286,6 +286,8 @@ final class SnapshotFetcher {
                 "group": "\(group)", "index": "\(index)", "bytes": "\(fetch.bytes)",
                 "milliseconds": "\(took / 1_000_000)", "urgent": "\(isUrgent(group))",
             ])
+        // A new leader or an erasure can truncate the log during every throttled transfer.
+        urgentUntil[group] = now + Self.urgencyKept
     }
 
     /// Damage must not end in a plain exit: the next start would meet it again.
