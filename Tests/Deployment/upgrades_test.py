@@ -150,6 +150,19 @@ class Upgrades(Story):
         assert "shutdown delay started" in "".join(
             pod.containers["spined"].log.read_text() for pod in self.kubelet.pods.values() if pod.name == STORAGE[0])
 
+    def absent_member(self):
+        """a rollout waits for a member that has no pod, although every pod is ready"""
+        assert self.release.ctl("keyspace", "create", "wide", "--sharded", "--split-at", "m")
+        self.scale(2, "spine-storage")
+        wait("a needed member", lambda: (self.release.ctl("zones") or {}).get("safety", {}).get("needed_members"))
+        run("kubectl", "--namespace", NAMESPACE, "rollout", "restart", "statefulset/spine", "statefulset/spine-storage")
+        self.expect_controller("would stop without it")
+        assert not wait("the zones", lambda: self.release.ctl("zones"))["safety"]["unavailable"]
+        self.scale(3, "spine-storage")
+        self.storage_members(3)
+        self.expect(3)
+        assert self.release.ctl("keyspace", "delete", "wide", "--confirm", "wide")
+
     def storage_volume(self):
         """kubectl scale removes no storage member, and one that has lost its volume is replaced"""
         self.scale(0, "spine-storage")
@@ -197,8 +210,8 @@ class Upgrades(Story):
 
 
 STEPS = [Upgrades.install, Upgrades.member_down, Upgrades.member_back, Upgrades.bad_setting, Upgrades.corrected_setting,
-         Upgrades.grow, Upgrades.add_storage, Upgrades.restart_both, Upgrades.storage_volume, Upgrades.fill_storage,
-         Upgrades.remove_storage, Upgrades.crowded_zone, Upgrades.lost_zone]
+         Upgrades.grow, Upgrades.add_storage, Upgrades.restart_both, Upgrades.absent_member, Upgrades.storage_volume,
+         Upgrades.fill_storage, Upgrades.remove_storage, Upgrades.crowded_zone, Upgrades.lost_zone]
 
 
 @needs_root
