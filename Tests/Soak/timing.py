@@ -1,4 +1,4 @@
-"""Intervals and time limits. SPINE_SOAK_SLOWDOWN multiplies them all, for a machine with less than half a core to spare."""
+"""Intervals and time limits. SPINE_SOAK_SLOWDOWN multiplies them all, for a machine with less than a core to spare."""
 
 import os
 
