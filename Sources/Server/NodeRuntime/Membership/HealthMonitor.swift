@@ -114,7 +114,9 @@ final class HealthMonitor: NodeComponent {
             placed + (roster.current.membership.isChangingVoters ? KeyspaceID.all.map(\.group) : [])
         guard !groups.isEmpty else { return received(voters: [], from: id) }
         let found = await mailboxes.withGroups { multi in
-            groups.compactMap { multi.view(of: $0).map(VotersInForce.init) }
+            // A new replica has no configuration from its group yet.
+            groups.filter { multi.outline(of: $0)?.lastIndex != .zero }
+                .compactMap { multi.view(of: $0).map(VotersInForce.init) }
         }
         received(voters: found ?? [], from: id)
     }
