@@ -342,6 +342,8 @@ import Testing
         let full = try openFailure(path)
         guard case .noSpace = full else { throw full }
         try disk.makeRoom()
+        // The open starts a compaction, which may copy the whole store.
+        try #require(disk.triple())
         // A flush that was under way may have ended where room was made: what is there is what had
         // been flushed, or more of what was committed.
         let next = try open(path)

@@ -26,6 +26,12 @@ final class SmallFileSystem {
     /// Removes the ballast.
     func makeRoom() throws { try FileManager.default.removeItem(at: ballastFile) }
 
+    func triple() -> Bool {
+        "size=\(3 * bytes)".withCString {
+            mount("tmpfs", directory.path, "tmpfs", UInt(MS_REMOUNT), $0) == 0
+        }
+    }
+
     /// Takes what is left for ballast, to the last block.
     func fill() throws {
         try Data().write(to: ballastFile)
