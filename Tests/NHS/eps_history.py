@@ -48,8 +48,6 @@ class Traffic:
     def __init__(self, connect, pharmacies, prescribers, seed, pause):
         self.connect, self.pharmacies, self.prescribers, self.seed, self.pause = connect, pharmacies, prescribers, seed, pause
         self.ordered, self.told, self.nominated = [], defaultdict(list), []
-        # Releases that were refused after an attempt with an unknown outcome, which may still take effect.
-        self.in_doubt = []
         self.counts, self.stops = Counter(), threading.Event()
         self.pool = ThreadPoolExecutor(3 * len(pharmacies) + len(prescribers))
         self.running, self.is_abandoned = [], False
@@ -97,17 +95,11 @@ class Traffic:
             assert time.monotonic() < deadline and not self.is_abandoned, response
             time.sleep(0.3)
 
-    def _send(self, message, chance, releaser=None):
+    def _send(self, message, chance):
         """Returns the response and the times between which it took effect."""
-        def attempt(eps):
-            attempts.append(eps)
-            return eps.send(message, request_id)
-
-        request_id, began, attempts = rx.new_id(), time.monotonic(), []
-        response = self._settled(chance, attempt)
+        request_id, began = rx.new_id(), time.monotonic()
+        response = self._settled(chance, lambda eps: eps.send(message, request_id))
         ended = time.monotonic()
-        if releaser and response.status == 400 and len(attempts) > 1:
-            self.in_doubt.append((attempt, releaser, began))
         if response.status == 200 and chance.random() < 0.2:
             again = self._settled(chance, lambda eps: eps.send(message, request_id))
             assert (again.status, again.text) == (200, response.text), f"a retry got {again}, not {response}"
@@ -134,7 +126,7 @@ class Traffic:
             self.told[prescription.id].append(Told(result, None, code, *times))
 
     def _release(self, code, prescription, chance):
-        response, times = self._send(prescription.release(code) if prescription else rx.nominated_release(code), chance, code)
+        response, times = self._send(prescription.release(code) if prescription else rx.nominated_release(code), chance)
         if prescription and response.status == 400:
             assert response.code in ("PRESCRIPTION_WITH_ANOTHER_DISPENSER", "INVALID_STATE_TRANSITION", "RESOURCE_NOT_FOUND"), response
             self.counts[response.code] += 1
@@ -177,10 +169,6 @@ class Traffic:
     def check(self):
         """After `stop`."""
         chance = Random(self.seed)
-        for attempt, code, began in self.in_doubt:
-            response = self._settled(chance, attempt)
-            for identity, issue in rx.released(response.json) if response.status == 200 else []:
-                self.told[identity].append(Told("release", issue, code, began, time.monotonic()))
         for code in self.pharmacies:
             while self._release(code, None, chance):
                 pass
@@ -205,7 +193,7 @@ def history_of(view):
 
 def check_history(prescription, told, views):
     """`views`: the tracker's, of each issue."""
-    unmatched, is_cancelled = sorted(told, key=lambda each: each.ended), any(each.kind.startswith("R-") for each in told)
+    unmatched, is_cancelled = sorted(told, key=lambda each: each.began), any(each.kind.startswith("R-") for each in told)
     is_previous_done, latest_start = True, -math.inf
     for issue, view in enumerate(views, 1):
         steps, now = history_of(view)
