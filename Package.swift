@@ -99,13 +99,17 @@ let package = Package(
         pure("StorageEngine", ["Primitives"]),
         pure("BoltFile", ["Primitives"]),
         pure("RecordStore", ["Primitives", "RecordModel", "StorageEngine", heap]),
-        pure("Transfers", ["Primitives", "RecordModel"]),
+        pure("Transactions", ["Primitives", "RecordModel"]),
+        pure("Transfers", ["Primitives", "RecordModel", "Transactions"]),
         pure(
             "Simulation",
             [
                 "Primitives", "Consensus", "ReplicatedLog", "MultiRaft", "RecordModel",
-                "StorageEngine", "RecordStore", "Transfers", heap,
+                "StorageEngine", "RecordStore", "Transactions", "Transfers", heap,
             ]),
+        .target(
+            name: "Coordination", dependencies: ["RecordModel", "Transactions"],
+            swiftSettings: strict),
         pure("JSON"),
         pure("Diagnosis", ["Primitives", "MultiRaft"]),
         pure("AccessModel", ["Primitives", "RecordModel", "JSON"]),
@@ -223,7 +227,10 @@ let package = Package(
             swiftSettings: strict),
         api(
             "Routing",
-            ["Primitives", "RPC", "RecordModel", "WireProtocol", nioCore, protobuf]),
+            [
+                "Coordination", "Primitives", "RPC", "RecordModel", "RecordStore", "Transactions",
+                "WireProtocol", nioCore, protobuf,
+            ]),
         api(
             "EtcdAPI",
             [
@@ -240,7 +247,7 @@ let package = Package(
         api(
             "AdminAPI",
             [
-                "AccessControl", "AccessModel", "AuditTrail",
+                "AccessControl", "AccessModel", "AuditTrail", "Coordination", "Transactions",
                 "BackupRepository", "BoltFile", "Consensus", "Cryptography", "MultiRaft",
                 "ObjectStorage", "Primitives", "RPC", "RecordModel",
                 "RecordStore", "Routing", "Threading", "Transfers", "OutgoingHTTP",
@@ -257,6 +264,7 @@ let package = Package(
         api(
             "FHIRAPI",
             [
+                "Coordination", "Transactions",
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
                 "FHIRCore", "FHIRDatabase", "FHIRServer", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
@@ -330,6 +338,7 @@ let package = Package(
         .target(
             name: "FHIRDatabase",
             dependencies: [
+                "Coordination", "Transactions",
                 "AccessModel", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "JSON", "NHSRecords", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "RPC", "Telemetry", "Threading",
@@ -498,6 +507,7 @@ let package = Package(
         .testTarget(
             name: "FHIRServerTests",
             dependencies: [
+                "Coordination", "Transactions",
                 "FHIRDatabase", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema",
                 "FHIRValidation",
                 "JSON",
@@ -511,7 +521,7 @@ let package = Package(
         test(
             "RecoveryTests",
             [
-                "StoreAPI",
+                "StoreAPI", "Transactions",
                 "FHIRSearch", "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage",
                 "Primitives",
                 "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
@@ -537,6 +547,7 @@ let package = Package(
                 "SnapshotArchive", "Primitives", "PeerProtocol", "Threading", "StoreAPI",
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
                 log, "BackupRepository", "Cryptography", "TransportSecurity", "Transfers",
+                "Coordination", "Transactions",
             ]),
         test("SpineFHIRTests", ["SpineFHIR", "JSON", "Primitives"]),
         test(
@@ -554,9 +565,10 @@ let package = Package(
 let folders: [String: Set<String>] = [
     "Core": [
         "AccessModel", "CChecksum", "Consensus", "JSON", "MultiRaft", "Primitives", "RecordModel",
-        "RecordStore", "ReplicatedLog", "Simulation", "StorageEngine", "Transfers",
+        "RecordStore", "ReplicatedLog", "Simulation", "StorageEngine", "Transactions", "Transfers",
     ],
     "Platform": [
+        "Coordination",
         "BearerTokens", "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
@@ -593,7 +605,7 @@ let computing: Set = [
 ]
 let needed: Set = [
     "CChecksum", "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
-    "StorageEngine", "RecordStore", "Transfers",
+    "StorageEngine", "RecordStore", "Transactions", "Transfers",
 ]
 if Context.environment["SPINE_PART"] == "computing" {
     package.targets.removeAll { !computing.contains($0.name) && !needed.contains($0.name) }

@@ -13,9 +13,10 @@ enum Rings {
         "RecordStore": ["Primitives", "RecordModel", "StorageEngine"],
         "Simulation": [
             "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel", "StorageEngine",
-            "RecordStore", "Transfers",
+            "RecordStore", "Transactions", "Transfers",
         ],
-        "Transfers": ["Primitives", "RecordModel"],
+        "Transactions": ["Primitives", "RecordModel"],
+        "Transfers": ["Primitives", "RecordModel", "Transactions"],
         "JSON": [],
         "Diagnosis": ["Primitives", "MultiRaft"],
         "AccessModel": ["Primitives", "RecordModel", "JSON"],
@@ -61,7 +62,7 @@ enum Rings {
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
         "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading", "Cryptography",
-        "YAMLReading", "OutgoingHTTP", "Telemetry",
+        "YAMLReading", "OutgoingHTTP", "Telemetry", "Coordination",
     ]
     /// The store protocol: above the edge, below the node and the APIs.
     static let store: Set<String> = ["StoreAPI"]

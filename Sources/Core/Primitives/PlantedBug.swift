@@ -81,6 +81,20 @@
         case moveRemovesFirst
         case balancingIgnoresZones
 
+        // Transactions across groups
+        case conditionsIgnorePreparedWrites
+        case conditionsAreNotLocked
+        case onlyKeysAreLocked
+        case abortNotRecorded
+        case lostDecisionTakenForAbort
+        case decisionForgottenEarly
+        case decisionBeforeAPrepare
+        case finishLeavesTheClock
+        case finishHasItsOwnTimestamp
+        case retryConflictsWithItself
+        case splitDropsTransactions
+        case readsIgnorePreparedWrites
+
         /// The one that is switched on in this process. Set once, before anything runs.
         nonisolated(unsafe) package static var active: PlantedBug?
 
@@ -170,6 +184,23 @@
             case .wokenGroupNotTicked: "a group that has slept elects nobody any more"
             case .moveRemovesFirst: "a keyspace has too few voters during a move"
             case .balancingIgnoresZones: "a move for balance takes a keyspace out of a zone"
+            case .conditionsIgnorePreparedWrites:
+                "a command acts on a record that a committed transaction has changed"
+            case .conditionsAreNotLocked:
+                "a record changes between a prepare that has checked it and the commit"
+            case .onlyKeysAreLocked: "two transactions both take a term, or an empty range"
+            case .abortNotRecorded: "a transaction commits after a participant has dropped it"
+            case .lostDecisionTakenForAbort: "a coordinator drops half of a committed transaction"
+            case .decisionForgottenEarly: "a slow participant aborts a committed transaction"
+            case .decisionBeforeAPrepare:
+                "a transaction commits at a time that a participant has passed"
+            case .finishLeavesTheClock: "a write is dated before a transaction that it follows"
+            case .finishHasItsOwnTimestamp:
+                "a read or a restore at one moment has half a transaction"
+            case .retryConflictsWithItself:
+                "a client is told that its committed transaction has failed"
+            case .splitDropsTransactions: "a split or merge loses prepared writes and decisions"
+            case .readsIgnorePreparedWrites: "a read misses a transaction that another has shown"
             }
         }
     }

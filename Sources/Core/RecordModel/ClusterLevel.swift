@@ -13,7 +13,7 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
     package static let two = ClusterLevel(2)
     /// Adds version 3 of the FHIR index's terms, and keyspaces that start above the revisions of deleted ones.
     package static let three = ClusterLevel(3)
-    /// Adds the record policy, and lookups of a patient's identity in another base.
+    /// Adds the record policy, lookups of a patient's identity in another base, and transactions across groups.
     package static let four = ClusterLevel(4)
     /// The highest level that this program supports.
     package static let latest = four

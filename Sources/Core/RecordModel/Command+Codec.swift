@@ -45,6 +45,13 @@ extension Command {
         case .lease(let command):
             writer.write(BodyTag.lease)
             command.encode(into: &writer)
+        case .write(let batch, let token) where !batch.checks.isEmpty:
+            writer.write(BodyTag.checkedWrite)
+            batch.encodeWithChecks(into: &writer)
+            writer.writeIfPresent(token) { $1.encode(into: &$0) }
+        case .transaction(let command):
+            writer.write(BodyTag.transaction)
+            command.encode(into: &writer)
         case .write(let batch, let token):
             writer.write(token == nil ? BodyTag.write : BodyTag.sessionWrite)
             token?.encode(into: &writer)
@@ -82,6 +89,16 @@ extension Command {
             at += 1
         }
         guard at < bytes.count else { return .first }
+        var body = at
+        if bytes[at] == BodyTag.actor, at + 1 < bytes.count {
+            // The name's length is below 256, so it equals the first byte of its varint.
+            body += (bytes[at + 1] < 0x80 ? 2 : 3) + Int(bytes[at + 1])
+        }
+        if body < bytes.count,
+            bytes[body] == BodyTag.transaction || bytes[body] == BodyTag.checkedWrite
+        {
+            return ClusterLevel.four.semantics
+        }
         switch bytes[at] {
         case BodyTag.restore where bytes.dropFirst(at + 1).first == RestoreCommand.Tag.index:
             return ClusterLevel.three.semantics
@@ -159,6 +176,12 @@ extension Command {
         case BodyTag.derived: body = .derived(try DerivedCommand(decoding: &reader))
         case BodyTag.expunge: body = .expunge(key: Bytes(try reader.readLengthPrefixed("key")))
         case BodyTag.transfer: body = .transfer(try TransferCommand(decoding: &reader))
+        case BodyTag.transaction:
+            body = .transaction(try TransactionCommand(decoding: &reader))
+        case BodyTag.checkedWrite:
+            let batch = try RecordBatch(decodingWithChecks: &reader)
+            guard !batch.checks.isEmpty else { throw .invalid(field: "checks", offset: at) }
+            body = .write(batch, try reader.readIfPresent("token", SessionToken.init(decoding:)))
         default:
             throw .invalid(field: "body", offset: at)
         }
@@ -184,6 +207,8 @@ extension Command {
         /// Not a body: the actor's name follows, and then the body's tag.
         static let actor: UInt8 = 17
         static let transfer: UInt8 = 18
+        static let transaction: UInt8 = 19
+        static let checkedWrite: UInt8 = 20
     }
 }
 

@@ -51,6 +51,8 @@ package struct Command: Hashable, Sendable {
         case expunge(key: Bytes)
         /// Only at cluster level 2 and above.
         case transfer(TransferCommand)
+        /// Only at cluster level 4 and above.
+        case transaction(TransactionCommand)
     }
 
     package var id: ProposalID

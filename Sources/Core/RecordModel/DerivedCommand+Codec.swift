@@ -67,13 +67,13 @@ extension DerivedCommand {
 }
 
 extension DerivedTerms {
-    fileprivate func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter) {
         writer.writeLengthPrefixed(key)
         writer.write(terms != nil)
         if let terms { writer.writeList(terms) { $0.writeLengthPrefixed($1) } }
     }
 
-    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         self.init(key: Bytes(try reader.readLengthPrefixed("key")), terms: nil)
         guard try reader.readBool("hasTerms") else { return }
         terms = try reader.readList("terms") { reader throws(DecodingFailure) in
@@ -83,7 +83,7 @@ extension DerivedTerms {
 }
 
 extension DerivedGuard {
-    fileprivate func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter) {
         writer.writeLengthPrefixed(keyPrefix)
         writer.writeZigzag(since.rawValue)
         writer.writeList(clauses) { writer, ranges in
@@ -94,7 +94,7 @@ extension DerivedGuard {
         }
     }
 
-    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         keyPrefix = Bytes(try reader.readLengthPrefixed("keyPrefix"))
         since = Revision(try reader.readZigzag("since"))
         clauses = try reader.readList("clauses") { reader throws(DecodingFailure) in

@@ -45,7 +45,7 @@ extension TermMatch {
         static let range: UInt8 = 4
     }
 
-    fileprivate func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter) {
         writer.writeLengthPrefixed(name)
         switch values {
         case .exact(let value):
@@ -61,7 +61,7 @@ extension TermMatch {
         }
     }
 
-    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let name = Bytes(try reader.readLengthPrefixed("match.name"))
         let at = reader.offset
         let tag = try reader.read(UInt8.self, "match.values")

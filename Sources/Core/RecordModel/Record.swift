@@ -83,10 +83,12 @@ package struct RecordVersion: Hashable, Sendable {
     package var actor: String?
     /// The version is an *expunge marker*: a deletion that has erased the key's earlier versions.
     package var isExpunge: Bool
+    package var transaction: TransactionMark?
 
     package init(
         key: Bytes, modRevision: Revision, subRevision: UInt32, timestamp: HybridTimestamp,
-        kind: Kind, actor: String? = nil, isExpunge: Bool = false
+        kind: Kind, actor: String? = nil, isExpunge: Bool = false,
+        transaction: TransactionMark? = nil
     ) {
         self.key = key
         self.modRevision = modRevision
@@ -95,5 +97,6 @@ package struct RecordVersion: Hashable, Sendable {
         self.kind = kind
         self.actor = actor
         self.isExpunge = isExpunge
+        self.transaction = transaction
     }
 }

@@ -14,6 +14,16 @@ extension RecordBatch {
         for _ in 0..<count { writes.append(try RecordWrite(decoding: &reader)) }
         self.init(writes)
     }
+
+    func encodeWithChecks(into writer: inout ByteWriter) {
+        encode(into: &writer)
+        writer.writeList(checks) { $1.encode(into: &$0) }
+    }
+
+    init(decodingWithChecks reader: inout ByteReader) throws(DecodingFailure) {
+        try self.init(decoding: &reader)
+        checks = try reader.readList("checks", RecordCheck.init(decoding:))
+    }
 }
 
 extension RecordWrite {
@@ -23,7 +33,7 @@ extension RecordWrite {
         static let putWithChecksum: UInt8 = 3
     }
 
-    fileprivate func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter) {
         writer.writeLengthPrefixed(key)
         switch change {
         case .put(let value, let contentType, let terms):
@@ -38,7 +48,7 @@ extension RecordWrite {
         for condition in conditions { condition.encode(into: &writer) }
     }
 
-    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let key = Bytes(try reader.readLengthPrefixed("write.key"))
         let at = reader.offset
         let tag = try reader.read(UInt8.self, "write.change")

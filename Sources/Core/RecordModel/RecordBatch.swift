@@ -42,8 +42,12 @@ package struct RecordWrite: Hashable, Sendable {
 /// conditions of all look at the shard as it is before the batch.
 package struct RecordBatch: Hashable, Sendable {
     package var writes: [RecordWrite]
+    /// In a `WriteConflict` they count as further writes.
+    package var checks: [RecordCheck]
 
-    package init(_ writes: [RecordWrite]) { self.writes = writes }
+    package init(_ writes: [RecordWrite], checks: [RecordCheck] = []) {
+        (self.writes, self.checks) = (writes, checks)
+    }
 
     /// What makes the batch wrong by itself, whatever the state. nil when it may be proposed.
     package func validate() -> CommandRefusal? {
@@ -52,7 +56,9 @@ package struct RecordBatch: Hashable, Sendable {
             if write.key.isEmpty { return .emptyKey }
             guard keys.insert(write.key).inserted else { return .duplicateKey }
         }
-        return writes.isEmpty ? .malformed("a batch must have at least one write") : nil
+        for check in checks { if let refusal = check.validate() { return refusal } }
+        return writes.isEmpty && checks.isEmpty
+            ? .malformed("a batch must have at least one write") : nil
     }
 }
 
@@ -78,6 +84,18 @@ package struct BatchAnswer: Hashable, Sendable {
         self.timestamp = timestamp
         self.outcome = outcome
     }
+
+    /// The writes in other shards whose revisions are not known.
+    package var unlocatedWrites: [Int] {
+        guard case .written(let receipts) = outcome else { return [] }
+        return receipts.indices.filter { receipts[$0].modRevision == Revision.none }
+    }
+
+    package mutating func locate(write index: Int, at revision: Revision) {
+        guard case .written(var receipts) = outcome else { return }
+        receipts[index] = receipts[index].written(at: revision)
+        outcome = .written(receipts)
+    }
 }
 
 /// Of a put: what the record is now. Of a deletion: what the last version was.
@@ -88,11 +106,22 @@ package struct WriteReceipt: Hashable, Sendable {
     package var createRevision: Revision
     /// 0 when a deletion found no record.
     package var version: Int64
+    /// Of a change in another shard than the response's. `Revision.none` if it is not known.
+    package var modRevision: Revision?
 
     package init(existed: Bool, createRevision: Revision, version: Int64) {
         self.existed = existed
         self.createRevision = createRevision
         self.version = version
+    }
+
+    /// The receipt of a prepared write, once its shard has applied it.
+    package func written(at revision: Revision) -> WriteReceipt {
+        guard version > 0 else { return self }
+        var receipt = self
+        receipt.modRevision = revision
+        if !existed { receipt.createRevision = revision }
+        return receipt
     }
 }
 

@@ -93,6 +93,8 @@ package enum CommandRefusal: Error, Hashable, Sendable {
     case closed
     /// A step that does not fit the keyspace's `TransferState`; the text says why.
     case transferMismatch(String)
+    /// It conflicts with a transaction across groups that is prepared here. Try again once that has ended.
+    case locked(by: TransactionID)
     /// The entry's bytes could not be decoded: refused by every replica alike, changes nothing.
     case malformed(String)
 }
@@ -132,6 +134,7 @@ package enum CommandResult: Hashable, Sendable {
     case expunged(versions: Int)
     /// The state after the command, whether or not its sequence matched.
     case transfer(TransferState)
+    case transaction(TransactionResponse)
 }
 
 /// Where a restore into a keyspace stands.

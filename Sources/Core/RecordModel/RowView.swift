@@ -16,6 +16,7 @@ package struct RowView {
     /// The author's name in UTF-8; nil if the version has none.
     package private(set) var actor: ArraySlice<UInt8>?
     package private(set) var lease = LeaseID.none
+    package private(set) var transaction: TransactionMark?
 
     package var isExpunge: Bool { RecordVersion.isExpunge(fields: fields) }
 
@@ -39,6 +40,9 @@ package struct RowView {
                 $0 != Authorship.separator
             }
             actor = author.isEmpty ? nil : author
+        }
+        if RecordVersion.holdsTransaction(fields: fields) {
+            transaction = try TransactionMark(decoding: &reader)
         }
         if isDeletion { return }
         _ = try reader.readVarint("createRevision")

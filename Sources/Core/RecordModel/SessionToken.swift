@@ -61,6 +61,11 @@ extension RecordBatch {
                 }
             }
         }
+        for check in checks {
+            var writer = ByteWriter()
+            check.encode(into: &writer)
+            chain.add(writer.bytes)
+        }
         return chain.value
     }
 }

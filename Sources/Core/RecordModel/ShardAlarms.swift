@@ -39,6 +39,7 @@ extension Command.Body {
         switch self {
         case .operation(let operation): operation.puts
         case .write(let batch, _): batch.puts
+        case .transaction(let command): command.part?.body.takesSpace == true
         case .derived(.txn(let txn, _, _, _)): Operation.txn(txn).puts
         case .derived, .restore(.index): true
         case .transfer(let command): command.addsRecords
@@ -52,6 +53,7 @@ extension Command.Body {
     fileprivate var isAskedForByClients: Bool {
         switch self {
         case .operation(let operation): operation.changesState
+        case .transaction(let command): command.part?.body.isAskedForByClients == true
         case .write, .compact, .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate: true
         case .restore(.begin), .restore(.activate), .restore(.index), .derived, .expunge: true
         case .transfer(let command): command.addsRecords

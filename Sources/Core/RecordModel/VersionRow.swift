@@ -68,6 +68,13 @@ extension RecordVersion {
     private static let hasActor: UInt8 = 8
     /// A bit of a deletion's tag.
     private static let expunges: UInt8 = 16
+    /// A bit of a put's or a deletion's tag.
+    private static let hasTransaction: UInt8 = 32
+
+    /// Whether fields that `encodeFields` wrote hold a `TransactionMark`.
+    package static func holdsTransaction(fields: ArraySlice<UInt8>) -> Bool {
+        (fields.first ?? 0) & hasTransaction != 0
+    }
 
     /// Whether fields that `encodeFields` wrote are those of a deletion.
     package static func isDeletion(fields: some Collection<UInt8>) -> Bool {
@@ -98,12 +105,13 @@ extension RecordVersion {
             if record.checksum != nil { tag |= Self.hasChecksum }
         case .deletion: tag |= Self.deletionTag | (isExpunge ? Self.expunges : 0)
         }
-        writer.write(tag)
+        writer.write(transaction == nil ? tag : tag | Self.hasTransaction)
         writer.writeVarint(UInt64(bitPattern: modRevision.rawValue))
         writer.writeVarint(UInt64(subRevision))
         writer.writeVarint(timestamp.microseconds)
         writer.writeVarint(UInt64(timestamp.logical))
         if let actor { writer.writeLengthPrefixed(actor.utf8) }
+        transaction?.encode(into: &writer)
         guard case .put(let record) = kind else { return }
         precondition(
             record.key == key && record.modRevision == modRevision
@@ -125,7 +133,7 @@ extension RecordVersion {
         let isDeletion = tag & Self.deletionTag != 0
         let allowed =
             isDeletion ? Self.deletionTag | Self.expunges : Self.hasContentType | Self.hasChecksum
-        guard tag & ~(allowed | Self.hasActor) == 0 else {
+        guard tag & ~(allowed | Self.hasActor | Self.hasTransaction) == 0 else {
             throw .invalid(field: "kind", offset: tagOffset)
         }
         let modRevision = Revision(try reader.readPositive("modRevision"))
@@ -135,6 +143,8 @@ extension RecordVersion {
             logical: try reader.readVarint32("timestamp.logical"))
         var actor: String?
         if tag & Self.hasActor != 0 { actor = try reader.readActor() }
+        let transaction =
+            try tag & Self.hasTransaction == 0 ? nil : TransactionMark(decoding: &reader)
         var kind = Kind.deletion
         if !isDeletion {
             let createRevision = Revision(try reader.readPositive("createRevision"))
@@ -162,7 +172,7 @@ extension RecordVersion {
         }
         self.init(
             key: key, modRevision: modRevision, subRevision: subRevision, timestamp: timestamp,
-            kind: kind, actor: actor, isExpunge: tag & Self.expunges != 0)
+            kind: kind, actor: actor, isExpunge: tag & Self.expunges != 0, transaction: transaction)
     }
 }
 

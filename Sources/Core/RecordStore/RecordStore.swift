@@ -20,6 +20,7 @@ package final class RecordStore: Sendable {
     private let limits: CommandLimits
     private let shared: Mutex<Shared>
     let keyCounts: SharedKeyCounts
+    private let preparedCache = PreparedCache()
     /// Held by a step of removal, and while another state takes this one's place. The target of the last step;
     /// nil before the first one since the store was opened.
     let removing = Mutex<Revision?>(nil)
@@ -128,6 +129,10 @@ package final class RecordStore: Sendable {
     }
     package var alarms: ShardAlarms { shared.withLock { $0.state.alarms } }
     package var transferPhase: TransferState.Phase { shared.withLock { $0.state.transfer.phase } }
+    package var transactionStatus: TransactionStatus {
+        shared.withLock { $0.state.transactionStatus }
+    }
+
     package var restoreProgress: RestoreProgress {
         shared.withLock { $0.state.restoreProgress }
     }
@@ -182,7 +187,8 @@ package final class RecordStore: Sendable {
         let writer = ShardWriter(
             layout: layout, view: view,
             counter: KeyCounter(keyCounts, epoch: epoch, view, at: before.appliedIndex),
-            state: before, startRevision: startRevision, limits: limits, capturing: capturing)
+            state: before, startRevision: startRevision, limits: limits,
+            preparedCache: preparedCache, capturing: capturing)
         var applied: [AppliedEntry] = []
         applied.reserveCapacity(fresh.count)
         var marks: [DigestMark] = []
@@ -196,6 +202,9 @@ package final class RecordStore: Sendable {
             if max(writer.pending.bytesWritten, writer.answerBytes) >= Self.batchBytesMax { break }
         }
         try commit(writer)
+        if writer.state.transactions.isActive {
+            preparedCache.keep(only: writer.state.transactions.prepared)
+        }
         shared.withLock { shared in
             shared.state = writer.state
             for mark in marks { shared.trail.note(mark) }
@@ -235,6 +244,7 @@ package final class RecordStore: Sendable {
     /// Another state stands in the engine now.
     func replaceState(with state: AppliedState) {
         keyCounts.open(after: state.appliedIndex)
+        preparedCache.keep(only: [])
         shared.withLock { shared in
             precondition(!shared.isApplying, "group \(group): a state replaced during apply")
             shared.state = state
@@ -270,7 +280,7 @@ package final class RecordStore: Sendable {
         }
         return try RecordReader(
             view: view, of: engine, layout: layout, startRevision: startRevision,
-            generation: generation, keyCounts, epoch: epoch)
+            generation: generation, keyCounts, epoch: epoch, preparedCache)
     }
 }
 

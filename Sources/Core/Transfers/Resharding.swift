@@ -1,5 +1,6 @@
 import Primitives
 import RecordModel
+import Transactions
 
 /// What splitting and merging need of the cluster. Calls block.
 package protocol ShardCluster {
@@ -8,13 +9,14 @@ package protocol ShardCluster {
     /// Compare-and-swap. It creates and deletes the shards' groups as the map lists them.
     func replace(_ old: ShardMap, with new: ShardMap) throws -> Bool
     func shard(_ number: UInt32) -> any TransferParty
+    func send(_ call: GroupCall) throws -> TransactionResponse
 }
 
 /// Carries out the split or merge in a shard map (docs/decisions/0041-shards-are-replaced.md).
 ///
 /// Invariants:
 /// 1. Clients reach a target only once the map lists it. That write commits the change.
-/// 2. By then every source is fenced, and the targets have all its changes and sessions.
+/// 2. By then every source is fenced and has no transaction left, and the targets have all its changes and sessions.
 /// 3. A source is released only after the map has dropped the change, which can then never commit.
 package struct Resharding {
     private let cluster: any ShardCluster
@@ -79,9 +81,11 @@ package struct Resharding {
     /// - Returns: false if the change has been aborted, or committed by another coordinator.
     package mutating func commit() throws -> Bool {
         var last: [UInt32: TransferPage] = [:]
+        // First while they serve, so that an unavailable shard is noticed before writes pause.
+        for source in map.sources { _ = try settled(source.number) }
         for source in map.sources { try fence(cluster.shard(source.number)) }
         for source in map.sources {
-            last[source.number] = try cluster.shard(source.number).read(.extras)
+            last[source.number] = try settled(source.number)
         }
         // A source that was released in between belongs to a change that is no longer in the map.
         guard last.values.allSatisfy({ $0.state.phase == .fenced && $0.state.id == id }) else {
@@ -107,6 +111,24 @@ package struct Resharding {
             if try cluster.replace(current, with: current.completed(points)) { return true }
         }
         return false
+    }
+
+    /// Ends the shard's transactions, and reads its extras. A fenced shard begins no new ones.
+    private func settled(_ number: UInt32) throws -> TransferPage {
+        let page = try cluster.shard(number).read(.extras)
+        guard try TransferExtras(decoding: page.content[...]).closedThrough > 0 else { return page }
+        #if PlantedBugs
+            if PlantedBug.active == .splitDropsTransactions { return page }
+        #endif
+        var silent = [number]
+        if case .status(let status) = try cluster.send(GroupCall(number, .read(.status))) {
+            silent = try Settlement(
+                of: number, in: map, ending: status.prepared, forgetsThrough: status.lastWrite
+            ).run(send: cluster.send)
+        }
+        guard let other = silent.first else { return try cluster.shard(number).read(.extras) }
+        throw TransferFailure(
+            "cannot end the transactions of shard \(number): shard \(other) is unavailable")
     }
 
     private func fence(_ source: any TransferParty) throws {
@@ -181,6 +203,7 @@ extension TransferExtras {
     /// A session that one shard has ended has lost responses there, so it ends in the merged shard.
     func merging(_ other: TransferExtras, at revision: Revision) -> TransferExtras {
         var merged = TransferExtras()
+        merged.closedThrough = max(closedThrough, other.closedThrough)
         let others = Dictionary(other.sessions.map { ($0.id, $0) }) { first, _ in first }
         for var session in sessions {
             guard let second = others[session.id] else { continue }

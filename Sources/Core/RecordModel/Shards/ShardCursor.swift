@@ -5,6 +5,7 @@ package struct ShardCursor: Hashable, Sendable {
     package struct Piece: Hashable, Sendable {
         package var keys: KeyInterval
         /// Of a feed: the next revision; `Revision.none` for the next that is made.
+        /// Of a query with a moment: the revision of these keys at that moment.
         package var revision = Revision.none
         /// Of a query: the shard's own continuation; empty before its first page.
         package var continuation: Bytes = []
@@ -19,6 +20,8 @@ package struct ShardCursor: Hashable, Sendable {
 
     /// In key order, each beginning where the one before ends.
     package var pieces: [Piece]
+    /// Of a linearizable query, from cluster level 4: the time that all its pages show.
+    package var moment: UInt64?
 
     package init(_ piece: Piece) { pieces = [piece] }
 
@@ -53,6 +56,7 @@ package struct ShardCursor: Hashable, Sendable {
             writer.writeRevision(piece.revision)
             writer.writeLengthPrefixed(piece.continuation)
         }
+        if let moment { writer.writeVarint(moment) }
         return ContinuationToken.seal(writer.bytes, for: scope)
     }
 
@@ -75,6 +79,7 @@ package struct ShardCursor: Hashable, Sendable {
                 guard !piece.keys.isEmpty else { return nil }
                 pieces.append(piece)
             }
+            if reader.remaining > 0 { moment = try reader.readTime("moment") }
             try reader.expectEnd()
         } catch {
             return nil

@@ -20,6 +20,7 @@ extension ShardMap {
         writer.writeVarint(UInt64(retired.count))
         for number in retired { writer.writeVarint(UInt64(number)) }
         writer.writeLengthPrefixed(failure.utf8)
+        if let movedFrom { writer.writeLengthPrefixed(movedFrom.name.utf8) }
         return writer.bytes
     }
 
@@ -47,8 +48,13 @@ extension ShardMap {
             retired.append(try reader.readVarint32("retired"))
         }
         failure = try reader.readText("failure")
-        try reader.expectEnd()
         guard isValid else { throw .invalid(field: "shards", offset: at) }
+        if isPartitionedBase, reader.remaining > 0 {
+            let at = reader.offset
+            movedFrom = KeyspaceID(name: try reader.readText("movedFrom"))
+            guard movedFrom?.isFHIR == true else { throw .invalid(field: "movedFrom", offset: at) }
+        }
+        try reader.expectEnd()
     }
 
     private var isValid: Bool {

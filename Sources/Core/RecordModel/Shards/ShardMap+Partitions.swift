@@ -1,4 +1,4 @@
-/// A partitioned FHIR base has a map that never changes. Each partition may hold any key: the FHIR layer decides
+/// A partitioned FHIR base has shards that never change. Each partition may hold any key: the FHIR layer decides
 /// which one does (docs/formats/fhir-records.md).
 extension ShardMap {
     package static let partitionCounts: ClosedRange<Int> = 2...256

@@ -31,6 +31,11 @@ extension TransferRequest {
         case .apply(let command):
             writer.write(UInt8(8))
             command.encode(into: &writer)
+        case .read(.presence(let keys)):
+            writer.write(UInt8(9))
+            writer.writeVarint(UInt64(keys.count))
+            for key in keys { writer.writeLengthPrefixed(key) }
+        case .read(.unindexed): writer.write(UInt8(10))
         }
         return writer.bytes
     }
@@ -63,6 +68,13 @@ extension TransferRequest {
                 name: try reader.readText("name"), try reader.readBoundedRevision("revision"),
                 seconds: try reader.readZigzag("seconds"))
         case 8: self = .apply(try TransferCommand(decoding: &reader))
+        case 9:
+            let count = try reader.readCount("keys", elementBytesMin: 1)
+            guard count <= TransferRead.keysMax else { throw .invalid(field: "keys", offset: 1) }
+            var keys: [Bytes] = []
+            for _ in 0..<count { keys.append(Bytes(try reader.readLengthPrefixed("key"))) }
+            self = .read(.presence(keys))
+        case 10: self = .read(.unindexed)
         default: throw .invalid(field: "request", offset: 0)
         }
         try reader.expectEnd()

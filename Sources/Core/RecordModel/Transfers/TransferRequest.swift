@@ -29,6 +29,13 @@ package enum TransferRead: Hashable, Sendable {
     case size
     /// A key that divides the records in about equal halves.
     case splitKey(PartitionRule)
+    /// A byte for each key: 1 if it has any version. Needs cluster level 4.
+    case presence([Bytes])
+    /// Counts the records that await the derived index, and gives the next key of its pass. Needs cluster level 4.
+    case unindexed
+
+    /// The most keys that `presence` takes, and that `unindexed` counts.
+    package static let keysMax = 1_000
 }
 
 /// The response to a `TransferRequest`. After a hold or a command, only `state` is set.

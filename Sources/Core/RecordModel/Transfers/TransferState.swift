@@ -45,7 +45,8 @@ package struct TransferState: Hashable, Sendable {
         cursor = Bytes(try reader.readLengthPrefixed("cursor"))
     }
 
-    /// Whether the command is applied in this phase. Only a transfer changes the records of a keyspace that is closed.
+    /// Whether the command is applied in this phase. Only a transfer, or a transaction that was prepared before, changes
+    /// the records of a keyspace that is closed.
     package func admits(_ body: Command.Body) -> Bool {
         #if PlantedBugs
             if PlantedBug.active == .fenceLetsWritesThrough, phase == .fenced { return true }
@@ -55,6 +56,7 @@ package struct TransferState: Hashable, Sendable {
         case .transfer, .alarms, .retention(.hold), .retention(.release),
             .derived(.begin), .derived(.step):
             return true
+        case .transaction(let command): return command.settles
         default: return false
         }
     }
@@ -78,6 +80,8 @@ package struct TransferExtras: Hashable, Sendable {
     package var metadata = KeyspaceMetadata()
     /// Each has a lease in `metadata`.
     package var sessions: [SessionCopy] = []
+    /// `TransactionStatus.closedThrough`. It is 0 unless the group has applied a transaction command.
+    package var closedThrough: UInt64 = 0
 
     package init() {}
 
@@ -94,6 +98,7 @@ package struct TransferExtras: Hashable, Sendable {
                 writer.writeLengthPrefixed(response)
             }
         }
+        if closedThrough > 0 { writer.writeVarint(closedThrough) }
         return writer.bytes
     }
 
@@ -114,6 +119,12 @@ package struct TransferExtras: Hashable, Sendable {
                 session.responses.keys.allSatisfy({ $0 > session.answeredThrough })
             else { throw .invalid(field: "session", offset: at) }
             sessions.append(session)
+        }
+        if reader.remaining > 0 {
+            closedThrough = try reader.readTime("closedThrough")
+            guard closedThrough > 0 else {
+                throw .invalid(field: "closedThrough", offset: reader.offset)
+            }
         }
         try reader.expectEnd()
     }

@@ -9,7 +9,7 @@ package struct ChangeExport: Sendable {
     package var digest = LogicalDigest()
     /// The last revision that is included. No revision is included in part.
     package var through: Revision
-    /// If the export ends before the reader's revision, the timestamp of the first change left out.
+    /// If the export ends before the reader's revision, when the first change left out was applied.
     package var nextTimestamp: HybridTimestamp?
     /// The leases that the puts name.
     package var leases: Set<LeaseID> = []
@@ -17,9 +17,18 @@ package struct ChangeExport: Sendable {
 
 extension RecordReader {
     package var restorePoint: RestoreCommand.Point {
-        RestoreCommand.Point(
+        let point = RestoreCommand.Point(
             revision: revision, compactRevision: compactRevision, historyFloor: statedHistoryFloor,
             skippedRevisions: skippedRevisions)
+        return cut.map { point.lowered(to: $0.lastRevision, in: keyspace) } ?? point
+    }
+
+    /// For a recovery point at a `SettledMoment`. The caller checks that the history floor has not passed it.
+    package func exporting(at time: UInt64) throws(RecordReadFailure) -> RecordReader {
+        var reader = latest
+        let cut = try reader.cut(at: time)
+        (reader.cut, reader.moment) = (cut, time)
+        return reader
     }
 
     /// The revision at which the keyspace resumed after its own last restore. Gaps that a mirror has copied do not count.
@@ -89,7 +98,7 @@ extension RecordReader {
                 if change.modRevision > current {
                     if bytes + rows.count >= bytesTarget { export.through = current }
                     guard change.modRevision <= export.through else {
-                        export.nextTimestamp = change.timestamp
+                        export.nextTimestamp = change.appliedAt
                         break
                     }
                     current = change.modRevision
@@ -105,5 +114,21 @@ extension RecordReader {
             read.from = page.next
         }
         return export
+    }
+}
+
+extension RestoreCommand.Point {
+    /// Versions that were replaced or deleted up to this revision may be gone.
+    package func floor(in keyspace: KeyspaceID) -> Revision {
+        historyFloor ?? (keyspace.retainsAllVersions ? .none : compactRevision)
+    }
+
+    /// The point without its revisions after `last`, as far as its floor and its last restore allow.
+    package func lowered(to last: Revision, in keyspace: KeyspaceID) -> Self {
+        var (point, floor) = (self, floor(in: keyspace))
+        point.revision = min(revision, max(last, floor, skippedRevisions.end, .initial))
+        (point.compactRevision, point.historyFloor) = (min(compactRevision, point.revision), nil)
+        if point.floor(in: keyspace) != floor { point.historyFloor = floor }
+        return point
     }
 }

@@ -7,15 +7,17 @@ extension RecordReader {
     /// Without arguments it is a backup, and throws before it ends unless `ExportAudit` finds it complete.
     ///
     /// - Parameters:
-    ///   - last: leaves out what was written after this revision; nil: the newest.
+    ///   - last: leaves out what was written after this revision; nil: the newest, or the reader's moment.
     ///   - floor: leaves out what was superseded up to here; nil: what the keyspace has let go.
     package func exportRows(
         through last: Revision? = nil, hidingThrough floor: Revision? = nil
     ) throws(RecordReadFailure) -> RowExport {
-        _ = try shard()
+        let shard = try shard()
         if let last { try check(last) }
+        try checkPrepared(Footprint(KeyRange.everything), at: last)
         return RowExport(
-            reader: self, last: last ?? revision, floor: max(floor ?? .none, historyFloor),
+            reader: self, last: shard.cut(last ?? revision),
+            floor: max(floor ?? .none, historyFloor),
             isAudited: last == nil && floor == nil)
     }
 }
@@ -32,11 +34,11 @@ package struct RowExport: Sendable {
     /// True once all rows have been given.
     package private(set) var isAtEnd = false
     private var place: RowScan.Place?
-    private let last: Revision
+    private let last: RevisionCut
     private let floor: Revision
     private var audit: ExportAudit?
 
-    fileprivate init(reader: RecordReader, last: Revision, floor: Revision, isAudited: Bool) {
+    fileprivate init(reader: RecordReader, last: RevisionCut, floor: Revision, isAudited: Bool) {
         self.reader = reader
         self.last = last
         self.floor = floor
@@ -62,7 +64,11 @@ package struct RowExport: Sendable {
                 isAtEnd = true
                 break
             }
-            if row.place.revision > last { continue }
+            if row.place.revision > last.revision(of: row.key) {
+                audit?.add(row)
+                place = row.place
+                continue
+            }
             let size = VersionRow.size(key: row.key, fieldBytes: row.fields.count)
             if rows.count > 0, rows.count + size > maxBytes { break }
             VersionRow.encode(key: row.key, fields: row.fields, into: &rows)

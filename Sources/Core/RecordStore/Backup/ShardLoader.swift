@@ -210,6 +210,7 @@ package struct ShardLoader: Sendable {
             .map { VersionPosition(revision: $0.modRevision, subRevision: $0.subRevision) }
         let change = layout.change(version, over: previous)
         try emit(change.row, change.value)
+        if let late = layout.late(version) { try emit(late.row, late.value) }
         guard isCurrent, let record = version.record else { return }
         for term in record.terms {
             try emit(layout.index(term, record.key), StoredIndexEntry.value)

@@ -43,6 +43,9 @@ extension ShardWriter {
 
     /// Cannot be rolled back: the command must not be refused afterwards.
     func wipeRecords(keepsLeases: Bool) throws(RecordReadFailure) {
+        guard state.transactionStatus.isSettled else {
+            throw .refused(.notEmpty(revision: state.revision))
+        }
         // What the operator has set before stays: it is about the keyspace, not about its records.
         let kept = try storedRows(
             in: [layout.policyRange, layout.holdsRange] + (keepsLeases ? leaseRanges : []))
@@ -252,7 +255,7 @@ extension RestoreState {
 
     private func fault(in row: RecordVersion) -> String? {
         if row.key.isEmpty { return "the key is empty" }
-        guard row.timestamp.microseconds <= RestoreLimits.microsecondsMax else {
+        guard max(row.timestamp, row.appliedAt).microseconds <= RestoreLimits.microsecondsMax else {
             return "timestamp \(row.timestamp) is after the year 9999"
         }
         if case .put(let record) = row.kind, record.version > RestoreLimits.versionMax {
@@ -291,9 +294,11 @@ extension RestoreState {
             return follows ? nil : "version \(record.version) follows \(before.version)"
         }
         if record.version == 1, record.createRevision == record.modRevision { return nil }
-        // What was before it has been compacted away.
+        // What was before it has been compacted away, or left behind by a move into partitions.
+        let mayLackPast =
+            record.modRevision <= compactRevision || row.key.starts(with: "$subscription/".utf8)
         let isCompacted =
-            before == nil && record.modRevision <= compactRevision && record.version > 1
+            before == nil && mayLackPast && record.version > 1
             && record.createRevision < record.modRevision
         return isCompacted
             ? nil
@@ -307,7 +312,7 @@ extension RestoreState {
             key: row.key, modRevision: row.modRevision, subRevision: row.subRevision,
             timestamp: row.timestamp, createRevision: row.record?.createRevision ?? .none,
             version: row.record?.version ?? 0)
-        newestTimestamp = max(newestTimestamp, row.timestamp)
+        newestTimestamp = max(newestTimestamp, row.appliedAt)
         progress.rowCount += 1
     }
 }

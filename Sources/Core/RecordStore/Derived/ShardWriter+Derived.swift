@@ -24,7 +24,12 @@ extension ShardWriter {
         case .txn(let txn, let generation, let terms, let guards):
             if let refusal = Operation.txn(txn).validate() { throw .refused(refusal) }
             let isCurrent = index?.generation == generation
+            suppliedGeneration = generation
             if !guards.isEmpty {
+                try checkLocks(
+                    reading: Footprint(
+                        TransactionPart.indexed(
+                            txn, generation: generation, terms: [], guards: guards)))
                 guard isCurrent,
                     try reading({ () throws(RecordStoreError) in try shard.hold(guards) })
                 else { return .operation(.txn(TxnResult(succeeded: false, results: []))) }

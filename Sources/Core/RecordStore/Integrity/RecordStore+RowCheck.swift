@@ -25,6 +25,9 @@ extension RecordStore {
         let floor = state.historyFloor
         // Records that a restore brought may name leases that are not theirs.
         let ownsLeases = state.restore == nil && state.transfer.phase == .serving
+        for prepared in state.transactions.prepared where place.isEmpty {
+            _ = try PreparedCache().part(of: prepared, tables, layout)
+        }
         var check = RowCheck()
         for span in layout.replacedSpans where place.lexicographicallyPrecedes(span.upper) {
             let cursor = try tables.cursor(RawRange(lower: span.lower, upper: span.upper))
@@ -40,10 +43,12 @@ extension RecordStore {
                     let record = try checkCurrent(key, value, tables, floor)
                     if ownsLeases, let record { try checkLease(of: record, tables) }
                 case .history:
-                    let fields = try StoredVersion.fields(
-                        of: value, key: layout.parse(history: key).key, in: .history)
+                    let recordKey = try layout.parse(history: key).key
+                    let fields = try StoredVersion.fields(of: value, key: recordKey, in: .history)
                     let place = try StoredVersion.position(ofFields: fields, in: .history)
-                    try checkChange(place.revision, place.subRevision, tables, floor)
+                    try checkChange(
+                        place.revision, place.subRevision,
+                        layout.lateRow(of: recordKey, fields: fields), tables, floor)
                 case .leaseKeys:
                     try layout.check(key, value)
                     // A transfer brings the leases last.
@@ -73,7 +78,8 @@ extension RecordStore {
         for term in record.terms where try tables.value(for: layout.index(term, key)) == nil {
             throw .inconsistent("a term of a live record is missing from table index")
         }
-        try checkChange(version.modRevision, version.subRevision, tables, floor)
+        try checkChange(
+            version.modRevision, version.subRevision, layout.late(version)?.row, tables, floor)
         return record
     }
 
@@ -98,11 +104,15 @@ extension RecordStore {
 
     /// Removal takes those below the floor.
     private func checkChange(
-        _ revision: Revision, _ subRevision: UInt32, _ tables: TableView, _ floor: Revision
+        _ revision: Revision, _ subRevision: UInt32, _ lateRow: Bytes?, _ tables: TableView,
+        _ floor: Revision
     ) throws(RecordStoreError) {
         guard revision >= floor else { return }
         if try tables.value(for: layout.revisions(revision, subRevision)) == nil {
             throw .inconsistent("a change is missing from table revisions")
+        }
+        if let lateRow, revision > floor, try tables.value(for: lateRow) == nil {
+            throw .inconsistent("a late version is missing from table transactions")
         }
     }
 }
@@ -123,7 +133,7 @@ extension KeyLayout {
         case .derived where !Self.isSealed(derived: row):
             guard value == StoredIndexEntry.value else { throw .corruptRow(table: "\(table)", nil) }
         case .revisions, .leases, .sessions, .applied, .removal, .installation, .policy, .holds,
-            .derived:
+            .derived, .transactions:
             do {
                 _ = try ByteReader(sealed: value, under: row)
             } catch {

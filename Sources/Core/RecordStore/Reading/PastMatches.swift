@@ -16,8 +16,9 @@ enum PastMatches {
     /// In the order of their places, behind the page before: as many as the page can hold, and one that
     /// shows that there are more.
     static func find(
-        _ query: RecordQuery, at past: Revision, _ limits: QueryLimits, _ shard: ShardView
+        _ query: RecordQuery, at cut: RevisionCut, _ limits: QueryLimits, _ shard: ShardView
     ) throws(RecordReadFailure) -> [Match] {
+        let past = cut.revision
         guard past < shard.revision else { return [] }
         #if PlantedBugs
             if PlantedBug.active == .queryForgetsWhatWasWrittenSince { return [] }
@@ -31,7 +32,10 @@ enum PastMatches {
             while let row = cursor.key, work < limits.changesMax, shard.isAwaited?() != false {
                 work += 1
                 let change = try StoredChange(decoding: cursor.value, under: row)
-                if let (record, subRevision) = try shard.replaced(by: change, at: past) {
+                let seen = cut.revision(of: change.key)
+                if try shard.layout.parse(revisions: row).revision > seen,
+                    let (record, subRevision) = try shard.replaced(by: change, at: seen)
+                {
                     work += record.value.count / QueryLimits.valueBytesPerWork
                     if let match = match(query, record, subRevision) {
                         found.append(match)

@@ -3,7 +3,7 @@ import RecordModel
 
 extension RecordReader {
     /// Reads changes back from disk, in order, each once. Refused below the history floor, where some may
-    /// be gone.
+    /// be gone. At a moment, later changes are passed over, so `next` continues only a read at the same moment.
     package func changes(_ read: ChangeRead) throws(RecordReadFailure) -> ChangePage {
         let shard = try shard()
         if read.from.revision < historyFloor {
@@ -14,6 +14,7 @@ extension RecordReader {
         {
             throw .refused(.compacted(floor: resumed))
         }
+        if moment != nil { try checkPrepared(Footprint(read.range)) }
         return try reading { () throws(RecordStoreError) in try changes(read, shard) }
     }
 
@@ -25,7 +26,8 @@ extension RecordReader {
         let cursor = try shard.tables.cursor(
             RawRange(
                 lower: layout.revisions(read.from.revision, read.from.subRevision),
-                upper: layout.revisionsRange.upper))
+                upper: shard.moment.map { layout.revisions($0.lastRevision.next, 0) }
+                    ?? layout.revisionsRange.upper))
         var rows = 0
         var bytes = 0
         while let row = cursor.key {
@@ -37,7 +39,9 @@ extension RecordReader {
             }
             rows += 1
             let change = try StoredChange(decoding: cursor.value, under: row)
-            if read.range.contains(change.key) {
+            if read.range.contains(change.key),
+                revision <= shard.moment?.revision(of: change.key) ?? revision
+            {
                 guard let found = try shard.version(change.key, place) else {
                     throw .inconsistent("the version written at revision \(revision) is missing")
                 }

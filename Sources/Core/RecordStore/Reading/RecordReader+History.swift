@@ -9,7 +9,10 @@ extension RecordReader {
         of key: Bytes, at revision: Revision
     ) throws(RecordReadFailure) -> RecordVersion? {
         let shard = try shard()
+        let isLater = revision > cut?.revision(of: key) ?? self.revision
+        if isLater { try checkPrepared(Footprint(KeyRange.key(key))) }
         try check(max(revision, historyFloor))
+        if isLater { return nil }
         let found = try reading { () throws(RecordStoreError) -> RecordVersion? in
             let newest = try shard.newest(key)
             if let newest, newest.record.modRevision == revision { return newest.version }
@@ -51,7 +54,9 @@ extension RecordReader {
         var page = HistoryPage()
         // No read at or above the floor sees more than the newest version that is not above it.
         let floor = historyFloor
-        let below = below ?? VersionPosition(revision: Revision(.max), subRevision: .max)
+        let end = VersionPosition.first(of: (cut?.revision(of: key) ?? revision).next)
+        let below = min(below ?? end, end)
+        if below == end { try checkPrepared(Footprint(KeyRange.key(key))) }
         var bytes = 0
         func add(_ version: RecordVersion) -> Bool {
             let isLast = version.modRevision <= floor
@@ -141,6 +146,6 @@ extension StoredRow {
     var version: RecordVersion {
         RecordVersion(
             key: record.key, modRevision: record.modRevision, subRevision: subRevision,
-            timestamp: record.timestamp, kind: .put(record), actor: actor)
+            timestamp: record.timestamp, kind: .put(record), actor: actor, transaction: transaction)
     }
 }

@@ -18,9 +18,9 @@ extension RecordReader {
                     "a query needs a clause, an alternative in each clause, and a limit above zero")
             )
         }
-        let past = query.revision ?? revision
-        try check(past)
-        try shard.refuseSkipped(past)
+        try checkReadable(query.revision ?? revision)
+        try checkPrepared(Footprint(query.clauses), at: query.revision)
+        let past = shard.cut(query.revision ?? revision)
         let changed = try PastMatches.find(query, at: past, limits, shard)
         return try reading { () throws(RecordStoreError) in
             var page = QueryPage(query, at: past, limits, shard)
@@ -37,7 +37,7 @@ extension RecordReader {
 /// Invariant: every match at or before `position` is in this page or one before it, and none behind.
 private struct QueryPage {
     private let query: RecordQuery
-    private let past: Revision
+    private let past: RevisionCut
     private let limits: QueryLimits
     private let shard: ShardView
     private(set) var result: QueryResult
@@ -45,13 +45,13 @@ private struct QueryPage {
     private var work = 0
     private var position: QueryPosition?
 
-    init(_ query: RecordQuery, at past: Revision, _ limits: QueryLimits, _ shard: ShardView) {
+    init(_ query: RecordQuery, at past: RevisionCut, _ limits: QueryLimits, _ shard: ShardView) {
         self.query = query
         self.past = past
         self.limits = limits
         self.shard = shard
         position = query.after
-        result = QueryResult(revision: past)
+        result = QueryResult(revision: past.revision)
     }
 
     mutating func fill(_ changed: [PastMatches.Match]) throws(RecordStoreError) {
@@ -89,7 +89,9 @@ private struct QueryPage {
         }
         result.keysRead += 2
         work += 1 + record.value.count / QueryLimits.valueBytesPerWork
-        if record.modRevision <= past, query.place(of: record) == place, query.holds(for: record) {
+        if record.modRevision <= past.revision(of: place.key), query.place(of: record) == place,
+            query.holds(for: record)
+        {
             guard add(record) else { return end() }
         }
         position = place

@@ -32,7 +32,9 @@ extension RecordReader {
     package func positionedRecord(
         _ key: Bytes, at past: Revision
     ) throws(RecordReadFailure) -> PositionedRecord? {
-        try read { shard throws(RecordStoreError) in
+        try checkPrepared(Footprint(KeyRange.key(key)), at: past)
+        return try read { shard throws(RecordStoreError) in
+            let past = shard.cut(past).revision(of: key)
             if let row = try shard.newest(key), row.record.modRevision <= past {
                 return PositionedRecord(record: row.record, position: row.position)
             }
@@ -66,8 +68,8 @@ extension RecordReader {
         }
     }
 
-    /// A revision such that all earlier ones above the history floor were written before the time, and no later one
-    /// was. It is found by bisection, since timestamps rise with revisions.
+    /// A revision such that all earlier ones above the history floor were applied before the time, and no later one
+    /// was. A later one may still have an earlier timestamp: `cut(at:)` lists those.
     package func firstRevision(notBefore microseconds: UInt64) throws(RecordReadFailure) -> Revision
     {
         var (low, high) = (historyFloor.rawValue + 1, revision.rawValue + 1)
@@ -75,7 +77,7 @@ extension RecordReader {
             let middle = low + (high - low) / 2
             let rest = VersionPosition.first(of: Revision(middle))..<(.first(of: Revision(high)))
             if let change = try changeLog(in: rest, descending: false).next(),
-                let version = try version(of: change), version.timestamp.microseconds < microseconds
+                let version = try version(of: change), version.appliedAt.microseconds < microseconds
             {
                 low = change.position.revision.rawValue + 1
             } else {
@@ -85,24 +87,47 @@ extension RecordReader {
         return Revision(low)
     }
 
-    /// Calls `body` with the live records of a range in key order, until it returns false.
+    /// Calls `body` with the live records of a range in key order, until it returns false. A refusal for a prepared
+    /// write comes after those calls.
     package func forEachRecord(
         in range: KeyRange, _ body: (Record) -> Bool
     ) throws(RecordReadFailure) {
-        try read { shard throws(RecordStoreError) in try shard.forEachNewest(in: range, body) }
+        var passed = range
+        try read { shard throws(RecordStoreError) in
+            try shard.forEachRecord(in: range) { record in
+                if body(record) { return true }
+                passed.end = .before(record.key + [0])
+                return false
+            }
+        }
+        try checkPrepared(Footprint(passed))
     }
 
-    /// Up to `limit` keys of a range's live records. It does not decode their values.
+    /// Up to `limit` keys of a range's live records. At the newest revision it does not decode their values.
     package func keys(in range: KeyRange, limit: Int) throws(RecordReadFailure) -> [Bytes] {
+        guard limit > 0 else { return [] }
+        var keys: [Bytes] = []
         try read { shard throws(RecordStoreError) in
-            var keys: [Bytes] = []
+            guard shard.moment == nil else {
+                return try shard.forEachRecord(in: range) { record in
+                    keys.append(record.key)
+                    return keys.count < limit
+                }
+            }
             let cursor = try shard.tables.cursor(layout.current(in: range))
             while let row = cursor.key, keys.count < limit {
                 keys.append(try layout.key(ofCurrent: row))
                 try cursor.advance()
             }
-            return keys
         }
+        try checkPrepared { prepared, _ throws(RecordReadFailure) in
+            let key = prepared.write.key
+            guard range.contains(key), keys.count < limit || !keys[limit - 1].precedes(key) else {
+                return false
+            }
+            return prepared.write.change == .delete || !keys.contains(key)
+        }
+        return keys
     }
 }
 

@@ -13,25 +13,34 @@ package struct RecordReader: Sendable {
     private var state: AppliedState
     private let startRevision: Revision
     let counter: KeyCounter
+    let preparedCache: PreparedCache
     /// `RecordStore.generation` of what is read.
     package let generation: UInt64
     /// Whether anybody waits for what is read: asked now and then by what may go through many rows, which are ranges,
     /// queries, histories, exports and lists of leases or their keys. After a no they return at once, and their result,
     /// or refusal, means nothing. nil: it is always wanted.
     package var isAwaited: (@Sendable () -> Bool)?
+    /// Whether reads are refused as `locked` if a prepared transaction would change their result.
+    package var meetsPreparedWrites = false
+    /// Transactions prepared after this time are ignored. A read of one key may ignore those prepared since it began.
+    package var preparedThrough = UInt64.max
+    /// Both are set by `at(moment:)`.
+    package internal(set) var moment: UInt64?
+    package internal(set) var cut: RevisionCut?
 
     /// - Parameter epoch: of `keyCounts`, asked for before the view was made.
     init(
         view: any ReadView, of engine: any StorageEngine, layout: KeyLayout,
         startRevision: Revision, generation: UInt64,
         _ keyCounts: SharedKeyCounts,
-        epoch: UInt64
+        epoch: UInt64, _ preparedCache: PreparedCache
     ) throws(RecordStoreError) {
         self.view = view
         self.engine = engine
         self.layout = layout
         self.startRevision = startRevision
         self.generation = generation
+        self.preparedCache = preparedCache
         state = try AppliedState.load(from: view, layout)
         counter = KeyCounter(keyCounts, epoch: epoch, view, at: state.appliedIndex)
     }
@@ -45,6 +54,7 @@ package struct RecordReader: Sendable {
     package var effectDigest: EffectDigest { state.digest }
     package var restoreProgress: RestoreProgress { state.restoreProgress }
     package var transfer: TransferState { state.transfer }
+    package var transactionStatus: TransactionStatus { state.transactionStatus }
     package var alarms: ShardAlarms { state.alarms }
     package var skippedRevisions: SkippedRevisions { state.skippedRevisions }
 
@@ -77,7 +87,8 @@ package struct RecordReader: Sendable {
         ShardView(
             layout: layout, tables: tables, counter: counter, revision: state.revision,
             compactRevision: state.compactRevision, historyFloor: state.historyFloor,
-            skippedRevisions: state.gaps(startRevision: startRevision), isAwaited: isAwaited)
+            skippedRevisions: state.gaps(startRevision: startRevision), isAwaited: isAwaited,
+            moment: cut?.revision == state.revision ? nil : cut)
     }
 
     /// etcd's Range. `count` is of all keys of the range, whatever the limit: the first that asks walks
@@ -87,6 +98,7 @@ package struct RecordReader: Sendable {
     ) throws(RecordReadFailure) -> RangeResult {
         let shard = try shard()
         if let refusal = Operation.range(request).validate() { throw .refused(refusal) }
+        try checkPrepared(Footprint(request.range), at: request.revision)
         var room = AnswerRoom(limits)
         return try shard.range(request, &room)
     }
@@ -100,6 +112,7 @@ package struct RecordReader: Sendable {
         precondition(!operation.changesState, "a reader was given a transaction that writes")
         let shard = try shard()
         if let refusal = operation.validate() { throw .refused(refusal) }
+        try checkPrepared(Footprint(operation))
         let path = try reading { () throws(RecordStoreError) in try shard.path(of: txn) }
         var walk = path
         try shard.checkRanges(txn, &walk)
@@ -114,12 +127,15 @@ package struct RecordReader: Sendable {
         _ key: Bytes, at past: Revision? = nil
     ) throws(RecordReadFailure) -> Record? {
         let shard = try shard()
-        guard let past else {
+        try checkPrepared(Footprint(KeyRange.key(key)), at: past)
+        guard let past = past ?? shard.moment?.revision else {
             return try reading { () throws(RecordStoreError) in try shard.newest(key)?.record }
         }
         try check(past)
         try shard.refuseSkipped(past)
-        return try reading { () throws(RecordStoreError) in try shard.record(key, at: past) }
+        return try reading { () throws(RecordStoreError) in
+            try shard.record(key, at: shard.cut(past).revision(of: key))
+        }
     }
 
     /// Where a read of the past may look.

@@ -13,7 +13,7 @@ extension ShardView {
     func range(
         _ request: RangeRequest, _ room: inout AnswerRoom
     ) throws(RecordReadFailure) -> RangeResult {
-        let past = try pastRevision(request)
+        let past = try pastRevision(request).map(cut) ?? moment
         var collector = RangeCollector(request, room: room.left)
         let count: Int
         do {

@@ -38,7 +38,7 @@ extension ShardView {
     func holds(_ compare: Compare) throws(RecordStoreError) -> Bool {
         var isEmpty = true
         var holds = true
-        try forEachNewest(in: compare.range) { (record) throws(RecordStoreError) in
+        try forEachRecord(in: compare.range) { (record) throws(RecordStoreError) in
             isEmpty = false
             holds = compare.holds(for: record)
             return holds

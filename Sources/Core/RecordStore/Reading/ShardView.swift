@@ -17,6 +17,13 @@ struct ShardView {
     let skippedRevisions: SkippedRevisions
     /// As of `RecordReader`.
     var isAwaited: (@Sendable () -> Bool)?
+    /// Of a reader at a moment before the newest revision.
+    var moment: RevisionCut?
+
+    /// What a read at the revision sees.
+    func cut(_ past: Revision) -> RevisionCut {
+        if let moment, past >= moment.revision { moment } else { RevisionCut(revision: past) }
+    }
 
     /// A client that names a skipped revision has it from a history that was lost in a restore. It is
     /// told that the revision is compacted, which makes it read the current state again.
@@ -35,7 +42,7 @@ struct ShardView {
         let version = try StoredVersion.decode(raw, key: key, in: .current)
         return StoredRow(
             key: row, raw: raw, subRevision: version.subRevision, record: try live(version),
-            actor: version.actor)
+            actor: version.actor, transaction: version.transaction)
     }
 
     /// The record as a read at the revision sees it.
@@ -101,6 +108,16 @@ struct ShardView {
         }
     }
 
+    /// The same at the reader's moment, if it has one.
+    func forEachRecord(in range: KeyRange, _ body: (Record) throws(RecordStoreError) -> Bool)
+        throws(RecordStoreError)
+    {
+        guard let moment else { return try forEachNewest(in: range, body) }
+        try forEachKey(in: range, at: moment) { record throws(RecordStoreError) in
+            try record.map(body) ?? true
+        }
+    }
+
     /// Whether to stop, for what has gone through so many keys: asked for one in 64 of them.
     func isGivenUp(after keys: Int) -> Bool {
         keys % 64 == 0 && isAwaited?() == false
@@ -152,15 +169,19 @@ struct ShardView {
 
     /// How many keys a range had at a revision before the newest: those that it has, without what has come since
     /// and with what has gone. nil: there are too many changes to look through.
-    private func count(_ range: KeyRange, at past: Revision) throws(RecordStoreError) -> Int? {
+    private func count(_ range: KeyRange, at past: RevisionCut) throws(RecordStoreError) -> Int? {
         var added = 0
         var changes = 0
-        let cursor = try tables.cursor(layout.revisions(after: past))
+        let cursor = try tables.cursor(layout.revisions(after: past.revision))
         while let row = cursor.key {
             guard changes < counter.changesTakenBack else { return nil }
             changes += 1
             let change = try StoredChange(decoding: cursor.value, under: row)
-            if range.contains(change.key) { added += change.keysAdded }
+            if range.contains(change.key),
+                try layout.parse(revisions: row).revision > past.revision(of: change.key)
+            {
+                added += change.keysAdded
+            }
             try cursor.advance()
         }
         let rows = layout.current(in: range)
@@ -169,24 +190,39 @@ struct ShardView {
 
     /// The same as it was at a revision before the newest.
     func gather(
-        _ collector: inout RangeCollector, in range: KeyRange, at past: Revision
+        _ collector: inout RangeCollector, in range: KeyRange, at past: RevisionCut
     ) throws(RecordStoreError) -> Int {
         var count = 0
-        var passed = 0
         var passedForTheCount = 0
-        let live = try tables.cursor(layout.current(in: range))
-        let old = try tables.cursor(layout.history(in: range))
-        let floor = try TableFloor(tables, layout.history(in: range))
-        while live.key != nil || old.key != nil, !collector.isOverfull, !isGivenUp(after: passed) {
-            passed += 1
+        try forEachKey(in: range, at: past) { found throws(RecordStoreError) in
             if !collector.wants(seen: count) {
                 passedForTheCount += 1
                 if passedForTheCount == counter.keysWalked,
                     let all = try self.count(range, at: past)
                 {
-                    return all
+                    count = all
+                    return false
                 }
             }
+            if let found {
+                if collector.wants(seen: count) { collector.add(found) }
+                count += 1
+            }
+            return !collector.isOverfull
+        }
+        return count
+    }
+
+    /// Calls `body` for each key with a stored version, until it returns false. It gets nil if the key had no record then.
+    private func forEachKey(
+        in range: KeyRange, at cut: RevisionCut, _ body: (Record?) throws(RecordStoreError) -> Bool
+    ) throws(RecordStoreError) {
+        var passed = 0
+        let live = try tables.cursor(layout.current(in: range))
+        let old = try tables.cursor(layout.history(in: range))
+        let floor = try TableFloor(tables, layout.history(in: range))
+        while live.key != nil || old.key != nil, !isGivenUp(after: passed) {
+            passed += 1
             var liveKey: Bytes?
             if let raw = live.key { liveKey = try layout.key(ofCurrent: raw) }
             var oldKey: Bytes?
@@ -194,6 +230,7 @@ struct ShardView {
             let key = [liveKey, oldKey].compactMap { $0 }.min { $0.lexicographicallyPrecedes($1) }
             guard let key else { break }
 
+            let past = cut.revision(of: key)
             var found: Record?
             if liveKey == key {
                 let record = try decodePut(live.value, key: key)
@@ -204,12 +241,8 @@ struct ShardView {
                 if found == nil { found = try historic(key, at: past, floor) }
                 try old.seek(to: layout.history(of: key).upper)
             }
-            if let found {
-                if collector.wants(seen: count) { collector.add(found) }
-                count += 1
-            }
+            guard try body(found) else { return }
         }
-        return count
     }
 }
 
@@ -221,4 +254,5 @@ struct StoredRow {
     var subRevision: UInt32
     var record: Record
     var actor: String?
+    var transaction: TransactionMark?
 }

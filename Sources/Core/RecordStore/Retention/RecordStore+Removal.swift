@@ -114,9 +114,29 @@ private struct RemovalStep {
             changes += 1
             try cursor.advance()
         }
+        guard try removeLateRows(upTo: limits.changes) else { return }
         removal.through = target
         // Changes at the target are looked at again when the target has risen.
         removal.place = .init(revision: target, subRevision: 0)
+    }
+
+    /// The rows of one magnitude are almost in the order of their revisions. Those behind the first that stays are left
+    /// for a later target.
+    ///
+    /// - Returns: false if there are more.
+    private mutating func removeLateRows(upTo count: Int) throws(RecordStoreError) -> Bool {
+        let (cursor, before) = (try tables.cursor(layout.transactions(.late)), rowsRemoved)
+        while let row = cursor.key {
+            let late = try LateVersion(row: row)
+            guard late.position.revision <= target else {
+                try cursor.seek(to: layout.late(magnitude: late.magnitude + 1))
+                continue
+            }
+            guard rowsRemoved - before < count else { return false }
+            delete(row)
+            try cursor.advance()
+        }
+        return true
     }
 
     private mutating func remove(

@@ -49,7 +49,7 @@ extension ShardView {
         case .age(let seconds):
             let age = UInt64(seconds) * 1_000_000
             guard time.microseconds > age else { return historyFloor }
-            floor = try newestRevision(stampedThrough: time.microseconds - age)
+            floor = try newestRevision(appliedThrough: time.microseconds - age)
         }
         // Below a merge, one revision is old for one half of the keys and new for the other.
         if let merge = try lastMerge(), floor < merge.revision { return historyFloor }
@@ -57,10 +57,12 @@ extension ShardView {
         return max(floor, historyFloor)
     }
 
-    /// The newest revision above the history floor that was made then or before, or the floor. Later
-    /// revisions have later stamps, from the last merge on.
-    private func newestRevision(
-        stampedThrough limit: UInt64
+    /// The newest revision above the history floor that was applied then or before, or the floor. Later
+    /// revisions were applied later, from the last merge on.
+    ///
+    /// - Parameter isRecent: search back from the newest revision in growing steps.
+    func newestRevision(
+        appliedThrough limit: UInt64, isRecent: Bool = false
     ) throws(RecordStoreError) -> Revision {
         let cursor = try tables.cursor(layout.revisionsRange)
         var old = historyFloor
@@ -70,7 +72,11 @@ extension ShardView {
         }
         var young = revision.next
         while old.next < young {
-            let middle = Revision(old.rawValue + (young.rawValue - old.rawValue) / 2)
+            var middle = Revision(old.rawValue + (young.rawValue - old.rawValue) / 2)
+            let passed = revision.next.rawValue - young.rawValue
+            if isRecent, passed < 256 {
+                middle = max(middle, Revision(young.rawValue - 1 - 2 * passed))
+            }
             try cursor.seek(to: layout.revisions(middle, 0))
             // A restored keyspace has revisions that changed nothing which is still known.
             guard let row = cursor.key else {
@@ -83,7 +89,7 @@ extension ShardView {
             guard let version = try version(change.key, place) else {
                 throw .inconsistent("the version written by change \(found) is missing")
             }
-            if version.timestamp.microseconds <= limit { old = found } else { young = middle }
+            if version.appliedAt.microseconds <= limit { old = found } else { young = middle }
         }
         return old
     }

@@ -15,12 +15,17 @@ extension ShardWriter {
     private struct Erased {
         var position: VersionPosition
         var isDeletion: Bool
+        var lateRow: Bytes?
     }
 
     /// - Returns: the number of versions erased.
     func expunge(_ key: Bytes, at timestamp: HybridTimestamp) throws(RecordReadFailure) -> Int {
         if let refusal = state.refusal { throw .refused(refusal) }
         guard !key.isEmpty else { throw .refused(.emptyKey) }
+        if !state.transactions.prepared.isEmpty {
+            let live = try reading { () throws(RecordStoreError) in try shard.newest(key) }
+            try checkLocks(changing: lockedForm(of: key, nil, over: live?.record))
+        }
         let count = try eraseVersions(of: key, at: timestamp)
         guard count > 0 else { return 0 }
 
@@ -52,11 +57,15 @@ extension ShardWriter {
         }
         if let live {
             try erase(live, at: timestamp)
-            versions.append(Erased(position: live.position, isDeletion: false))
+            versions.append(
+                Erased(
+                    position: live.position, isDeletion: false,
+                    lateRow: layout.late(live.version)?.row))
         }
         for version in versions {
             pending.delete(
                 layout.revisions(version.position.revision, version.position.subRevision))
+            if let row = version.lateRow { pending.delete(row) }
         }
         return readableCount(of: versions)
     }
@@ -72,6 +81,7 @@ extension ShardWriter {
         while let row = cursor.key {
             let (_, revision, subRevision) = try layout.parse(history: row)
             let fields = try StoredVersion.fields(of: cursor.value, key: key, in: .history)
+            let lateRow = try layout.lateRow(of: key, fields: fields)
             try cursor.advance()
             if RecordVersion.isExpunge(fields: fields) { continue }
             if revision >= state.historyFloor {
@@ -82,7 +92,7 @@ extension ShardWriter {
             versions.append(
                 Erased(
                     position: VersionPosition(revision: revision, subRevision: subRevision),
-                    isDeletion: RecordVersion.isDeletion(fields: fields)))
+                    isDeletion: RecordVersion.isDeletion(fields: fields), lateRow: lateRow))
         }
         return versions
     }

@@ -27,6 +27,7 @@ struct AppliedState: Hashable, Sendable {
     /// During a restore, those of the recovery point; its own gap is added by the activation.
     var skippedRevisions = SkippedRevisions.none
     var transfer = TransferState()
+    var transactions = TransactionState()
 
     struct Floors: Hashable, Sendable {
         var compact = Revision.none
@@ -82,8 +83,10 @@ struct RestoreState: Hashable, Sendable {
 }
 
 extension AppliedState {
+    /// Written only after a `TransactionCommand`, and so only at cluster level 4.
+    static let formatVersion: UInt8 = 7
     /// Written only after a `TransferCommand`, and so only at cluster level 2.
-    static let formatVersion: UInt8 = 6
+    private static let formatVersionWithoutTransactions: UInt8 = 6
     /// Written only after a `RestoreCommand`, likewise.
     private static let formatVersionWithoutTransfer: UInt8 = 5
     /// Has no skipped revisions and no floors to roll a restore back to.
@@ -95,14 +98,16 @@ extension AppliedState {
 
     func encode(group: GroupID) -> Bytes {
         var writer = ByteWriter(reserving: 96)
-        let statesTransfer = transfer.sequence > 0
+        let statesTransfer = transfer.sequence > 0 || transactions.isActive
+        let newest =
+            transactions.isActive ? Self.formatVersion : Self.formatVersionWithoutTransactions
         let statesSkips =
             statesTransfer || !skippedRevisions.isEmpty || restore?.floorsBefore != nil
         let statesFloor =
             statesSkips || historyFloor != impliedHistoryFloor || restore?.historyFloor != nil
         writer.write(
             statesSkips
-                ? statesTransfer ? Self.formatVersion : Self.formatVersionWithoutTransfer
+                ? statesTransfer ? newest : Self.formatVersionWithoutTransfer
                 : statesFloor ? Self.formatVersionWithoutSkips : Self.formatVersionImplyingFloor)
         writer.write(keyspace.rawValue)
         writer.writeVarint(appliedIndex.rawValue)
@@ -132,6 +137,7 @@ extension AppliedState {
             }
         }
         if statesTransfer { transfer.encode(into: &writer) }
+        if transactions.isActive { transactions.encode(into: &writer) }
         return writer.seal(under: KeyLayout.applied(group))
     }
 
@@ -186,6 +192,9 @@ extension AppliedState {
         }
         if version > Self.formatVersionWithoutTransfer {
             transfer = try TransferState(decoding: &reader)
+        }
+        if version > Self.formatVersionWithoutTransactions {
+            transactions = try TransactionState(decoding: &reader)
         }
         try reader.expectEnd()
     }

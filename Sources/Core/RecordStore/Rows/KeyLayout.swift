@@ -17,10 +17,13 @@ package enum Table: UInt8, Sendable, CaseIterable {
     case removal = 0x0B
     case installation = 0x0C
     case derived = 0x0D
+    case transactions = 0x0E
 
     /// Those of which ordinary writes delete small rows: terms that a record has no more, keys that leave their lease,
     /// answers that a client has had.
-    package static let withRoutineDeletions: [Table] = [.index, .leaseKeys, .sessions, .derived]
+    package static let withRoutineDeletions: [Table] = [
+        .index, .leaseKeys, .sessions, .derived, .transactions,
+    ]
 }
 
 /// Half-open bounds over keys of the engine.
@@ -85,6 +88,7 @@ struct KeyLayout: Hashable, Sendable {
         [
             currentRange, historyRange, revisionsRange, indexRange, leasesRange, leaseKeysRange,
             sessionsRange, policyRange, holdsRange, all(.derived, segment),
+            all(.transactions, segment),
         ]
     }
     var currentRange: RawRange { all(.current, keyspace.rawValue) }

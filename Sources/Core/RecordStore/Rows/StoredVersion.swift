@@ -12,6 +12,8 @@ enum StoredVersion {
     private static let formatVersionWithChecksum: UInt8 = 2
     /// Likewise of a version with an actor, and of an expunge marker (cluster level 2).
     private static let formatVersionWithActor: UInt8 = 3
+    /// Likewise of a version with a `TransactionMark` (cluster level 4).
+    private static let formatVersionWithTransaction: UInt8 = 4
     private static let checksumBytes = 4
 
     static func encode(_ version: RecordVersion) -> Bytes {
@@ -23,7 +25,7 @@ enum StoredVersion {
         }
         if version.actor != nil || version.isExpunge { formatVersion = formatVersionWithActor }
         var writer = ByteWriter(reserving: valueBytes + (version.actor?.utf8.count ?? 0) + 64)
-        writer.write(formatVersion)
+        writer.write(version.transaction == nil ? formatVersion : formatVersionWithTransaction)
         version.encodeFields(into: &writer)
         var crc = CRC32C()
         crc.update(version.key)
@@ -40,6 +42,7 @@ enum StoredVersion {
         if RecordVersion.holdsActor(fields: fields) || RecordVersion.isExpunge(fields: fields) {
             format = formatVersionWithActor
         }
+        if RecordVersion.holdsTransaction(fields: fields) { format = formatVersionWithTransaction }
         writer.write(format)
         writer.writeRaw(fields)
         return writer.seal(under: key)
@@ -75,7 +78,7 @@ enum StoredVersion {
         guard stored == crc.value else {
             throw .corruptRow(table: "\(table)", .invalid(field: "checksum", offset: end))
         }
-        guard version >= formatVersion, version <= formatVersionWithActor else {
+        guard version >= formatVersion, version <= formatVersionWithTransaction else {
             throw .corruptRow(table: "\(table)", .unsupportedVersion(UInt64(version)))
         }
         return raw[1..<end]

@@ -16,7 +16,7 @@ extension ShardWriter {
             throw .refused(refusal)
         }
         guard let token else {
-            try checkAlarms(batch)
+            try admit(batch)
             let planned = try reading { () throws(RecordStoreError) in
                 try plan(batch, at: timestamp)
             }
@@ -30,41 +30,64 @@ extension ShardWriter {
     private func writeOnce(
         _ batch: RecordBatch, _ token: SessionToken, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> BatchAnswer {
-        guard var session = try session(token.session) else {
-            throw .refused(.sessionNotFound(token.session))
+        let (fingerprint, session) = (batch.fingerprint, try session(of: token))
+        if var known = try response(to: token, fingerprint, in: session) {
+            // The batch was written across shards that have merged since.
+            for index in known.unlocatedWrites where index < batch.writes.count {
+                let revision = try reading { () throws(RecordStoreError) in
+                    try shard.revision(
+                        of: batch.writes[index].key, committedAt: known.timestamp.microseconds)
+                }
+                known.locate(write: index, at: revision)
+            }
+            return known
         }
+        try admit(batch)
+        let planned = try reading { () throws(RecordStoreError) in
+            try plan(batch, at: timestamp)
+        }
+        let answer = answer(to: planned, at: timestamp)
+        try perform(planned, at: timestamp)
         #if PlantedBugs
-            if PlantedBug.active == .forgottenTokenApplied { session.answeredThrough = 0 }
+            if PlantedBug.active == .answerNotKept { return answer }
+            if PlantedBug.active == .conflictNotKept, planned.changes.isEmpty { return answer }
         #endif
+        try keep(answer, for: token, fingerprint, in: session)
+        return answer
+    }
+
+    /// The token's stored response; nil if it is new.
+    func response(to token: SessionToken, _ fingerprint: UInt64, in session: StoredSession)
+        throws(RecordReadFailure) -> BatchAnswer?
+    {
         guard token.sequence > session.answeredThrough else {
             throw .refused(
                 .tokenForgotten(
                     sequence: token.sequence, answeredThrough: session.answeredThrough))
         }
         let row = layout.answer(token.session, token.sequence)
-        let fingerprint = batch.fingerprint
         let known = try reading { () throws(RecordStoreError) in
             try tables.value(for: row).map { (raw) throws(RecordStoreError) in
                 try StoredAnswer(decoding: raw, under: row)
             }
         }
-        if let known {
-            guard known.fingerprint == fingerprint else {
-                throw .refused(.tokenReused(sequence: token.sequence))
-            }
-            return known.answer
+        guard known?.fingerprint ?? fingerprint == fingerprint else {
+            throw .refused(.tokenReused(sequence: token.sequence))
         }
+        return known?.answer
+    }
 
-        try checkAlarms(batch)
+    /// Stores a new token's response. A full session refuses the whole command, which could otherwise be applied again.
+    func keep(
+        _ answer: BatchAnswer, for token: SessionToken, _ fingerprint: UInt64,
+        in before: StoredSession
+    ) throws(RecordReadFailure) {
+        var session = before
         try forget(&session, of: token.session, through: token.answeredThrough)
-        let planned = try reading { () throws(RecordStoreError) in
-            try plan(batch, at: timestamp)
-        }
-        let answer = answer(to: planned, at: timestamp)
+        let row = layout.answer(token.session, token.sequence)
         let stored = StoredAnswer(fingerprint: fingerprint, answer: answer).encode(under: row)
         session.answerCount += 1
         session.answerBytes += UInt64(stored.count)
-        // Refused before anything is changed: without its answer kept it could be done again.
         guard session.answerCount <= limits.sessions.answersMax,
             session.answerBytes <= limits.sessions.answerBytesMax
         else {
@@ -72,21 +95,30 @@ extension ShardWriter {
                 .sessionFull(
                     answers: limits.sessions.answersMax, bytes: limits.sessions.answerBytesMax))
         }
-        try perform(planned, at: timestamp)
-        #if PlantedBugs
-            if PlantedBug.active == .answerNotKept { return answer }
-            if PlantedBug.active == .conflictNotKept, planned.changes.isEmpty { return answer }
-        #endif
         pending.put(row, stored)
         note(Effect.answerStored, token.session.rawValue)
         state.digest.add(token.sequence)
         state.digest.add(stored)
         store(session, token.session)
-        return answer
     }
 
-    private func checkAlarms(_ batch: RecordBatch) throws(RecordReadFailure) {
+    func session(of token: SessionToken) throws(RecordReadFailure) -> StoredSession {
+        guard let session = try session(token.session) else {
+            throw .refused(.sessionNotFound(token.session))
+        }
+        #if PlantedBugs
+            if PlantedBug.active == .forgottenTokenApplied {
+                var forgetful = session
+                forgetful.answeredThrough = 0
+                return forgetful
+            }
+        #endif
+        return session
+    }
+
+    private func admit(_ batch: RecordBatch) throws(RecordReadFailure) {
         if let refusal = state.alarms.refusal(of: .write(batch, nil)) { throw .refused(refusal) }
+        try checkLocks(reading: Footprint(.batch(batch)))
     }
 
     /// The client will not ask for these answers again.

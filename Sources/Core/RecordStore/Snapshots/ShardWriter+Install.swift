@@ -25,6 +25,8 @@ enum Effect {
     static let restoredRow: UInt64 = 27
     static let expunge: UInt64 = 28
     static let transfer: UInt64 = 29
+    static let transactionRow: UInt64 = 30
+    static let transactionsAborted: UInt64 = 31
 }
 
 extension ShardWriter {
@@ -59,6 +61,7 @@ extension ShardWriter {
         index(key, from: previous?.record.terms ?? [], to: terms)
         let change = layout.change(version, over: previous?.position)
         pending.put(change.row, change.value)
+        if let late = layout.late(version) { pending.put(late.row, late.value) }
 
         changes?.events.append(WatchEvent(version, previous: previous?.record))
         state.digest.add(Effect.version)

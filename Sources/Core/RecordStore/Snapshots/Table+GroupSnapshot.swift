@@ -24,7 +24,8 @@ extension Table {
     package var groupSnapshotRole: GroupSnapshotRole {
         switch self {
         case .current, .history, .policy, .holds: .copied(.keyspace)
-        case .revisions, .index, .leases, .leaseKeys, .sessions, .derived: .copied(.segment)
+        case .revisions, .index, .leases, .leaseKeys, .sessions, .derived, .transactions:
+            .copied(.segment)
         case .applied: .copied(.group)
         case .removal, .installation: .replaced(.group)
         }

@@ -37,6 +37,7 @@ extension RecordReader {
         case .extras:
             var extras = TransferExtras()
             extras.metadata = try metadata()
+            extras.closedThrough = transactionStatus.closedThrough
             if keyspace.isShard {
                 // The archive reads this shard's last changes from the shards that replace it.
                 extras.metadata.holds.insert(
@@ -54,6 +55,18 @@ extension RecordReader {
             }
         case .splitKey(let rule):
             page.nextKey = try reading { () throws(RecordStoreError) in try splitKey(rule) }
+        case .presence(let keys):
+            for key in keys {
+                let isFound = try reading { () throws(RecordStoreError) -> Bool in
+                    if try uncheckedShard.newest(key) != nil { return true }
+                    return try tables.cursor(layout.history(of: key)).key != nil
+                }
+                page.content.append(isFound ? 1 : 0)
+            }
+        case .unindexed:
+            page.nextKey = if let index = try derivedState() { index.cursor } else { [] }
+            page.count = UInt64(
+                try unindexedKeys(prefix: [], oversized: false, limit: TransferRead.keysMax).count)
         }
         return page
     }

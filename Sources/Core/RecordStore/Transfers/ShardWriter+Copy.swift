@@ -68,7 +68,7 @@ extension ShardWriter {
                 version.key, new: record == nil ? nil : version.position, at: version.timestamp,
                 over: previous)
         }
-        state.newestTimestamp = max(state.newestTimestamp, version.timestamp)
+        state.newestTimestamp = max(state.newestTimestamp, version.appliedAt)
     }
 
     /// Two shards that merge have used the same revisions, and etcd does not tell sub-revisions. No row of a revision
@@ -105,7 +105,9 @@ extension ShardWriter {
         -> String?
     {
         guard !version.key.isEmpty else { return "the key is empty" }
-        guard version.timestamp.microseconds <= RestoreLimits.microsecondsMax else {
+        guard
+            max(version.timestamp, version.appliedAt).microseconds <= RestoreLimits.microsecondsMax
+        else {
             return "the timestamp is too late"
         }
         guard previous?.modRevision ?? .none <= version.modRevision else {

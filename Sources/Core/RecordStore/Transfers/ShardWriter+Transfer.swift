@@ -4,7 +4,8 @@ import RecordModel
 /// The phases of a transfer (docs/formats/transfer.md).
 ///
 /// Invariants:
-/// 1. Only a transfer's own commands change the records of a keyspace that is not `serving`.
+/// 1. Only a transfer's own commands, and transactions prepared before its fence, change the records of a keyspace that
+///    is not `serving`.
 /// 2. A transfer that has abandoned its target does not open it.
 extension ShardWriter {
     private static let cursorBytesMax = 4 << 20
@@ -22,6 +23,11 @@ extension ShardWriter {
         guard command.sequence == before.sequence else { return before }
         if before.phase != .loading, let refusal = state.refusal { throw .refused(refusal) }
         let isOwn = command.id == before.id
+        // A target could not finish them.
+        if case .begin = command.step, !state.transactionStatus.isSettled {
+            throw .transfer(
+                "the target has unfinished transactions; try again when they have ended")
+        }
         var next = before
         switch (command.step, before.phase) {
         case (.begin(let cursor), .serving):
@@ -40,6 +46,12 @@ extension ShardWriter {
         case (.open(let extras), .following) where isOwn:
             // Later entries must be stamped after the copied versions. The leader learns their timestamps from apply.
             guard timestamp >= state.newestTimestamp else { return before }
+            if let closed = extras?.closedThrough, closed > 0 {
+                state.newestTimestamp = max(
+                    state.newestTimestamp, HybridTimestamp(microseconds: closed))
+                state.transactions.activate(after: state.newestTimestamp.microseconds)
+                state.transactions.lastWrite = state.newestTimestamp.microseconds
+            }
             try adopt(extras)
             (next.phase, next.cursor) = (.serving, [])
         case (.abandon, .loading) where isOwn:

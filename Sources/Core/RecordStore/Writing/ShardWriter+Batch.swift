@@ -61,6 +61,14 @@ extension ShardWriter {
             }
             if room < 0 { return PlannedBatch(outcome: .tooLarge(limit: limits.changeBytesMax)) }
         }
+        for (index, check) in batch.checks.enumerated() {
+            guard let wrong = try before.mismatch(of: check) else { continue }
+            return PlannedBatch(
+                outcome: .conflict(
+                    WriteConflict(
+                        write: batch.writes.count + index, condition: 0,
+                        modRevision: wrong.modRevision, holder: before.named(wrong.key))))
+        }
         return PlannedBatch(outcome: .written(receipts), changes: changes)
     }
 
@@ -118,7 +126,7 @@ extension ShardView {
         return keys
     }
 
-    private func named(_ holder: Bytes) -> Bytes {
+    fileprivate func named(_ holder: Bytes) -> Bytes {
         holder.count <= WriteConflict.holderBytesMax ? holder : []
     }
 }

@@ -34,9 +34,13 @@ final class ShardWriter {
 
     /// The derived terms that the command in hand supplies, by key.
     var suppliedTerms: [Bytes: DerivedTerms] = [:]
+    var suppliedGeneration: UInt64 = 0
+    var writeMode = WriteMode.direct
+    var rehearsed: [PreparedWrite] = []
+    let preparedCache: PreparedCache
 
     /// The author of the versions that the current command writes.
-    private(set) var actor: String?
+    var actor: String?
     /// The keys that the batch has expunged, each with the revision of its last marker.
     var expunged: [Bytes: Revision] = [:]
 
@@ -44,13 +48,15 @@ final class ShardWriter {
 
     init(
         layout: KeyLayout, view: any ReadView, counter: KeyCounter, state: AppliedState,
-        startRevision: Revision = .initial, limits: CommandLimits, capturing: Bool = false
+        startRevision: Revision = .initial, limits: CommandLimits, preparedCache: PreparedCache,
+        capturing: Bool = false
     ) {
         self.layout = layout
         self.counter = counter
         self.state = state
         self.startRevision = startRevision
         self.limits = limits
+        self.preparedCache = preparedCache
         changeRoom = limits.changeBytesMax
         answerRoom = AnswerRoom(limits.answers)
         if capturing { changes = ShardChanges(from: state) }
@@ -79,6 +85,7 @@ final class ShardWriter {
         }
         state.appliedIndex = entry.index
         state.appliedTerm = entry.term
+        let (previous, revision) = (state.newestTimestamp, state.revision)
         state.newestTimestamp = max(state.newestTimestamp, entry.timestamp)
         state.digest.add(entry.index.rawValue)
         if case .configuration(let bytes) = entry.payload {
@@ -102,10 +109,14 @@ final class ShardWriter {
         }
         actor = command.actor
         let eventCount = changes?.events.count ?? 0
-        let result = try run(command.body, at: entry.timestamp)
+        let timestamp = state.timestamp(of: command.body, logged: entry.timestamp, after: previous)
+        let result = try run(command.body, at: timestamp)
+        if state.transactions.isActive, state.revision != revision {
+            state.transactions.lastWrite = state.newestTimestamp.microseconds
+        }
         changes?.commandEnded(count: eventCount, state: state)
         let outcome = CommandOutcome(
-            revision: state.revision, timestamp: entry.timestamp, result: result)
+            revision: state.revision, timestamp: timestamp, result: result)
         return AppliedEntry(
             index: entry.index, proposalID: command.id, outcome: outcome,
             leaseChanges: leaseChanges, auditEvents: auditEvents)
@@ -139,7 +150,7 @@ final class ShardWriter {
         }
     }
 
-    private func perform(
+    func perform(
         _ body: Command.Body, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> CommandResult {
         guard state.transfer.admits(body) else { throw .refused(.closed) }
@@ -177,6 +188,8 @@ final class ShardWriter {
         case .derived(let command): return try perform(command, at: timestamp)
         case .expunge(let key): return .expunged(versions: try expunge(key, at: timestamp))
         case .transfer(let command): return .transfer(try perform(command, at: timestamp))
+        case .transaction(let command):
+            return .transaction(try perform(command, at: timestamp))
         }
     }
 
@@ -244,6 +257,7 @@ final class ShardWriter {
     func perform(
         _ operation: Operation, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> OperationResult {
+        try checkLocks(reading: Footprint(operation))
         changeCount = 0
         changeRoom = limits.changeBytesMax
         answerRoom = AnswerRoom(limits.answers)
@@ -408,10 +422,19 @@ final class ShardWriter {
         if case .put(let record) = kind { new = record }
         changeRoom -= Self.changeBytes(key, previous?.record, new)
         guard changeRoom >= 0 else { throw changeTooLarge }
+        var mark: TransactionMark?
+        switch writeMode {
+        case .committing(let given): mark = given
+        case .direct where state.transactions.prepared.isEmpty: break
+        case .direct, .rehearsing:
+            let write = lockedForm(of: key, new, over: previous?.record)
+            try checkLocks(changing: write)
+            if case .rehearsing = writeMode { return rehearsed.append(write) }
+        }
         install(
             RecordVersion(
                 key: key, modRevision: nextRevision, subRevision: changeCount,
-                timestamp: timestamp, kind: kind, actor: actor),
+                timestamp: timestamp, kind: kind, actor: actor, transaction: mark),
             over: previous)
         try reading { () throws(RecordStoreError) in
             try updateDerivedIndex(

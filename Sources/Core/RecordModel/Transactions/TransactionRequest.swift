@@ -1,0 +1,111 @@
+import Primitives
+
+/// What a member asks of one group. Reads are linearizable, and a fenced group serves them too.
+package enum TransactionRequest: Hashable, Sendable {
+    case read(Read)
+    case apply(TransactionCommand)
+
+    package enum Read: Hashable, Sendable {
+        case status
+        /// One page, in the order of IDs.
+        case decisions(after: TransactionID?)
+        /// The revision of each key's version with this timestamp.
+        case revisions([Bytes], time: UInt64)
+        /// The last revision that was applied by this closed time, as the only one of `revisions`.
+        case cut(time: UInt64)
+    }
+}
+
+package enum TransactionResponse: Hashable, Sendable {
+    /// - Parameter key: one of the keys that it writes.
+    case prepared(PartResult, time: UInt64, versions: Int, key: Bytes?)
+    /// A condition does not hold, and nothing is stored.
+    case failed(PartResult)
+    case decided(PartResult, TransactionCommit, Revision)
+    /// The token's response. This attempt has not committed, and never will.
+    case responded(BatchAnswer)
+    case committed(TransactionCommit)
+    /// It will never commit. Another attempt must prepare after this time.
+    case aborted(through: UInt64)
+    /// It was aborted, or it committed and every group has finished it.
+    case forgotten
+    /// The group's revision after the writes. A `finish` that finds nothing to apply gives `done`.
+    case finished(Revision)
+    case done
+    case status(TransactionStatus)
+    case decisions([TransactionDecision])
+    /// `Revision.none` for a version that is no longer kept.
+    case revisions([Revision])
+    case refused(CommandRefusal)
+    /// No replica took the request, so it had no effect.
+    case unserved
+    /// There was no response. The request may take effect at any time.
+    case unknown
+}
+
+package enum PartResult: Hashable, Sendable {
+    case batch(BatchAnswer.Outcome)
+    case txn(TxnResult)
+
+    package var succeeded: Bool {
+        switch self {
+        case .batch(.written): true
+        case .batch: false
+        case .txn(let result): result.succeeded
+        }
+    }
+
+    /// Empty unless it is a batch that succeeded.
+    package var receipts: [WriteReceipt] {
+        if case .batch(.written(let receipts)) = self { receipts } else { [] }
+    }
+}
+
+/// A transaction that holds locks in a group.
+package struct PreparedTransaction: Hashable, Sendable {
+    package var id: TransactionID
+    package var decider: UInt32
+    /// Of the prepare. The commit time is later.
+    package var time: UInt64
+    /// Milliseconds.
+    package var patience: Int
+    /// Of its row.
+    package var bytes: Int
+
+    package init(id: TransactionID, decider: UInt32, time: UInt64, patience: Int, bytes: Int) {
+        (self.id, self.decider, self.time, self.patience, self.bytes) = (
+            id, decider, time, patience, bytes
+        )
+    }
+}
+
+/// The deciding group's record of a commit. An abort leaves none.
+package struct TransactionDecision: Hashable, Sendable {
+    package var id: TransactionID
+    package var commit: TransactionCommit
+    /// The other groups.
+    package var groups: [UInt32]
+    package var firstPrepare: UInt64
+
+    package init(
+        id: TransactionID, commit: TransactionCommit, groups: [UInt32], firstPrepare: UInt64
+    ) {
+        (self.id, self.commit, self.groups, self.firstPrepare) = (id, commit, groups, firstPrepare)
+    }
+}
+
+package struct TransactionStatus: Hashable, Sendable {
+    /// False while a transfer or a restore has closed the group.
+    package var isServing = true
+    /// No version, prepare or decision in the group is newer.
+    package var lastWrite: UInt64 = 0
+    /// Only a transaction in `prepared` can still write a version with this timestamp or an earlier one.
+    package var closedThrough: UInt64 = 0
+    /// Oldest first.
+    package var prepared: [PreparedTransaction] = []
+    package var decisions = 0
+
+    package init() {}
+
+    package var isSettled: Bool { prepared.isEmpty && decisions == 0 }
+}
