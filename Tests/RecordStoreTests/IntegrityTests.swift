@@ -48,6 +48,7 @@ import Testing
             let shard = try Self.filled()
             try shard.run(.retention(.set(.revisions(30), erasesHistory: false)))
             try shard.run(.retention(.hold(name: bytes("archive"), revision: nil, seconds: 60)))
+            try shard.prepare(1, .writing(RecordWrite("a", "1")))
             _ = try shard.store.removeSuperseded()
             let rows = try dump(shard.engine, without: Set(Table.allCases).subtracting([table]))
             // Written by whoever takes a group snapshot.

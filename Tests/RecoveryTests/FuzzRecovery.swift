@@ -77,7 +77,14 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
         {
             return false
         }
+        if let request = try? TransactionRequest(decoding: bytes),
+            (try? TransactionRequest(decoding: request.encoded)) != request
+        {
+            return false
+        }
+        var reader = ByteReader(bytes)
         _ = (
+            try? TransactionResponse(decoding: bytes).encoded, try? PreparedPart(decoding: &reader),
             try? TransferPage(decoding: bytes),
             ShardCursor(token: ContinuationToken.seal(bytes, for: []), scope: [])
         )
