@@ -6,6 +6,7 @@ does for etcd's: a change of a number is seen.
 
 import itertools
 import queue
+from collections.abc import Iterable
 
 from . import etcd
 
@@ -51,17 +52,19 @@ etcd.MESSAGES.update({
     "Write": {1: ("key", "bytes"), 2: ("put", "Put"), 3: ("delete", "Delete"),
               4: ("conditions", "*Condition")},
     "Token": {1: ("session", "int"), 2: ("sequence", "uint"), 3: ("answered_through", "uint")},
-    "WriteRequest": {1: ("writes", "*Write"), 2: ("token", "Token")},
-    "WriteResult": {1: ("existed", "int"), 2: ("create_revision", "int"), 3: ("version", "int")},
+    "ExpectedVersion": {1: ("key", "bytes"), 2: ("mod_revision", "int")},
+    "Check": {1: ("key", "bytes"), 2: ("range_end", "bytes"), 3: ("term", "TermMatch"), 4: ("expected", "*ExpectedVersion")},
+    "WriteRequest": {1: ("writes", "*Write"), 2: ("token", "Token"), 7: ("checks", "*Check"), 4: ("across_shards", "int")},
+    "WriteResult": {1: ("existed", "int"), 2: ("create_revision", "int"), 3: ("version", "int"), 4: ("mod_revision", "int")},
     "Conflict": {1: ("write", "uint"), 2: ("condition", "uint"), 3: ("mod_revision", "int"),
                  4: ("holder", "bytes")},
     "WriteResponse": {1: ("revision", "int"), 2: ("timestamp", "HybridTime"),
-                      3: ("results", "*WriteResult"), 4: ("conflict", "Conflict")},
+                      3: ("results", "*WriteResult"), 4: ("conflict", "Conflict"), 5: ("checked", "int")},
     "OpenSessionRequest": {1: ("seconds", "int")},
     "OpenSessionResponse": {1: ("session", "int"), 2: ("seconds", "int"),
-                            3: ("answers_max", "uint")},
+                            3: ("answers_max", "uint"), 4: ("across_shards", "int")},
     "KeepSessionRequest": {1: ("session", "int")},
-    "KeepSessionResponse": {1: ("seconds", "int")},
+    "KeepSessionResponse": {1: ("seconds", "int"), 2: ("across_shards", "int")},
     "CloseSessionRequest": {1: ("session", "int")},
     "CloseSessionResponse": {},
     "PipelineRequest": {1: ("operations", "*PipelineOperation")},
@@ -102,6 +105,11 @@ class Client(etcd.Client):
         if token:
             fields["token"] = token
         return self.records("Write", fields, timeout)
+
+    def transact(self, writes: list[dict], token: dict | None = None, checks: Iterable[dict] = (), timeout: float = 30) -> dict:
+        """A write that may cross shards. Each result has its own `mod_revision`."""
+        fields = {"writes": writes, "checks": list(checks), "across_shards": 1}
+        return self.records("Write", {**fields, "token": token} if token else fields, timeout)
 
     def record(self, key, timeout=5, **fields):
         return self.records("Get", {"key": key, **fields}, timeout)["record"]
@@ -188,6 +196,11 @@ def put(key, value, terms=(), conditions=(), content_type=b"", **fields):
     return {"key": key, "conditions": list(conditions),
             "put": {"value": value, "content_type": content_type,
                     "terms": [{"name": name, "value": text} for name, text in terms], **fields}}
+
+
+def unchanged(found: Iterable[dict], **scope: object) -> dict:
+    """A check that the scope (`key`, `range_end` or `term`) holds exactly the records that a read found."""
+    return {**scope, "expected": [{"key": record["key"], "mod_revision": record["mod_revision"]} for record in found]}
 
 
 def token(session, sequence, answered_through=0):

@@ -13,9 +13,10 @@ import grpc
 import pytest
 from Compatibility.releases import NEWEST, RELEASES
 from Durability.secured_upgrade import BASE, Clinic, UpgradedCluster
+from Harness.calls import eventually, failure
 from Harness.checks import check, skip_check
 from Harness.cluster import log
-from lib import backups, etcd, processes
+from lib import backups, etcd, processes, records
 from lib.failover import KeyWriter, PatientWriter
 
 RELEASE = RELEASES[os.environ.get("SPINE_RELEASE", "0.1.0")]
@@ -224,6 +225,33 @@ def test_the_level_rises_by_itself(clusters, released):
     wait_status(cluster, OLD, False, [OLD, NEW, NEW])
     restart_new(cluster, cluster.nodes[0])
     wait_status(cluster, NEW, False, [NEW, NEW, NEW])
+
+
+@pytest.mark.full
+def test_writes_cross_shards_once_the_last_member_is_upgraded(clusters, released):
+    cluster = clusters.new()
+    old = cluster.nodes[0]
+    if released and OLD == 3:
+        make_old(cluster, old, released)
+    else:
+        cluster.extra[old.name] = ["--max-cluster-level", "3"]
+    wait_status(cluster.serve(), 3, False, [3, NEW, NEW])
+    cluster.ok("keyspace", "create", "bank", "--sharded", "--split-at", "m")
+    clients = [cluster.client(node, "bank") for node in cluster.nodes]
+    writes, checks = [records.put(key, b"1") for key in (b"a", b"z")], [{"key": b"b"}]
+    opened = clients[1].open_session(600, 30)
+    token = records.token(opened["session"], 1)
+    with check("every member of a mixed cluster refuses checks and writes across shards"):
+        assert not opened["across_shards"] and "cluster level 4" in failure(clients[1].transact, writes)[1]
+        for node, client in zip(cluster.nodes, clients):
+            for one, arguments in ((client, (writes, token)), (client, (writes[:1], None, checks)), (cluster.client(node), (writes, None, checks))):
+                assert failure(one.transact, *arguments)[0] in ("FAILED_PRECONDITION", "INVALID_ARGUMENT")
+    with check("an open session learns of the new level, and its write is applied once"):
+        restart_new(cluster, old)
+        eventually("the level", lambda: directory_versions(cluster) == [f"version {NEW}"] * 3)
+        for client in clients[1:]:
+            eventually("the offer", lambda client=client: client.records("KeepSession", {"session": opened["session"]}, 30)["across_shards"])
+            assert [result["version"] for result in client.transact(writes, token, checks)["results"]] == [1, 1]
 
 
 @pytest.mark.full

@@ -7,11 +7,14 @@ import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 
 import grpc
 import pytest
 from Harness.calls import eventually, failure
 from Harness.checks import check
+from Harness.cluster import log
+from Keyspaces.bank import Bank, account
 from Keyspaces.support import DOCTOR_SKIPS, SERVING, Watch, placements, split, wait_placed
 from lib import auth, fhir, processes, records
 
@@ -240,6 +243,9 @@ def test_other_shards_serve_while_the_first_is_down(sites):
         results = pipeline.results(3)
         assert [results[n]["error"]["code"] for n in (1, 2)] == [14, 14] and results[3]["get"]["record"]["value"] == b"2", results
         assert pipeline.end() == []
+    with check("a write that needs the lost shard is not applied, and locks nothing"):
+        assert failure(client.transact, write, checks=[{"key": FIRST}]) == ("UNAVAILABLE", "etcdserver: no leader")
+        assert client.record(HEALTHY, 60)["version"] == 2
     with check("old and new watches and feeds of the others deliver"):
         seen = []
         while len(seen) < 2:
@@ -263,6 +269,8 @@ def test_other_shards_serve_while_the_first_is_down(sites):
         response = next(stream)
         assert (response["watch_id"], response["events"][0]["kv"]["value"]) == (0, b"back"), response
         assert failure(client.write, [records.put(FIRST, b"")], records.token(session, 2))[0] == "ABORTED"
+        assert failure(client.transact, [*write, records.put(FIRST, b"")], records.token(session, 3))[0] == "ABORTED"
+        assert client.transact(write, records.token(session, 4), [{"key": FIRST + b"-"}])["results"][0]["version"] == 3
         client.write([records.put(FIRST, b"")], records.token(earlier, 1))
     requests.put(None)
 
@@ -284,3 +292,33 @@ def test_a_drain_names_the_replicas_that_stay(site):
     assert placements(site)[group].get(node.name, {}).get("state") != SERVING
     site.ok("member", "drain", node.name, "--undo")
     wait_stable(site)
+
+
+@pytest.mark.full
+def test_a_lost_deciding_shard_blocks_only_its_records(sites):
+    site = sites()
+    bank = Bank(site, "bank", "--replicas", 1)
+    decider, participant, other = bank.leave_in_doubt()
+    client = bank.client(other)
+    eventually("shard 2", lambda: sample(site, other, "spine_keyspace_has_majority", "bank.2"))
+    with check("every read and write of the locked record fails, and says why"):
+        calls = [partial(client.record, b"h"), partial(client.get, b"h"), partial(client.get, b"g", range_end=b"k"),
+                 partial(client.get, b"g", range_end=b"z"), partial(client.records, "History", {"key": b"h"}),
+                 partial(client.txn, [], [{"request_range": {"key": b"h"}}]), partial(client.put, b"h", b"0"),
+                 partial(client.write, [account(b"h", 0)]), partial(client.transact, [account(b"h", 0), account(b"t", 0)])]
+        pipeline = client.pipeline()
+        pipeline.send({1: {"get": {"key": b"h"}}})
+        for code, message in together(*(partial(failure, call, timeout=60) for call in calls)):
+            assert code == "UNAVAILABLE" and re.match("spine: not applied: .*locked", message), (code, message)
+        assert b"locked" in pipeline.results(1)[1]["error"]["message"] and pipeline.end() == []
+    with check("the shard's other records, and serializable reads, are served"):
+        assert not client.transact(bank.transfer(client, b"j", b"r"))["conflict"]
+        assert client.get(b"i", range_end=b"z", timeout=30)["count"] == 3
+        assert client.record(b"h", 30, serializable=1)["value"] == b"100"
+    with check("the log and doctor name the deciding shard"):
+        eventually("the warning", lambda: re.search(r"decider=bank\.1 .*in doubt|in doubt.*decider=bank\.1", log(participant)))
+        assert any(re.search(r"keyspace bank\.2 .*bank\.1 decides", summary) for _, summary in keyspace_findings(site, participant))
+    with check("the transaction ends once the deciding shard is back"):
+        site.start([decider])
+        eventually("the settlement", lambda: bank.metric(participant, "spine_transactions_prepared") == 0)
+        assert sum(int(bank.client(participant).record(key, 30)["value"]) for key in (b"a", b"h")) == 200

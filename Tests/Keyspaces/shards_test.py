@@ -4,11 +4,15 @@ import os
 import queue
 import random
 import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
+import grpc
 import pytest
 from Harness.calls import eventually, failure
 from Harness.checks import check
 from Harness.cluster import log
+from Keyspaces.bank import QUERY, Bank
 from Keyspaces.support import Feed, Watch, placements
 from lib import auth, etcd, records
 from lib.ledger import Ledger
@@ -136,7 +140,6 @@ def test_a_keyspace_is_split_and_used_across_its_shards(site):
         unordered(client.delete, b"p/", range_end=b"p0")
         for fields in ({"revision": 3}, {"sort_target": 3}, {"min_mod_revision": 3}):
             unordered(client.get, b"p/", range_end=b"p0", **fields)
-        unordered(client.write, [records.put(KEYS[0], b"", conditions=[{"term_unused": {"name": b"n", "value": b"v"}}])])
         unordered(client.records, "Query", {"clauses": [TERM], "revision": 3})
         unordered(client.call, "Compact", {"revision": 3})
         unordered(client.call, "LeaseGrant", {"TTL": 60})
@@ -144,6 +147,107 @@ def test_a_keyspace_is_split_and_used_across_its_shards(site):
         unordered(lambda: next(client.feed(from_revision=5, by_position=1)))
         assert "total order" in Watch(client, b"p/").end()
         assert contents(client) == before
+
+
+def test_writes_and_checks_cross_shards(site):
+    name, term = "bank", {"name": b"iban", "value": b"1"}
+    site.ok("keyspace", "create", name, "--sharded", "--replicas", 1, "--split-at", "g", "--split-at", "p")
+    client, other = (site.client(node, name) for node in site.nodes[:2])
+    for key in (b"a", b"x", b"x", b"y"):
+        client.put(key, b"0", timeout=30)
+    session = client.open_session(600, 30)["session"]
+    writes = [records.put(b"x", b"1", [(b"iban", b"1")]), records.put(b"k", b"1", conditions=[{"version": 0}]),
+              records.put(b"c", b"1"), {"key": b"y", "delete": {}}]
+    with check("each record has its own revision and the commit's time"):
+        unordered(client.write, writes)
+        first = client.transact(writes, records.token(session, 1))
+        assert first["revision"] == 0 and first["results"][3]["mod_revision"] == -other.versions(b"y")[0]
+        for write, result in zip(writes[:3], first["results"]):
+            found = other.record(write["key"], 30)
+            assert (found["mod_revision"], found["create_revision"], found["written_at"]) == (
+                result["mod_revision"], result["create_revision"], first["timestamp"])
+    with check("a condition on a term covers all shards, and needs no opt-in"):
+        unique = [records.put(b"a", b"1", conditions=[{"term_unused": term}])]
+        taken = client.write(unique, records.token(session, 2), 30)
+        assert taken["conflict"]["holder"] == b"x"
+        freed = client.write([records.put(b"x", b"2", conditions=[{"term_held_by_this_only": term}])], timeout=30)
+        assert freed["revision"] == client.record(b"x", 30)["mod_revision"]
+    for one in (client, site.client(), site.client(keyspace="fhir")):
+        with check("checks hold or fail in a pipeline, with and without writes"):
+            checks = [records.unchanged(one.get(b"a", 30, range_end=b"z")["kvs"], key=b"a", range_end=b"z")]
+            pipeline, responses = one.pipeline(), []
+            for batch in ([], [records.put(b"m", b"")], [records.put(b"b", b"")]):
+                pipeline.send({1: {"write": {"writes": batch, "checks": checks}}})
+                responses.append(pipeline.results(1)[1]["write"])
+            assert pipeline.end() == [] and responses[0]["checked"] and one.record(b"b", 30) is None
+            assert responses[2]["conflict"] == {"write": 1, "condition": 0, "holder": b"m", "mod_revision": responses[1]["revision"]}
+    before = contents(client)
+    with check("an invalid request changes no shard"):
+        plain, version = [records.put(b"a", b""), records.put(b"x", b"")], {"key": b"q", "mod_revision": 2}
+        for checks, saying in [
+                ([{}], "a key or a term"), ([{"key": b"a", "term": {"name": b"n", "exact": b""}}], "a key or a term"),
+                ([{"term": {"name": b"n"}}], "check 0 has a match that is empty"), ([{"key": b"k", "range_end": b"a"}], "must end after"),
+                ([{"key": b"a", "expected": [version]}], "outside its range"), ([{"key": b"a" * 5000}], "4096 bytes"),
+                ([{"key": b"a"}] * 1001, "limits are 1000"), ([{"key": b"a" * 4000}] * 132, "524288"),
+                ([{"key": b"q", "expected": [version] * 10_001}], "10000")]:
+            code, message = failure(client.transact, plain, checks=checks)
+            assert code == "INVALID_ARGUMENT" and saying in message, message
+        assert failure(client.transact, [plain[0], records.put(b"x", b"", checksum=1)])[0] == "DATA_LOSS"
+        assert failure(client.transact, plain, records.token(session, 1))[0] == "INVALID_ARGUMENT"
+        assert failure(client.transact, plain, records.token(session ^ 1, 1))[0] == "ABORTED"
+    with check("a token keeps its response through a split and merges, until it is acknowledged"):
+        for change in ("b", "g", "b"):
+            merge(site, change, name) if change in bounds(site, name) else site.ok("shard", "split", name, "--at", change)
+            assert other.transact(writes, records.token(session, 1)) == first
+            assert other.write(unique, records.token(session, 2), 30) == taken
+        assert contents(client) == before
+        client.transact(plain, records.token(session, 3, 2))
+        assert failure(client.write, unique, records.token(session, 2), 30)[0] == "ABORTED"
+
+
+@pytest.mark.full
+def test_transfers_are_applied_once_through_splits_merges_and_kills(four_shards):
+    site, keys, stops = four_shards, [b"p/%c/n" % letter for letter in b"ahnx"], threading.Event()
+    counts = [0] * 3
+
+    def call(request):
+        def attempt():
+            try:
+                return request(site.client(random.choice(site.nodes), NAME))
+            except grpc.RpcError as error:
+                assert error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED), error
+                return None
+
+        return eventually("a response", attempt, 0.05)
+
+    def versions():
+        return {kv["version"] for kv in call(lambda client: client.get(b"p/", range_end=b"p0"))["kvs"] if kv["key"] in keys}
+
+    def work(index, session):
+        while not stops.is_set():
+            call(lambda client: client.transact([records.put(key, b"") for key in keys], records.token(session, counts[index] + 1, counts[index])))
+            counts[index] += 1
+            assert len(versions()) == 1
+
+    def wait_progress():
+        wanted = sum(counts) + 5
+        eventually("progress", lambda: sum(counts) > wanted or any(worker.done() for worker in workers))
+
+    with ThreadPoolExecutor() as pool:
+        workers = [pool.submit(work, index, site.client(keyspace=NAME).open_session(600, 30)["session"]) for index in range(len(counts))]
+        try:
+            for change, node in zip(("", "p/c/", "p/m/"), site.nodes):
+                merge(site, change) if change in bounds(site) else site.ok("shard", "split", NAME, "--at", change)
+                wait_progress()
+                site.kill([node])
+                wait_progress()
+                site.start([node])
+                site.wait_serving()
+        finally:
+            stops.set()
+    for worker in workers:
+        worker.result()
+    assert versions() == {sum(counts)}
 
 
 @pytest.mark.full
@@ -255,9 +359,66 @@ def test_permissions_hold_in_every_shard(four_shards):
     for call in (lambda: client.get(b"p/", range_end=b"p0"), lambda: client.put(KEYS[0], b""),
                  lambda: next(client.feed(by_position=1)), lambda: client.records("SetRetention", {"policy": {"revisions": 1}})):
         assert failure(call)[0] == "PERMISSION_DENIED"
+    with check("a write across shards needs every permission, and has its actor and one audit entry"):
+        users.add_role("blind", auth.WRITE, b"p/a", NAME)
+        users.add("teller", "half", "blind")
+        root, teller = users.ctl("root"), users.client("teller", keyspace=NAME)
+        root.ok("audit", "set", "all", "--keyspace", NAME, *site.options())
+        writes = [records.put(key, b"paid") for key in (b"p/a/0", b"p/t/0")]
+        assert failure(client.transact, writes)[0] == "PERMISSION_DENIED"
+        for scope in ({"key": b"p/a/0"}, {"key": b"p/t", "range_end": b"p/z"}, {"term": {"name": b"kind", "prefix": b""}}):
+            assert {failure(teller.transact, batch, checks=[scope])[0] for batch in ([], writes)} == {"PERMISSION_DENIED"}
+        assert teller.transact([], checks=[{"key": b"p/t/none"}])["checked"] and teller.transact(writes)["results"]
+        for write in writes:
+            assert users.client("root", keyspace=NAME).records("History", {"key": write["key"]})["versions"][0]["actor"] == b"teller"
+
+        def entries():
+            found = root.json("audit", "search", "--actor", "teller", "--kind", "read", "--kind", "write", *site.options())
+            return len(found) >= 2 and sorted((entry["kind"], entry["keys"], entry.get("outcome") or "") for entry in found)
+
+        assert eventually("the entries", entries) == [("read", ["p/t/none"], ""), ("write", ["p/a/0", "p/t/0"], "committed")]
     stranger = auth.connect(site.nodes[0].endpoint, None, NAME)
     for call in (stranger.open_session, lambda: stranger.delete(b"p/", range_end=b"p0"), lambda: next(stranger.feed())):
         assert failure(call)[1] == "etcdserver: user name is empty"
     assert failure(lambda: client.raw("/peer.spine.v1.Transfer/Read", b"").result())[0] == "UNIMPLEMENTED"
     client.metadata.append(("spine-shard", str(users.ctl("root").json("shard", "list", NAME, *site.options())["shards"][0]["number"])))
     assert client.get(b"p/t", range_end=b"p/u")["count"] == 5
+
+
+def test_ranges_and_queries_show_one_moment(site):
+    bank = Bank(site, "moments")
+    pages = bank.client().pages(QUERY, limit=1)
+    found = next(pages)["records"]
+    with check("every range and query has the right total during transfers"), bank.busy() as progress:
+        progress(8)
+    with check("a query keeps its moment through a merge of shards that it has not read yet"):
+        merge(site, "g", bank.name)
+        found += [record for page in pages for record in page["records"]]
+        assert [record["value"] for record in found] == [b"100"] * 6, found
+    with check("a client can neither send a transaction's commands nor choose a moment"):
+        client = site.connect(site.nodes[0], bank.name)
+        assert failure(lambda: client.raw("/peer.spine.v1.Groups/Send", b"").result())[0] == "UNIMPLEMENTED"
+        client.metadata.append(("spine-moment", "1"))
+        assert client.record(b"a", 30)
+    site.ok("keyspace", "delete", bank.name, "--confirm", bank.name)
+
+
+@pytest.mark.full
+def test_transactions_hold_through_splits_merges_and_crashes(sites):
+    site = sites()
+    bank = Bank(site, "bank")
+    with check("totals are right through splits and merges"), bank.busy() as progress:
+        for change in ("i", "g", "", "b", "b"):
+            progress(5)
+            merge(site, change, bank.name) if change in bounds(site, bank.name) else site.ok("shard", "split", bank.name, "--at", change)
+        progress(5)
+    with check("the others end the transactions of a killed coordinator"), bank.busy() as progress:
+        progress(3)
+        eventually("a prepared transaction", lambda: bank.metric(site.nodes[0], "spine_transactions_prepared"), 0.01)
+        site.kill([victim := site.leader("system")])
+        progress(5)
+    site.start([victim])
+    site.wait_serving()
+    with check("no lock or decision is left"):
+        eventually("the settlement", lambda: not any(bank.metric(node, name) for node in site.nodes
+                                                     for name in ("spine_transactions_prepared", "spine_transaction_decisions")), 2)

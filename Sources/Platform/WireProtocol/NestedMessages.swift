@@ -13,7 +13,10 @@ package struct NestedMessages: Sendable {
         1: NestedMessages([2: NestedMessages(), 3: writeRequest])
     ])
     /// `spine.v1.WriteRequest`.
-    package static let writeRequest = NestedMessages([1: write, 2: NestedMessages()])
+    package static let writeRequest = NestedMessages([1: write, 2: NestedMessages(), 7: check])
+    private static let check = NestedMessages([
+        3: NestedMessages([4: NestedMessages()]), 4: NestedMessages(),
+    ])
     private static let write = NestedMessages([
         2: NestedMessages([3: NestedMessages()]), 3: NestedMessages(), 4: NestedMessages(),
     ])

@@ -19,7 +19,9 @@ extension RecordQuery {
                         + "\(RecordLimits.alternativesMax)")
             }
             var alternatives: [TermMatch] = []
-            for match in clause.anyOf { alternatives.append(try TermMatch(match, place)) }
+            for match in clause.anyOf {
+                alternatives.append(try TermMatch(match, in: "clause \(place)"))
+            }
             clauses.append(Clause(anyOf: alternatives))
         }
         self.init(
@@ -42,7 +44,7 @@ extension RecordQuery {
 }
 
 extension TermMatch {
-    fileprivate init(_ wire: Spine_V1_TermMatch, _ clause: Int) throws(EtcdError) {
+    init(_ wire: Spine_V1_TermMatch, in place: @autoclosure () -> String) throws(EtcdError) {
         let values: Values
         var texts = [wire.name]
         switch wire.values {
@@ -58,11 +60,11 @@ extension TermMatch {
         // One that is not known here would otherwise match anything, or nothing.
         case nil:
             throw .malformed(
-                "clause \(clause) has a match that is empty, or that this release does not support")
+                "\(place()) has a match that is empty, or that this release does not support")
         }
         guard !wire.name.isEmpty, texts.allSatisfy({ $0.count <= RecordLimits.termBytesMax }) else {
             throw .malformed(
-                "clause \(clause): a term's name must not be empty, and its name and value are "
+                "\(place()): a term's name must not be empty, and its name and value are "
                     + "each limited to \(RecordLimits.termBytesMax) bytes")
         }
         self.init(name: Bytes(wire.name), values: values)

@@ -5,7 +5,7 @@ import SwiftProtobuf
 
 extension RecordBatch {
     package init(_ wire: Spine_V1_WriteRequest, _ limits: RecordLimits) throws(EtcdError) {
-        guard 1...RecordLimits.writesMax ~= wire.writes.count else {
+        guard (wire.checks.isEmpty ? 1 : 0)...RecordLimits.writesMax ~= wire.writes.count else {
             throw .malformed(
                 "a request must have 1 to \(RecordLimits.writesMax) writes, not \(wire.writes.count)"
             )
@@ -23,7 +23,7 @@ extension RecordBatch {
                 throw .malformed("write \(place): \(error.text)")
             }
         }
-        self.init(writes)
+        self.init(writes, checks: try RecordCheck.all(wire.checks))
         switch validate() {
         case .duplicateKey: throw .malformed("two writes have the same key")
         case .some(let refusal): throw EtcdError(refusal)

@@ -43,8 +43,13 @@ extension Spine_V1_WriteResponse {
                 result.existed = receipt.existed
                 result.createRevision = receipt.createRevision.rawValue
                 result.version = receipt.version
+                if receipt.version > 0 {
+                    result.modRevision = (receipt.modRevision ?? answer.revision).rawValue
+                }
                 return result
             }
+            if receipts.contains(where: { $0.modRevision != nil }) { revision = 0 }
+            checked = receipts.isEmpty
         case .conflict(let found):
             conflict.write = UInt32(clamping: found.write)
             conflict.condition = UInt32(clamping: found.condition)

@@ -15,16 +15,28 @@ extension SecuredStore {
     package func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
     ) {
+        submit(body, context, through: proposing(body), completion: completion)
+    }
+
+    private func proposing(_ body: Command.Body) -> CommandExecutor {
+        { [store] in store.submit(body, $0, completion: $1) }
+    }
+
+    package func submit(
+        _ body: Command.Body, _ context: RequestContext,
+        through executor: @escaping CommandExecutor,
+        completion: @escaping ProposalCompletion
+    ) {
         var authored = context
         do throws(AccessDenial) {
             switch try authority(context) {
-            case .open: store.submit(body, context, completion: completion)
+            case .open: executor(context, completion)
             case .unconfirmed:
-                whenConfirmedOpen { [store] error in
+                whenConfirmedOpen { error in
                     if let error {
                         return completion(.failure(AccessController.beforeWrite(error)))
                     }
-                    store.submit(body, context, completion: completion)
+                    executor(context, completion)
                 }
             case .method(let actor):
                 authored.actor = actor
@@ -34,7 +46,7 @@ extension SecuredStore {
                 {
                     throw .permissionDenied(.method)
                 }
-                store.submit(body, authored, completion: completion)
+                executor(authored, completion)
             case .keys(let principal, let admission, let snapshot):
                 authored.actor = principal.name
                 guard
@@ -42,7 +54,8 @@ extension SecuredStore {
                         body, principal, admission, snapshot, context, completion)
                 else { return }
                 submit(
-                    body, permitted, writable: principal.privileges.writable(in: context.keyspace),
+                    executor, permitted,
+                    writable: principal.privileges.writable(in: context.keyspace),
                     authored)
             }
         } catch {
@@ -69,7 +82,7 @@ extension SecuredStore {
                     batch.append((body, permitted.completion))
                 } else {
                     submit(
-                        body, permitted,
+                        proposing(body), permitted,
                         writable: principal.privileges.writable(in: context.keyspace), authored)
                 }
             }
@@ -85,7 +98,7 @@ extension SecuredStore {
         _ snapshot: PolicySnapshot,
         _ context: RequestContext, _ completion: @escaping ProposalCompletion
     ) -> Permitted? {
-        let (access, keyspace) = (KeyAccess(body), context.keyspace)
+        let (access, keyspace) = (body.access, context.keyspace)
         do throws(AccessDenial) {
             guard let access else { throw .permissionDenied(.method) }
             let reservation =
@@ -110,7 +123,7 @@ extension SecuredStore {
             let auditsReads: Bool =
                 readOverride != nil
                 || snapshot.policy.auditedReads.contains(keyspace) && !access.reads.isEmpty
-                    && !access.writes.isEmpty
+                    && !(access.writes.isEmpty && body.checks.isEmpty)
             if isAudited || auditsReads, controller.audit.isFull { throw .auditUnavailable }
             if auditsReads {
                 var read = AuditEntry(
@@ -148,10 +161,11 @@ extension SecuredStore {
 
     /// As in etcd, revoking a lease or attaching a key to it needs permission to write all its keys.
     private func submit(
-        _ body: Command.Body, _ permitted: Permitted, writable: KeySet, _ context: RequestContext
+        _ executor: @escaping CommandExecutor, _ permitted: Permitted, writable: KeySet,
+        _ context: RequestContext
     ) {
         let (leases, completion) = (permitted.uncheckedLeases, permitted.completion)
-        guard !leases.isEmpty else { return store.submit(body, context, completion: completion) }
+        guard !leases.isEmpty else { return executor(context, completion) }
         @Sendable func firstDenied(_ reader: RecordReader) throws(RecordReadFailure) -> Bytes? {
             for lease in Set(leases) {
                 if let key = try reader.keys(of: lease).first(where: { !writable.covers(.key($0)) })
@@ -165,7 +179,7 @@ extension SecuredStore {
             mode: .linearizable, context, firstDenied,
             completion: { [self] result in
                 switch result {
-                case .success(nil): store.submit(body, context, completion: completion)
+                case .success(nil): executor(context, completion)
                 case .success(let key?):
                     completion(
                         .failure(
@@ -187,10 +201,27 @@ extension SecuredStore {
 }
 
 extension Command.Body {
+    fileprivate var checks: [RecordCheck] {
+        if case .write(let batch, _) = self { batch.checks } else { [] }
+    }
+
+    /// A failed check names a record in its scope, so the caller must be allowed to read all of that.
+    fileprivate var access: KeyAccess? {
+        var access = KeyAccess(self)
+        for check in checks {
+            switch check.scope {
+            case .keys(let range): access?.reads.append(range)
+            case .term: access?.reads.append(.everything)
+            }
+        }
+        return access
+    }
+
     /// Of a pipeline's write.
     fileprivate var valueBytes: Int {
         guard case .write(let batch, _) = self else { return 0 }
-        return batch.writes.reduce(0) { bytes, write in
+        let expected = batch.checks.lazy.flatMap(\.expected).reduce(0) { $0 + $1.key.count }
+        return batch.writes.reduce(expected) { bytes, write in
             guard case .put(let value, _, _) = write.change else { return bytes + write.key.count }
             return bytes + write.key.count + value.count
         }
@@ -209,7 +240,11 @@ extension AuditEntry {
         }
         switch result {
         case .success(let outcome):
-            if case .success = outcome.result {
+            // A write across shards has no revision of its own.
+            if case .success(.write(let answer)) = outcome.result, outcome.revision == .none {
+                entry.outcome =
+                    if case .written = answer.outcome { "committed" } else { "refused" }
+            } else if case .success = outcome.result {
                 entry.outcome = "revision \(outcome.revision)"
             } else {
                 entry.outcome = "refused"

@@ -364,7 +364,7 @@ extension Spine_V1_PipelineResult.OneOf_Result {
             answer.record.terms.reduce(64 + answer.record.key.count + answer.record.value.count) {
                 $0 + 16 + $1.name.count + $1.value.count
             }
-        case .write(let answer): 64 + 24 * answer.results.count
+        case .write(let answer): 64 + 32 * answer.results.count
         case .error(let error): 20 + error.message.utf8.count + error.detail.utf8.count
         }
     }
@@ -439,7 +439,10 @@ extension Spine_V1_PipelineOperation {
     /// Keys and values, and something for the rest.
     fileprivate var countedBytes: Int {
         guard case .write(let write) = operation else { return 128 }
-        return write.writes.reduce(128) { $0 + 128 + $1.key.count + $1.put.value.count }
+        let checks: Int = write.checks.reduce(0) { bytes, check in
+            check.expected.reduce(bytes + 128 + check.scopeBytes) { $0 + 64 + $1.key.count }
+        }
+        return write.writes.reduce(128 + checks) { $0 + 128 + $1.key.count + $1.put.value.count }
     }
 }
 

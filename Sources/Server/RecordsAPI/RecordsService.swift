@@ -12,8 +12,11 @@ import WireProtocol
 package struct RecordsService: StoreService {
     package let store: any Store
     let limits: RecordLimits
+    private let coordinator: WriteCoordinator?
 
-    package init(store: any Store) {
+    /// - Parameter coordinator: nil if the service gets no writes for sharded keyspaces.
+    package init(store: any Store, coordinator: WriteCoordinator? = nil) {
+        self.coordinator = coordinator
         self.store = store
         limits = store.limits.records
     }
@@ -51,13 +54,24 @@ package struct RecordsService: StoreService {
         if call.instruction(.replayOnly) != nil, case .write(let batch, let token?) = body {
             return try replay(batch, token, keyspace, call)
         }
-        store.submit(body, call.context(keyspace)) { result in
+        let completion: ProposalCompletion = { result in
             do throws(EtcdError) {
                 call.succeed(try Spine_V1_WriteResponse(result))
             } catch {
                 call.fail(error)
             }
         }
+        guard call.instruction(.coordinate) != nil, case .write(let batch, let token) = body else {
+            return store.submit(body, call.context(keyspace), completion: completion)
+        }
+        guard let coordinator else { throw KeyspaceRouter.notHere }
+        store.submit(
+            body, call.context(keyspace), through: coordinator.executor(batch, token, for: call),
+            completion: completion)
+    }
+
+    private func writesAcrossShards(in keyspace: KeyspaceID) -> Bool {
+        !keyspace.isFHIR && store.clusterLevel >= .four && store.shards(of: keyspace) != nil
     }
 
     /// A batch that spans shards may have been applied before a split parted its keys.
@@ -73,7 +87,7 @@ package struct RecordsService: StoreService {
             completion: { result in
                 do throws(EtcdError) {
                     guard let answer = try result.mapError({ EtcdError($0) }).get() else {
-                        throw .acrossShards("a write of keys in several shards")
+                        throw .writeAcrossShards
                     }
                     call.succeed(try Spine_V1_WriteResponse(answer))
                 } catch {
@@ -115,6 +129,7 @@ package struct RecordsService: StoreService {
                 response.session = lease.id.rawValue
                 response.seconds = lease.seconds
                 response.answersMax = UInt32(CommandLimits.first.sessions.answersMax)
+                response.acrossShards = writesAcrossShards(in: keyspace)
                 call.succeed(response)
             case .success: preconditionFailure("a session was answered as something else")
             case .failure(.leaseExists) where chosen == nil:
@@ -133,6 +148,7 @@ package struct RecordsService: StoreService {
             case .success(let seconds?):
                 var response = Spine_V1_KeepSessionResponse()
                 response.seconds = seconds
+                response.acrossShards = writesAcrossShards(in: keyspace)
                 call.succeed(response)
             case .success: call.fail(.sessionEnded(wire.session))
             case .failure(let error): call.fail(error)

@@ -4,6 +4,8 @@ import RecordStore
 import WireProtocol
 
 package typealias ProposalCompletion = @Sendable (Result<CommandOutcome, NodeError>) -> Void
+/// Applies a command as the context's actor.
+package typealias CommandExecutor = @Sendable (RequestContext, @escaping ProposalCompletion) -> Void
 package typealias ReadCompletion = @Sendable (Result<RecordReader, NodeError>) -> Void
 
 /// The only way from an API to the node, and so the place for access control, audit and routing.
@@ -37,6 +39,11 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
 
     func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion)
+    /// Admits and audits the command as `submit` does, but has `executor` apply it.
+    func submit(
+        _ body: Command.Body, _ context: RequestContext,
+        through executor: @escaping CommandExecutor,
+        completion: @escaping ProposalCompletion)
     /// Proposes the commands in one log append, or refuses them all if the member is overloaded.
     func submit(
         together commands: [(body: Command.Body, completion: ProposalCompletion)],
@@ -60,6 +67,7 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void)
     /// Runs a read that may be long; call it from the completion of `read`. If `body` exceeds its time slice, it
     /// starts again on a scan thread. It stops with `.readTimedOut` when the request is cancelled.
+    /// If a prepared transaction refuses `body`, it runs again once that has ended, perhaps with a reader at a moment.
     func scan<Value: Sendable>(
         _ found: Result<RecordReader, NodeError>, _ context: RequestContext,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
@@ -102,6 +110,14 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
 
 /// For a store without access control.
 extension Store {
+    package func submit(
+        _ body: Command.Body, _ context: RequestContext,
+        through executor: @escaping CommandExecutor,
+        completion: @escaping ProposalCompletion
+    ) {
+        executor(context, completion)
+    }
+
     package func authorize(reading ranges: [KeyRange], _ context: RequestContext) throws(EtcdError)
         -> RequestContext
     {

@@ -56,17 +56,28 @@ struct ClientListeners {
         let resharder = Resharder(
             store: direct, connections: { node.forwarding.client(of: $0, isLasting: false) },
             balancing: balancing, backups: scheduler, decisions: node.decisions, logger: logger)
+        let settler = TransactionSettler(
+            store: direct, connections: { node.forwarding.client(of: $0, isLasting: false) },
+            unsettled: { node.unsettledGroups }, logger: logger)
+        node.addMetrics { settler.metrics() }
         let traffic = TrafficService(store: direct, recorder: recorder) {
             node.forwarding.client(of: $0, isLasting: false)
         }
         let capacity = CapacityService(store: store, balancing: balancing)
         let keyspaces = KeyspacesService(store: store, backups: scheduler)
         let shards = ShardsService(store: store, resharder: resharder)
+        let reconcile = ReconcileService(
+            store: direct, access: access, settings: fhir,
+            connections: { node.forwarding.client(of: $0, isLasting: false) },
+            bases: { FHIRListeners.forwarded.bases })
         let local = LocalClient(limits: node.configuration.storeLimits)
         let services = [
             AuthService(access).methods, AccessService(access).methods,
             EtcdService(store: store).methods, recovery.methods,
-            RecordsService(store: store).methods,
+            RecordsService(
+                store: store,
+                coordinator: WriteCoordinator(store: direct, connections: node.forwarding.client)
+            ).methods,
             ZoneService(store: store).methods, LockService(client: local).methods,
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
@@ -74,9 +85,7 @@ struct ClientListeners {
             SettingsService(access: access, follower: follower, archive: archive).methods,
             BackupService(store: store, scheduler: scheduler).methods,
             RevertService(store: store, patients: RecordPatients.ids).methods,
-            ReconcileService(store: direct, access: access, settings: fhir) {
-                FHIRListeners.forwarded.bases
-            }.methods,
+            reconcile.methods,
             keyspaces.methods, shards.methods,
             TransferService(store: store).methods,
         ]
@@ -110,6 +119,8 @@ struct ClientListeners {
         }
         let trusted = KeyspaceRouter.trustedMethods(of: RecordsService(store: direct))
             .merging(TransferService(store: direct).trustedMethods) { $1 }
+            .merging(GroupService(store: direct).trustedMethods) { $1 }
+            .merging(reconcile.trustedMethods) { $1 }
         let measurements = balancing.methods.merging(traffic.methods) { $1 }
         let forwarded = RPCServer(
             settings: forwardedSettings,
@@ -148,8 +159,9 @@ struct ClientListeners {
                 async let polls: Void = balancing.run()
                 async let splits: Void = resharder.run()
                 async let recording: Void = recorder.run()
+                async let settling: Void = settler.run()
                 await scheduler.run()
-                _ = await (audit, polls, splits, recording)
+                _ = await (audit, polls, splits, recording, settling)
             }, node: node)
     }
 

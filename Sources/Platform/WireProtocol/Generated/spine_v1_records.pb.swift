@@ -816,12 +816,57 @@ package nonisolated struct Spine_V1_Token: Sendable {
   package init() {}
 }
 
+/// Holds if the records in its scope are exactly the expected versions. It needs permission to read the keys, or for a
+/// term the whole keyspace.
+package nonisolated struct Spine_V1_Check: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The scope is either keys, as in etcd's Range, or `term`.
+  package var key: Data = Data()
+
+  package var rangeEnd: Data = Data()
+
+  package var term: Spine_V1_TermMatch {
+    get {_term ?? Spine_V1_TermMatch()}
+    set {_term = newValue}
+  }
+  /// Returns true if `term` has been explicitly set.
+  package var hasTerm: Bool {self._term != nil}
+  /// Clears the value of `term`. Subsequent reads from it will return its default value.
+  package mutating func clearTerm() {self._term = nil}
+
+  /// In any order. Empty if the scope must have no record.
+  package var expected: [Spine_V1_ExpectedVersion] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _term: Spine_V1_TermMatch? = nil
+}
+
+package nonisolated struct Spine_V1_ExpectedVersion: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var key: Data = Data()
+
+  package var modRevision: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Spine_V1_WriteRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// 1 to 1000, each with another key. All of them take up to 32 MiB.
+  /// Up to 1000, each with another key; none only if there are checks. All of them take up to 32 MiB.
   package var writes: [Spine_V1_Write] = []
 
   /// Without one the request may be applied each time it is sent.
@@ -833,6 +878,12 @@ package nonisolated struct Spine_V1_WriteRequest: Sendable {
   package var hasToken: Bool {self._token != nil}
   /// Clears the value of `token`. Subsequent reads from it will return its default value.
   package mutating func clearToken() {self._token = nil}
+
+  /// Up to 1000, with 10,000 expected versions in all. They need cluster level 4; older servers refuse the request.
+  package var checks: [Spine_V1_Check] = []
+
+  /// Allows writes to several shards, from cluster level 4. The client must take each record's revision from its result.
+  package var acrossShards: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -846,7 +897,8 @@ package nonisolated struct Spine_V1_WriteResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Where the keyspace stood after the request: the mod_revision of all that it put.
+  /// Where the keyspace stood after the request: the mod_revision of all that it put. 0 if it changed a record
+  /// outside the shard of its lowest key.
   package var revision: Int64 = 0
 
   /// The cluster's time of the request: `written_at` of all that it put.
@@ -872,6 +924,9 @@ package nonisolated struct Spine_V1_WriteResponse: Sendable {
   /// Clears the value of `conflict`. Subsequent reads from it will return its default value.
   package mutating func clearConflict() {self._conflict = nil}
 
+  /// The request has no writes, and its checks hold.
+  package var checked: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -893,26 +948,33 @@ package nonisolated struct Spine_V1_WriteResult: Sendable {
 
   package var version: Int64 = 0
 
+  /// Of this put or deletion, in its shard. 0 if a deletion found no record, from servers up to 0.3.0, and if a write
+  /// across shards is repeated after its version has left the history or has been replaced 10,000 times.
+  package var modRevision: Int64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 }
 
-/// The first condition that did not hold.
+/// The first condition or check that did not hold. Across shards it may be a later one.
 package nonisolated struct Spine_V1_Conflict: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Place of the write in the request, and of the condition in the write, both from 0.
+  /// Place of the write in the request, and of the condition in the write, both from 0. Checks are numbered on
+  /// from the last write.
   package var write: UInt32 = 0
 
   package var condition: UInt32 = 0
 
-  /// Where the record under the write's key stands; 0 when there is none.
+  /// Where the record under the write's key stands; 0 when there is none, or `holder` is in another shard.
+  /// Of a check: where `holder` stands.
   package var modRevision: Int64 = 0
 
   /// Of a condition on a term: the key of another record that carries it. Empty when there is none.
+  /// Of a check: the key of a record that is not as expected.
   package var holder: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -946,6 +1008,9 @@ package nonisolated struct Spine_V1_OpenSessionResponse: Sendable {
   /// Answers that the server keeps: as many sequences above `answered_through` can be in use.
   package var answersMax: UInt32 = 0
 
+  /// The keyspace is sharded, and every member accepts `WriteRequest.across_shards`.
+  package var acrossShards: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -969,6 +1034,9 @@ package nonisolated struct Spine_V1_KeepSessionResponse: Sendable {
   // methods supported on all messages.
 
   package var seconds: Int64 = 0
+
+  /// As in OpenSessionResponse. An upgrade can change it.
+  package var acrossShards: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2612,9 +2680,93 @@ nonisolated extension Spine_V1_Token: SwiftProtobuf.Message, SwiftProtobuf._Mess
   }
 }
 
+nonisolated extension Spine_V1_Check: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Check"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{3}range_end\0\u{1}term\0\u{1}expected\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.rangeEnd) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._term) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.expected) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    }
+    if !self.rangeEnd.isEmpty {
+      try visitor.visitSingularBytesField(value: self.rangeEnd, fieldNumber: 2)
+    }
+    try { if let v = self._term {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.expected.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.expected, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_Check, rhs: Spine_V1_Check) -> Bool {
+    if lhs.key != rhs.key {return false}
+    if lhs.rangeEnd != rhs.rangeEnd {return false}
+    if lhs._term != rhs._term {return false}
+    if lhs.expected != rhs.expected {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_ExpectedVersion: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ExpectedVersion"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{3}mod_revision\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.modRevision) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    }
+    if self.modRevision != 0 {
+      try visitor.visitSingularInt64Field(value: self.modRevision, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_ExpectedVersion, rhs: Spine_V1_ExpectedVersion) -> Bool {
+    if lhs.key != rhs.key {return false}
+    if lhs.modRevision != rhs.modRevision {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Spine_V1_WriteRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".WriteRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}writes\0\u{1}token\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}writes\0\u{1}token\0\u{4}\u{2}across_shards\0\u{2}\u{3}checks\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2624,6 +2776,8 @@ nonisolated extension Spine_V1_WriteRequest: SwiftProtobuf.Message, SwiftProtobu
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.writes) }()
       case 2: try { try decoder.decodeSingularMessageField(value: &self._token) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.acrossShards) }()
+      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.checks) }()
       default: break
       }
     }
@@ -2640,12 +2794,20 @@ nonisolated extension Spine_V1_WriteRequest: SwiftProtobuf.Message, SwiftProtobu
     try { if let v = self._token {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
     } }()
+    if self.acrossShards != false {
+      try visitor.visitSingularBoolField(value: self.acrossShards, fieldNumber: 4)
+    }
+    if !self.checks.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.checks, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_WriteRequest, rhs: Spine_V1_WriteRequest) -> Bool {
     if lhs.writes != rhs.writes {return false}
     if lhs._token != rhs._token {return false}
+    if lhs.checks != rhs.checks {return false}
+    if lhs.acrossShards != rhs.acrossShards {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2653,7 +2815,7 @@ nonisolated extension Spine_V1_WriteRequest: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Spine_V1_WriteResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".WriteResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}timestamp\0\u{1}results\0\u{1}conflict\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}timestamp\0\u{1}results\0\u{1}conflict\0\u{1}checked\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2665,6 +2827,7 @@ nonisolated extension Spine_V1_WriteResponse: SwiftProtobuf.Message, SwiftProtob
       case 2: try { try decoder.decodeSingularMessageField(value: &self._timestamp) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.results) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._conflict) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.checked) }()
       default: break
       }
     }
@@ -2687,6 +2850,9 @@ nonisolated extension Spine_V1_WriteResponse: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._conflict {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     } }()
+    if self.checked != false {
+      try visitor.visitSingularBoolField(value: self.checked, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2695,6 +2861,7 @@ nonisolated extension Spine_V1_WriteResponse: SwiftProtobuf.Message, SwiftProtob
     if lhs._timestamp != rhs._timestamp {return false}
     if lhs.results != rhs.results {return false}
     if lhs._conflict != rhs._conflict {return false}
+    if lhs.checked != rhs.checked {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2702,7 +2869,7 @@ nonisolated extension Spine_V1_WriteResponse: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Spine_V1_WriteResult: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".WriteResult"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}existed\0\u{3}create_revision\0\u{1}version\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}existed\0\u{3}create_revision\0\u{1}version\0\u{3}mod_revision\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2713,6 +2880,7 @@ nonisolated extension Spine_V1_WriteResult: SwiftProtobuf.Message, SwiftProtobuf
       case 1: try { try decoder.decodeSingularBoolField(value: &self.existed) }()
       case 2: try { try decoder.decodeSingularInt64Field(value: &self.createRevision) }()
       case 3: try { try decoder.decodeSingularInt64Field(value: &self.version) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.modRevision) }()
       default: break
       }
     }
@@ -2728,6 +2896,9 @@ nonisolated extension Spine_V1_WriteResult: SwiftProtobuf.Message, SwiftProtobuf
     if self.version != 0 {
       try visitor.visitSingularInt64Field(value: self.version, fieldNumber: 3)
     }
+    if self.modRevision != 0 {
+      try visitor.visitSingularInt64Field(value: self.modRevision, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2735,6 +2906,7 @@ nonisolated extension Spine_V1_WriteResult: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.existed != rhs.existed {return false}
     if lhs.createRevision != rhs.createRevision {return false}
     if lhs.version != rhs.version {return false}
+    if lhs.modRevision != rhs.modRevision {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2817,7 +2989,7 @@ nonisolated extension Spine_V1_OpenSessionRequest: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Spine_V1_OpenSessionResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".OpenSessionResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}seconds\0\u{3}answers_max\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}seconds\0\u{3}answers_max\0\u{3}across_shards\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2828,6 +3000,7 @@ nonisolated extension Spine_V1_OpenSessionResponse: SwiftProtobuf.Message, Swift
       case 1: try { try decoder.decodeSingularInt64Field(value: &self.session) }()
       case 2: try { try decoder.decodeSingularInt64Field(value: &self.seconds) }()
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self.answersMax) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.acrossShards) }()
       default: break
       }
     }
@@ -2843,6 +3016,9 @@ nonisolated extension Spine_V1_OpenSessionResponse: SwiftProtobuf.Message, Swift
     if self.answersMax != 0 {
       try visitor.visitSingularUInt32Field(value: self.answersMax, fieldNumber: 3)
     }
+    if self.acrossShards != false {
+      try visitor.visitSingularBoolField(value: self.acrossShards, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2850,6 +3026,7 @@ nonisolated extension Spine_V1_OpenSessionResponse: SwiftProtobuf.Message, Swift
     if lhs.session != rhs.session {return false}
     if lhs.seconds != rhs.seconds {return false}
     if lhs.answersMax != rhs.answersMax {return false}
+    if lhs.acrossShards != rhs.acrossShards {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2887,7 +3064,7 @@ nonisolated extension Spine_V1_KeepSessionRequest: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Spine_V1_KeepSessionResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeepSessionResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}seconds\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}seconds\0\u{3}across_shards\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2896,6 +3073,7 @@ nonisolated extension Spine_V1_KeepSessionResponse: SwiftProtobuf.Message, Swift
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularInt64Field(value: &self.seconds) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.acrossShards) }()
       default: break
       }
     }
@@ -2905,11 +3083,15 @@ nonisolated extension Spine_V1_KeepSessionResponse: SwiftProtobuf.Message, Swift
     if self.seconds != 0 {
       try visitor.visitSingularInt64Field(value: self.seconds, fieldNumber: 1)
     }
+    if self.acrossShards != false {
+      try visitor.visitSingularBoolField(value: self.acrossShards, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_KeepSessionResponse, rhs: Spine_V1_KeepSessionResponse) -> Bool {
     if lhs.seconds != rhs.seconds {return false}
+    if lhs.acrossShards != rhs.acrossShards {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -51,10 +51,14 @@ extension RPCCallContext: RequestOrigin {
 package enum ShardInstruction: String, Sendable {
     /// The shard's number.
     case shard = "spine-shard"
+    /// `RequestContext.moment` in decimal, optionally with a comma and `momentRevision`.
+    case moment = "spine-moment"
     /// The ID for a new session, which is the same in all shards.
     case session = "spine-session"
     /// Give the stored response to a write's token, and do not apply the write.
     case replayOnly = "spine-replay-only"
+    /// The write also concerns other shards. Admit it, and commit it in all of them.
+    case coordinate = "spine-coordinate"
     /// Only check that the caller of `Retention` is a user of the keyspace. A member sends it to itself alone.
     case admitOnly = "spine-admit-only"
 }

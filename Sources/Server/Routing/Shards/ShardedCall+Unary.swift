@@ -74,31 +74,8 @@ extension ShardedCall {
         }
     }
 
-    private func write(_ request: Spine_V1_WriteRequest, _ message: ByteBuffer) async throws
-        -> ByteBuffer
-    {
-        for condition in request.writes.lazy.flatMap(\.conditions) {
-            switch condition.condition {
-            case .termUnused, .termHeldByThisOnly:
-                throw EtcdError.acrossShards("a condition on a term")
-            case .modRevision, .version, nil: continue
-            }
-        }
-        let keys = Self.hull(request.writes.map { KeyInterval($0.key) })
-        return try await retrying { map in
-            guard map.shards(of: keys).count > 1, request.hasToken else {
-                let shard = try onlyShard(of: keys, in: map, for: "a write")
-                try checkMajority(of: shard)
-                return try await send(MethodPath.Records.write, message, to: shard)
-            }
-            return try await send(
-                MethodPath.Records.write, message, to: map.shard(of: keys.lower),
-                with: (.replayOnly, "1"))
-        }
-    }
-
     /// The smallest interval that holds them all. An empty one counts as its first key.
-    private static func hull(_ intervals: [KeyInterval]) -> KeyInterval {
+    static func hull(_ intervals: [KeyInterval]) -> KeyInterval {
         let parts = intervals.map { $0.isEmpty ? KeyInterval(.key($0.lower)) : $0 }
         return parts.reduce(parts.first ?? KeyInterval(.key([]))) { hull, part in
             KeyInterval(

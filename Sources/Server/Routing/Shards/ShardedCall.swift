@@ -81,7 +81,7 @@ struct ShardedCall: Sendable {
     }
 
     /// Fails unless the caller has some permission in the keyspace. This member checks it, so it needs no shard.
-    private func admit() async throws {
+    func admit() async throws {
         guard let own = connections(store.member, false) else { throw Moved() }
         var metadata = Relay.metadata(of: call, keyspace)
         metadata.add(ShardInstruction.admitOnly.rawValue, "1")
@@ -127,6 +127,12 @@ struct ShardedCall: Sendable {
             let isLate = call.deadline.map { $0 - .now() < .milliseconds(250) } ?? false
             guard ContinuousClock.now < deadline, !isLate else { throw Moved() }
         }
+    }
+
+    func groups(_ map: ShardMap, author: RequestContext? = nil) -> KeyspaceGroups {
+        KeyspaceGroups(
+            map, store: store, connections: { [connections] in connections($0, false) },
+            author: author)
     }
 
     func metadata(for shard: ShardMap.Shard) -> RPCMetadata {
@@ -197,8 +203,11 @@ struct ShardedCall: Sendable {
     {
         let shards = map.shards(of: keys)
         guard shards.count == 1 else {
-            let refusal = EtcdError.acrossShards("\(what) of keys in several shards")
-            throw EtcdError(refusal.code, refusal.message + "; send one for each partition")
+            throw .acrossShards(
+                "\(what) of keys in several shards",
+                advice:
+                    "send one for each partition, or use spine.v1.Records/Write (SpineSession), which is atomic across shards"
+            )
         }
         return shards[0]
     }
