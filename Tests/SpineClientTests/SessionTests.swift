@@ -308,6 +308,9 @@ import WireProtocol
             await #expect(throws: SpineError.self) {
                 try await session.put([1], [2], terms: [SpineTerm("a", "b")])
             }
+            await #expect(throws: SpineError.self) {
+                try await session.write([.delete([1])], checking: [.key([2], modRevision: 0)])
+            }
             #expect(servers[0].calls == [MethodPath.Records.openSession, MethodPath.KV.txn])
         }
     }

@@ -86,13 +86,6 @@ import Testing
                     throw Abandoned()
                 }
             }
-            let unchecked = await #expect(throws: SpineError.self) {
-                try await session.transact { scope in
-                    _ = try await scope.get("only-read", as: Int.self)
-                    try scope.put("a", json: 1)
-                }
-            }
-            #expect(unchecked?.code == .invalidArgument)
             #expect(try await client.get("a") == nil)
         }
     }

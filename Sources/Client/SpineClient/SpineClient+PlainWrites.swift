@@ -2,8 +2,15 @@ extension SpineClient {
     /// A session's write against a server that has etcd's calls alone. Sent once: without a token a
     /// repetition could be applied twice.
     func writeByTransaction(
-        _ writes: [SpineWrite]
+        _ writes: [SpineWrite], checking checks: [SpineCheck]
     ) async throws(SpineError) -> SpineWriteOutcome {
+        guard checks.isEmpty else {
+            throw SpineError(
+                code: .invalidArgument,
+                message:
+                    "a check, or a transaction that reads more than it writes, needs spine.v1.Records, "
+                    + "but this server has only etcd's API; nothing was written")
+        }
         var transaction = Transaction()
         for write in writes {
             for condition in write.conditions {
@@ -33,10 +40,12 @@ extension SpineClient {
         guard result.succeeded else { return .conflict(try conflict(writes, before)) }
         let receipts = zip(writes, before).map { write, old in
             let isPut = write.change != .delete
-            return SpineWriteReceipt(
+            var receipt = SpineWriteReceipt(
                 existed: old != nil,
                 createRevision: old?.createRevision ?? (isPut ? result.revision : 0),
                 version: (old?.version ?? 0) + (isPut ? 1 : 0))
+            if receipt.version > 0 { receipt.modRevision = result.revision }
+            return receipt
         }
         return .written(revision: result.revision, receipts)
     }

@@ -211,7 +211,7 @@ extension Spine_V1_RecordParts {
 }
 
 extension Spine_V1_TermMatch {
-    fileprivate init(_ match: SpineTermMatch) {
+    init(_ match: SpineTermMatch) {
         self.init()
         name = Data(match.name)
         switch match.values {

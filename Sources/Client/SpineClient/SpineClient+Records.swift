@@ -133,19 +133,25 @@ extension Spine_V1_Write {
 }
 
 extension SpineWriteOutcome {
-    init(_ wire: Spine_V1_WriteResponse) {
+    /// - Parameter writes: how many the request has.
+    init(_ wire: Spine_V1_WriteResponse, writes: Int) {
         if wire.hasConflict {
-            self = .conflict(
-                SpineConflict(
-                    write: Int(wire.conflict.write), condition: Int(wire.conflict.condition),
-                    modRevision: wire.conflict.modRevision,
-                    holder: wire.conflict.holder.isEmpty ? nil : [UInt8](wire.conflict.holder)))
+            var conflict = SpineConflict(
+                write: Int(wire.conflict.write), condition: Int(wire.conflict.condition),
+                modRevision: wire.conflict.modRevision,
+                holder: wire.conflict.holder.isEmpty ? nil : [UInt8](wire.conflict.holder))
+            if conflict.write >= writes { conflict.check = conflict.write - writes }
+            self = .conflict(conflict)
         } else {
             self = .written(
                 revision: wire.revision,
                 wire.results.map {
-                    SpineWriteReceipt(
+                    var receipt = SpineWriteReceipt(
                         existed: $0.existed, createRevision: $0.createRevision, version: $0.version)
+                    // Servers up to 0.3.0 give only the request's revision.
+                    receipt.modRevision =
+                        $0.modRevision == 0 && $0.version > 0 ? wire.revision : $0.modRevision
+                    return receipt
                 })
         }
     }

@@ -1,3 +1,5 @@
+import RecordModel
+
 /// What a transaction reads and is going to write: see `SpineClient.transact`.
 public struct TransactionScope: Sendable {
     private let client: SpineClient
@@ -34,7 +36,10 @@ public struct TransactionScope: Sendable {
     /// - Returns: false when somebody has changed what was read.
     fileprivate func commit() async throws(SpineError) -> Bool {
         // What was read is of one revision by itself.
-        if written.isEmpty { return true }
+        if written.isEmpty {
+            try await checkOneShard()
+            return true
+        }
         let transaction = Transaction(
             if: seen.map { .modRevision(of: $0.key, .equal, $0.value) },
             then: written.map { key, new in
@@ -43,12 +48,22 @@ public struct TransactionScope: Sendable {
             })
         return try await client.transaction(transaction).succeeded
     }
+
+    /// One shard's revision means nothing in another. The server refuses these conditions if they span shards.
+    private func checkOneShard() async throws(SpineError) {
+        guard seen.count > 1, let keyspace = KeyspaceID(name: client.keyspace), keyspace.isPlaced,
+            !keyspace.isFHIR
+        else { return }
+        let keys = seen.keys.sorted { $0.lexicographicallyPrecedes($1) }
+        _ = try await client.transaction(
+            Transaction(if: [keys[0], keys[keys.count - 1]].map { .version(of: $0, .equal, 0) }))
+    }
 }
 
 extension SpineClient {
     /// Reads and writes as if nobody else wrote meanwhile: when somebody has changed what `body` has read, it
     /// runs again from the beginning, so it must have no other effects. All writes are made at one revision,
-    /// or none.
+    /// or none. Its keys must be in one shard; ``SpineSession/transact(_:)`` has no such limit.
     ///
     /// ```swift
     /// let left = try await client.transact { scope in

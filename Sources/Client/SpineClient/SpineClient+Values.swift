@@ -161,7 +161,9 @@ extension SpineClient {
         var (rest, options, entries) = (keys, GetOptions(), [SpineEntry<Value>]())
         options.limit = Self.entriesPerPage
         while true {
-            let page = try await get(rest, options)
+            var page = try await get(rest, options)
+            // Shards have no common revision for later pages, but one response shows one moment.
+            if page.more, page.revision == 0 { page = try await get(rest) }
             entries += try page.keyValues.map {
                 SpineEntry(
                     key: try $0.keyText(), value: try convert($0), modRevision: $0.modRevision)

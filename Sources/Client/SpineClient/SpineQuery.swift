@@ -8,6 +8,17 @@ public struct SpineTermMatch: Hashable, Sendable {
     var name: [UInt8]
     var values: Values
 
+    func matches(_ term: SpineTerm) -> Bool {
+        guard term.name == name else { return false }
+        switch values {
+        case .exact(let value): return term.value == value
+        case .prefix(let prefix): return term.value.starts(with: prefix)
+        case .range(let from, let to):
+            return !term.value.lexicographicallyPrecedes(from)
+                && to.map(term.value.lexicographicallyPrecedes) != false
+        }
+    }
+
     public static func exact(_ term: SpineTerm) -> SpineTermMatch {
         SpineTermMatch(name: term.name, values: .exact(term.value))
     }

@@ -67,6 +67,7 @@ public struct SpineWrite: Hashable, Sendable {
 /// What came of a request: its writes are made together, or none is.
 public enum SpineWriteOutcome: Hashable, Sendable {
     /// At this revision, the modRevision of all that was put; one receipt for each write, in order.
+    /// The revision is 0 for a write across shards: use ``SpineWriteReceipt/modRevision``.
     case written(revision: Int64, [SpineWriteReceipt])
     /// A condition did not hold: nothing was changed.
     case conflict(SpineConflict)
@@ -78,12 +79,21 @@ public struct SpineWriteReceipt: Hashable, Sendable {
     /// Of a put: the record's. Of a deletion: what the record's was, or 0.
     public var createRevision: Int64
     public var version: Int64
+    /// Of this put or deletion. It is 0 if a deletion found no record, or if a write across shards was retried after
+    /// its version had left the history. Comparisons of receipts ignore it.
+    public var modRevision: Int64 = 0
 
     public init(existed: Bool, createRevision: Int64, version: Int64) {
         self.existed = existed
         self.createRevision = createRevision
         self.version = version
     }
+
+    public static func == (a: Self, b: Self) -> Bool {
+        (a.existed, a.createRevision, a.version) == (b.existed, b.createRevision, b.version)
+    }
+
+    public func hash(into hasher: inout Hasher) { hasher.combine([createRevision, version]) }
 }
 
 /// The first condition that did not hold.
@@ -91,10 +101,13 @@ public struct SpineConflict: Hashable, Sendable {
     /// Place of the write in the request, and of the condition in the write.
     public var write: Int
     public var condition: Int
-    /// Where the record of that write stands; 0: there is none.
+    /// Where the record of that write stands; 0: there is none, or `holder` is in another shard.
     public var modRevision: Int64
     /// Of a condition on a term: the key of another record that carries it.
     public var holder: [UInt8]?
+    /// The index of the check that failed, if one did. `write` is then beyond the last write, and `holder` and
+    /// `modRevision` describe a record that is not as expected.
+    public var check: Int?
 
     public init(write: Int, condition: Int, modRevision: Int64, holder: [UInt8]? = nil) {
         self.write = write

@@ -21,6 +21,8 @@ public actor SpineSession {
     private var isClosed = false
     /// A server that knows sessions has been met: what another does not know is no fallback then.
     private var wasSeated = false
+    /// The keyspace is sharded, and its cluster commits across shards. Older servers refuse a request that says so.
+    private(set) var crossesShards = false
 
     /// The session as the server knows it, and which of its tokens are in use.
     struct Seat: Sendable {
@@ -74,26 +76,38 @@ public actor SpineSession {
         try await client.record(key, at: revision)
     }
 
-    /// All writes at one revision, or none. Each is about another key.
+    /// All writes or none, also across shards. Each is about another key.
     public func write(_ writes: [SpineWrite]) async throws(SpineError) -> SpineWriteOutcome {
+        try await write(writes, checking: [])
+    }
+
+    /// The same, if all the checks hold. There may be no writes.
+    @_disfavoredOverload
+    public func write(_ writes: [SpineWrite], checking checks: [SpineCheck])
+        async throws(SpineError) -> SpineWriteOutcome
+    {
         guard !isClosed else { throw Self.closed }
-        guard isExactlyOnce else { return try await client.writeByTransaction(writes) }
+        guard isExactlyOnce else {
+            return try await client.writeByTransaction(writes, checking: checks)
+        }
         return try await client.observing(MethodPath.Records.write) {
             observed async throws(SpineError) in
-            try await self.send(writes, &observed)
+            try await self.send(writes, checks, &observed)
         }
     }
 
     private func send(
-        _ writes: [SpineWrite], _ observed: inout ObservedRequest
+        _ writes: [SpineWrite], _ checks: [SpineCheck], _ observed: inout ObservedRequest
     ) async throws(SpineError) -> SpineWriteOutcome {
         let deadline = ContinuousClock.now + client.timeout
         var request = Spine_V1_WriteRequest()
         request.writes = writes.map(Spine_V1_Write.init)
-        var attempts = WriteAttempts()
+        request.checks = checks.map(\.wire)
+        var attempts = WriteAttempts(writes: writes.count)
         var taken = try await claim(until: deadline, &attempts)
         defer { release(taken) }
         while true {
+            request.acrossShards = crossesShards
             request.token.session = taken.session
             request.token.sequence = taken.sequence
             if let seat, seat.id == taken.session {
@@ -219,7 +233,7 @@ public actor SpineSession {
             seat = Seat(
                 id: response.session, seconds: response.seconds,
                 answersMax: UInt64(max(1, response.answersMax)))
-            wasSeated = true
+            (wasSeated, crossesShards) = (true, response.acrossShards)
             client.belongings.add(self, id: response.session)
             keep(every: .seconds(response.seconds) / 3)
         } catch {
@@ -252,9 +266,10 @@ public actor SpineSession {
         guard let seat else { return }
         var request = Spine_V1_KeepSessionRequest()
         request.session = seat.id
-        _ = try? await client.call(
+        let response = try? await client.call(
             MethodPath.Records.keepSession, request, Spine_V1_KeepSessionResponse.self,
             repetition: .harmless)
+        if response?.acrossShards == true { crossesShards = true }
     }
 }
 

@@ -18,6 +18,10 @@ struct WriteAttempts {
     private(set) var mayBeApplied = false
     private(set) var count = 0
     var lastError: SpineError?
+    /// Of the request. One that only has checks changes nothing.
+    private let writes: Int
+
+    init(writes: Int) { self.writes = writes }
 
     mutating func received(_ answer: SpineClient.Attempt) -> Step {
         count += 1
@@ -27,7 +31,7 @@ struct WriteAttempts {
                 let response = try? Spine_V1_WriteResponse(
                     serializedBytes: Array(bytes.readableBytesView)),
                 // One bit makes nothing of a conflict: what remains looks as if all had been written.
-                response.hasConflict || !response.results.isEmpty
+                response.hasConflict || (writes == 0 ? response.checked : !response.results.isEmpty)
             else {
                 return .failed(
                     SpineError(
@@ -35,7 +39,7 @@ struct WriteAttempts {
                         message: "outcome unknown: the response is not a valid WriteResponse",
                         endpoint: answer.endpoint.description))
             }
-            return .answered(SpineWriteOutcome(response))
+            return .answered(SpineWriteOutcome(response, writes: writes))
         case .failure(let error): return failed(error, answer.endpoint)
         }
     }
@@ -63,7 +67,7 @@ struct WriteAttempts {
         case .unimplemented, .resourceExhausted: break
         case .ok, .cancelled, .unknown, .deadlineExceeded, .aborted, .internalError, .unavailable,
             .dataLoss:
-            if !SpineError.isCertainlyNotDone(status.message) { mayBeApplied = true }
+            if writes > 0, !SpineError.isCertainlyNotDone(status.message) { mayBeApplied = true }
         }
         lastError = failure
         return .tryAgain

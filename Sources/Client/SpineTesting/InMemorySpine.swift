@@ -1,3 +1,4 @@
+import EtcdAPI
 import Logging
 import NIOPosix
 import Primitives
@@ -11,15 +12,46 @@ import SpineClient
 public final class InMemorySpine: Sendable {
     private let node: MemoryNode
     private let server: RPCServer
+    /// With a sharded keyspace: the server of the single shards, and the connection to it.
+    private let shards: (server: RPCServer, client: RPCClient)?
 
     /// Empty. To be stopped in the end.
-    public init() {
+    public convenience init() { self.init(map: nil) }
+
+    /// With a sharded keyspace, whose shards have their own revisions and refuse what those of a cluster refuse.
+    ///
+    /// - Parameter keys: the first key of each shard but the first.
+    /// - Throws: `invalidArgument`.
+    @_disfavoredOverload
+    public convenience init(keyspace: String, splitAt keys: [String]) throws(SpineError) {
+        guard let id = KeyspaceID(name: keyspace), id.isPlaced, !id.isFHIR else {
+            throw SpineError(
+                code: .invalidArgument,
+                message:
+                    "keyspace \(keyspace) cannot be sharded: its name is built in, a FHIR base's, or not \(KeyspaceID.nameRule)"
+            )
+        }
+        var map = ShardMap(
+            keyspace: id, incarnation: 1, replicas: 1, partition: .wholeKey, splitBytes: 0)
+        do { map = try map.presplit(at: keys.map { Bytes($0.utf8) }) } catch {
+            throw SpineError(code: .invalidArgument, message: error.description)
+        }
+        self.init(map: map)
+    }
+
+    private init(map: ShardMap?) {
         let loops = MultiThreadedEventLoopGroup.singleton
-        let node = MemoryNode(eventLoop: loops.next())
-        self.node = node
+        let logger = Logger(label: "spine.memory") { _ in SwiftLogNoOpLogHandler() }
+        node = MemoryNode(eventLoop: loops.next(), map: map)
+        let service = MemoryService(node: node)
+        shards = map.map { _ in
+            let server = RPCServer(
+                settings: LocalClient.serverSettings, methods: service.methods(reaching: nil),
+                group: loops, logger: logger)
+            return (server, server.makeLocalClient())
+        }
         server = RPCServer(
-            methods: MemoryService(node: node).methods, group: loops,
-            logger: Logger(label: "spine.memory") { _ in SwiftLogNoOpLogHandler() })
+            methods: service.methods(reaching: shards?.client), group: loops, logger: logger)
     }
 
     /// Runs `body` with an empty store and a client of it, and ends both.
@@ -27,8 +59,24 @@ public final class InMemorySpine: Sendable {
         isolation: isolated (any Actor)? = #isolation,
         _ body: (SpineClient, InMemorySpine) async throws -> Value
     ) async throws -> Value {
-        let spine = InMemorySpine()
-        let client = try spine.makeClient()
+        try await run(body, on: InMemorySpine(), "default", isolation)
+    }
+
+    /// The same with a client of a sharded keyspace: see ``init(keyspace:splitAt:)``.
+    public static func with<Value>(
+        keyspace: String, splitAt keys: [String], isolation: isolated (any Actor)? = #isolation,
+        _ body: (SpineClient, InMemorySpine) async throws -> Value
+    ) async throws -> Value {
+        try await run(
+            body, on: InMemorySpine(keyspace: keyspace, splitAt: keys), keyspace, isolation)
+    }
+
+    private static func run<Value>(
+        _ body: (SpineClient, InMemorySpine) async throws -> Value, on spine: InMemorySpine,
+        _ keyspace: String,
+        _ isolation: isolated (any Actor)?
+    ) async throws -> Value {
+        let client = try spine.makeClient(keyspace: keyspace)
         do {
             let value = try await body(client, spine)
             await client.close()
@@ -65,6 +113,8 @@ public final class InMemorySpine: Sendable {
     public func stop() async {
         await node.perform { $0.stop() }
         await server.stop(within: .zero)
+        await shards?.client.close()
+        await shards?.server.stop(within: .zero)
     }
 
     // MARK: Time
@@ -114,7 +164,11 @@ public final class InMemorySpine: Sendable {
     }
 
     /// Requests that were held arrive, in their order (`SpineFault.heldRequest`). Nobody hears what comes of them.
-    public func deliver() async { await node.perform { $0.deliver() } }
+    public func deliver() async {
+        for request in await node.perform({ $0.takeHeld() }) {
+            await withCheckedContinuation { continuation in request { continuation.resume() } }
+        }
+    }
 
     /// Members fall behind: reads that may be old (`SpineFreshness`, `GetOptions.serializable`) see what there is now,
     /// and nothing newer, until `catchUp`. Watches and feeds go on.

@@ -9,10 +9,14 @@ import WireProtocol
 /// A cluster of one member that never fails by itself, in memory: its keyspaces, its clock, and what a test has
 /// planned for it. What changes is touched on its event loop only, which is what makes the class safe to send.
 final class MemoryNode: @unchecked Sendable {
+    typealias HeldRequest = @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
+
     static let member = NodeID(1)
     static let cluster = ClusterID(1)
 
     let eventLoop: any EventLoop
+    /// Of the one sharded keyspace, if the test has asked for it.
+    let map: ShardMap?
     private let clock: MemoryClock
     private let shards: [MemoryShard]
     /// These two are also read by the services, from other threads.
@@ -23,16 +27,17 @@ final class MemoryNode: @unchecked Sendable {
     private var alarmRevision = Revision.none
     private var faults = PlannedFaults()
     /// Requests that their clients have given up, and that are still on their way.
-    private var held: [@Sendable (MemoryNode) -> Void] = []
+    private var held: [HeldRequest] = []
     private var timer: Scheduled<Void>?
     private var hasStopped = false
 
-    init(eventLoop: any EventLoop) {
+    init(eventLoop: any EventLoop, map: ShardMap? = nil) {
+        self.map = map
         self.eventLoop = eventLoop
         let engine = MemoryEngine()
         let clock = MemoryClock()
         self.clock = clock
-        shards = KeyspaceID.all.map { MemoryShard($0, engine, clock) }
+        shards = (KeyspaceID.all + (map?.groups ?? [])).map { MemoryShard($0, engine, clock) }
     }
 
     /// Everything that is done with the node is done in here, one after another.
@@ -63,8 +68,15 @@ final class MemoryNode: @unchecked Sendable {
         }
     }
 
+    func find(_ keyspace: KeyspaceID) -> MemoryShard? { shards.first { $0.keyspace == keyspace } }
+
+    /// For a request that waits for a transaction. No fault interrupts one, so its locks are soon released.
+    func runSoon(_ body: @escaping @Sendable (MemoryNode) -> Void) {
+        if !hasStopped { eventLoop.scheduleTask(in: .milliseconds(1)) { self.run(body) } }
+    }
+
     func shard(_ keyspace: KeyspaceID) -> MemoryShard {
-        guard let shard = shards.first(where: { $0.keyspace == keyspace }) else {
+        guard let shard = find(keyspace) else {
             preconditionFailure("no keyspace \(keyspace)")
         }
         return shard
@@ -88,12 +100,11 @@ final class MemoryNode: @unchecked Sendable {
 
     func nextFault(for requests: SpineRequests) -> PlannedFault? { faults.next(for: requests) }
 
-    func hold(_ request: @escaping @Sendable (MemoryNode) -> Void) { held.append(request) }
+    func hold(_ request: @escaping HeldRequest) { held.append(request) }
 
-    func deliver() {
-        let arriving = held
-        held = []
-        for request in arriving { request(self) }
+    func takeHeld() -> [HeldRequest] {
+        defer { held = [] }
+        return held
     }
 
     func fallBehind() { for shard in shards { shard.fallBehind() } }

@@ -5,6 +5,7 @@ import RPC
 import RecordModel
 import RecordsAPI
 import Routing
+import StoreAPI
 import SwiftProtobuf
 import Synchronization
 import WireProtocol
@@ -20,7 +21,8 @@ final class MemoryService: Sendable {
 
     init(node: MemoryNode) { self.node = node }
 
-    var methods: [String: RPCMethod] {
+    /// - Parameter shards: a connection to the server that takes the calls for single shards; nil for that server.
+    func methods(reaching shards: RPCClient?) -> [String: RPCMethod] {
         var methods = services(faultsFor: nil)
         for requests in [SpineRequests.reads, .writes] {
             let faulty = services(faultsFor: requests)
@@ -34,15 +36,21 @@ final class MemoryService: Sendable {
         ] {
             methods[path] = .unary { _, _, reply in reply.fail(RPCStatus(Self.fixedMembers)) }
         }
-        // It rejects calls for created keyspaces, of which this store has none.
-        return KeyspaceRouter(store: MemoryStore(node: node, faultsFor: nil), connections: nil)
-            .routing(methods)
+        let direct = MemoryStore(node: node, faultsFor: nil)
+        if let shards { return KeyspaceRouter(store: direct) { _, _ in shards }.routing(methods) }
+        methods.merge(KeyspaceRouter.trustedMethods(of: RecordsService(store: direct))) { $1 }
+        return KeyspaceRouter(store: direct, connections: nil).routing(methods)
     }
 
     private func services(faultsFor requests: SpineRequests?) -> [String: RPCMethod] {
         let store = MemoryStore(node: node, faultsFor: requests)
+        let coordinator = WriteCoordinator(store: MemoryStore(node: node, faultsFor: nil)) { _, _ in
+            nil
+        }
         return EtcdService(store: store).methods
-            .merging(RecordsService(store: store).methods) { first, _ in first }
+            .merging(RecordsService(store: store, coordinator: coordinator).methods) { first, _ in
+                first
+            }
     }
 
     private static let fixedMembers = EtcdError.precondition(
@@ -51,14 +59,13 @@ final class MemoryService: Sendable {
 
     private var feed: RPCMethod {
         .bidirectional { [self] context, writer in
-            let metadata = context.metadata
-            return MemoryStream(
+            MemoryStream(
                 id: lastStream.wrappingAdd(1, ordering: .relaxed).newValue, writer: writer
             ) {
                 [node] stream, event in
                 node.run { node in
                     do throws(EtcdError) {
-                        let shard = node.shard(try metadata.keyspace())
+                        let shard = node.shard(try context.request().located)
                         guard node.hasLeader || event.isEnd else { throw .noLeader }
                         shard.feed(stream, event)
                     } catch {

@@ -30,7 +30,8 @@ final class MemoryStore: Store {
     }
 
     func status(of keyspace: KeyspaceID) -> GroupStatus? {
-        let (hasLeader, index) = (node.hasLeader, node.shard(keyspace).store.appliedIndex)
+        guard let index = node.find(keyspace)?.store.appliedIndex else { return nil }
+        let hasLeader = node.hasLeader
         return GroupStatus(
             role: hasLeader ? .leader : .follower, term: MemoryShard.term,
             leader: hasLeader ? ReplicaID(member.rawValue) : nil,
@@ -38,40 +39,58 @@ final class MemoryStore: Store {
             isLearner: false, commitIndex: index, lastIndex: index, appliedIndex: index)
     }
 
-    func revision(of keyspace: KeyspaceID) -> Revision? { node.shard(keyspace).store.revision }
+    func revision(of keyspace: KeyspaceID) -> Revision? { node.find(keyspace)?.store.revision }
 
     func watchableRevision(of keyspace: KeyspaceID) -> Revision? {
-        node.shard(keyspace).store.watchableRevision
+        node.find(keyspace)?.store.watchableRevision
     }
 
     func isTrusted(_ keyspace: KeyspaceID) -> Bool { true }
 
-    /// Runs a request on the node's event loop, subject to the next planned fault.
+    func location(of keyspace: KeyspaceID) -> KeyspaceLocation {
+        node.find(keyspace) == nil ? .unknown : .here
+    }
+
+    func shards(of keyspace: KeyspaceID) -> ShardMap? {
+        node.map?.keyspace == keyspace ? node.map : nil
+    }
+
+    private typealias Completion<Value> = @Sendable (Result<Value, NodeError>) -> Void
+
+    /// - Parameter body: returns nil to wait for a transaction's locks.
     private func perform<Value: Sendable>(
         _ context: RequestContext, needsLeader: Bool = true,
-        _ completion: @escaping @Sendable (Result<Value, NodeError>) -> Void,
-        _ body: @escaping @Sendable (MemoryShard) -> Result<Value, NodeError>
+        _ completion: @escaping Completion<Value>,
+        _ body: @escaping @Sendable (MemoryShard) -> Result<Value, NodeError>?
     ) {
-        @Sendable func execute(_ node: MemoryNode) -> Result<Value, NodeError> {
-            needsLeader && !node.hasLeader
-                ? .failure(.noLeader) : body(node.shard(context.keyspace))
+        @Sendable func execute(_ node: MemoryNode, _ done: @escaping Completion<Value>) {
+            if needsLeader, !node.hasLeader { return done(.failure(.noLeader)) }
+            if let result = body(node.shard(context.located)) { return done(result) }
+            node.runSoon { execute($0, done) }
         }
+        meetFault(completion, execute)
+    }
+
+    /// Runs a request on the node's event loop, subject to the next planned fault.
+    private func meetFault<Value: Sendable>(
+        _ completion: @escaping Completion<Value>,
+        _ execute: @escaping @Sendable (MemoryNode, @escaping Completion<Value>) -> Void
+    ) {
         node.run { [faultsFor] node in
             switch faultsFor.flatMap(node.nextFault) {
-            case nil: completion(execute(node))
+            case nil: execute(node, completion)
             case .fault(.noLeader): completion(.failure(.noLeader))
             case .fault(.lostRequest): completion(.failure(.outcomeUnknown))
-            case .fault(.lostAnswer):
-                _ = execute(node)
-                completion(.failure(.outcomeUnknown))
+            case .fault(.lostAnswer): execute(node) { _ in completion(.failure(.outcomeUnknown)) }
             case .fault(.heldRequest):
-                node.hold { _ = execute($0) }
+                node.hold { done in node.run { execute($0) { _ in done() } } }
                 completion(.failure(.outcomeUnknown))
             case .fault(.delay(let delay)):
-                let result = execute(node)
-                node.eventLoop.scheduleTask(in: TimeAmount(delay)) { completion(result) }
+                execute(node) { result in
+                    node.eventLoop.scheduleTask(in: TimeAmount(delay)) { completion(result) }
+                }
             case .pause(let arrival):
-                let resume: PlannedFault.Resume = { node.run { completion(execute($0)) } }
+                let resume: PlannedFault.Resume = { node.run { execute($0, completion) } }
                 // The test has cancelled the task that would resume the request.
                 if case .terminated = arrival.yield(resume) { resume() }
             }
@@ -83,7 +102,23 @@ final class MemoryStore: Store {
     func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
     ) {
-        perform(context, completion) { $0.submit(body, by: context.actor) }
+        // A transaction that has begun must end, as nothing here settles it later.
+        let isTransaction = if case .transaction = body { true } else { false }
+        perform(context, needsLeader: !isTransaction, completion) { shard in
+            let result = shard.submit(body, by: context.actor)
+            if !isTransaction, case .failure(.locked)? = try? result.get().result { return nil }
+            return result
+        }
+    }
+
+    func submit(
+        _ body: Command.Body, _ context: RequestContext,
+        through executor: @escaping CommandExecutor,
+        completion: @escaping ProposalCompletion
+    ) {
+        meetFault(completion) { node, done in
+            node.hasLeader ? executor(context, done) : done(.failure(.noLeader))
+        }
     }
 
     func submit(
@@ -118,7 +153,20 @@ final class MemoryStore: Store {
     ) {
         perform(context, needsLeader: consistency != .applied, run) { shard in
             let (reader, staleness) = shard.makeReader(seeing: consistency)
-            return .success((reader, staleness))
+            if consistency != .applied, !context.readsWhileClosed,
+                reader.transactionStatus.prepared.contains(where: {
+                    $0.time <= context.moment ?? .max
+                })
+            {
+                return nil
+            }
+            guard let moment = context.moment else { return .success((reader, staleness)) }
+            do throws(RecordReadFailure) {
+                return .success(
+                    (try reader.at(moment: moment, revision: context.momentRevision), staleness))
+            } catch {
+                return .failure(self.failed(error, of: reader))
+            }
         }
     }
 
@@ -163,8 +211,8 @@ final class MemoryStore: Store {
         _ subscriber: any WatchSubscriber, needsLeader: Bool, _ context: RequestContext
     ) -> any WatchSession {
         let id = WatchStreamID(lastStream.wrappingAdd(1, ordering: .relaxed).newValue)
-        node.run { $0.shard(context.keyspace).open(id, for: subscriber) }
-        return MemoryWatchSession(node: node, keyspace: context.keyspace, id: id)
+        node.run { $0.shard(context.located).open(id, for: subscriber) }
+        return MemoryWatchSession(node: node, keyspace: context.located, id: id)
     }
 
     // `MemoryService` serves neither the server's feeds nor its pipelines.
