@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parent.parent
 SUITES = {"national": "national", "head-to-head": "head_to_head", "security": "security", "fhir": "fhir",
           "recovery": "recovery", "backups": "backups", "fail-over": "fail_over", "overload": "overload",
           "records": "records", "catch-up": "catch_up", "scale": "scale", "partitions": "partitions", "micro": "micro",
-          "groups": "groups", "timing": "timing"}
+          "groups": "groups", "transactions": "transactions", "timing": "timing"}
 # The name of each removed suite, and the command that replaces it. Those that a release had run that command.
 REPLACED = {"spine": "national", "native": "head-to-head --only native-get,native-put", "limits": "head-to-head --only put"}
 REMOVED = {"prescriptions": "national", "tracing": "national --profile", "audit": "security", "search": "fhir"}
