@@ -68,6 +68,14 @@ groups:
           summary: "{{ $labels.cluster }}: keyspace {{ $labels.keyspace }} has lost the majority of its replicas"
           runbook_url: docs/operations/alerts.md#spinekeyspaceunavailable
 
+      - alert: SpineTransactionInDoubt
+        expr: max by (cluster, keyspace, decider) (spine_transaction_in_doubt_seconds{job="spined"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: records of {{ $labels.keyspace }} are locked until {{ $labels.decider }} responds"
+          runbook_url: docs/operations/alerts.md#spinetransactionindoubt
+
       - alert: SpineKeyspacesAtRisk
         expr: max by (cluster) (spine_groups_at_risk{job="spined"}) > 0
         for: 15m

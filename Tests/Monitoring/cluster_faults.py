@@ -11,6 +11,7 @@ import time
 from Durability import integrity_test
 from Durability.stall_test import SYNCS, delayed
 from Harness import ROOT
+from Keyspaces.bank import Bank
 from lib import etcd, fhir, processes
 from lib.cluster import free_base_port
 from lib.secured import SecuredCluster
@@ -140,6 +141,15 @@ def lost_keyspace(on_call):
         on_call.follow("SpineHealingStalled", "1 waiting, of keyspace notes: no majority", reason="no_majority")
         cluster.start()
         on_call.prometheus.wait_cleared("SpineKeyspaceUnavailable")
+
+
+def transaction_in_doubt(on_call):
+    with on_call.watching(on_call.clusters.new()) as cluster:
+        decider, _, _ = Bank(cluster, "bank", "--replicas", 1).leave_in_doubt()
+        on_call.follow("SpineTransactionInDoubt", rf"{decider.name} +z\d +serving +no", variables={"KEYSPACE": "bank"},
+                       keyspace="bank.2", decider="bank.1")
+        cluster.start()
+        on_call.prometheus.wait_cleared("SpineTransactionInDoubt")
 
 
 def drain_and_autopilot(on_call):

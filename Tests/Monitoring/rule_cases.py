@@ -82,6 +82,8 @@ CASES = [
     critical("SpineMemberSick", 0, 2, ['spine_member_health{server_id="a",health="hung"} 1x30'],
              ['spine_member_health{server_id="a",health="unreachable"} 1x30'], {"server_id": "a", "health": "hung"}),
     Case("SpineKeyspacesAtRisk", 14, 16, *flag("spine_groups_at_risk", 256, 0)),
+    Case("SpineTransactionInDoubt", 0, 2, ['spine_transaction_in_doubt_seconds{keyspace="a.2",decider="a.1"} 5+60x30'],
+         ["spine_transactions_prepared 3x30"], {"keyspace": "a.2", "decider": "a.1"}, "critical"),
     Case("SpineHealingStalled", 14, 16, ['spine_healing_replicas_stalled{reason="no_space"} 2x30'],
          ['spine_healing_replicas_stalled{reason="delay"} 2x30'], {"reason": "no_space"}),
     # A new member's term starts at 0.

@@ -28,6 +28,7 @@ SCENARIOS = {
     cluster_faults.corruption: ["SpineCorrupt"],
     cluster_faults.quarantine: ["SpineReplicaQuarantined"],
     cluster_faults.lost_keyspace: ["SpineKeyspaceUnavailable", "SpineKeyspacesAtRisk", "SpineHealingStalled"],
+    cluster_faults.transaction_in_doubt: ["SpineTransactionInDoubt"],
     cluster_faults.drain_and_autopilot: ["SpineMemberDrained", "SpineStandbyUsed"],
     service_faults.backups_and_security: [
         "SpineAuthenticationOff", "SpineBackupsNotEnabled", "SpineLoginFailures", "SpineBackupOld",

@@ -63,7 +63,7 @@ import WireProtocol
                 .resourceExhausted, "etcdserver: mvcc: database space exceeded", .noSpace,
                 [stop, stop, stop, stop, stop, stop, stop]),
             Row(
-                .resourceExhausted, "etcdserver: too many requests", .other,
+                .resourceExhausted, "etcdserver: too many requests", .overloaded,
                 [stop, stop, stop, stop, stop, stop, next]),
             Row(
                 .failedPrecondition, "etcdserver: lease already exists", .leaseExists,

@@ -1,5 +1,6 @@
 import Primitives
 import RecordModel
+import Transactions
 import Transfers
 
 /// One sharded keyspace and its controller, which performs the planner's steps as `Resharder` does.
@@ -46,6 +47,8 @@ final class ShardClusterModel: ShardCluster {
     }
 
     func shard(_ number: UInt32) -> any TransferParty { Party(model: self, number: number) }
+
+    func send(_ call: GroupCall) -> TransactionResponse { .status(TransactionStatus()) }
 
     func map() throws -> ShardMap? {
         try beginCall()

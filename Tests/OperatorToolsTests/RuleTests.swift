@@ -64,6 +64,10 @@ import Testing
         ([#"spine_setting_disagrees{setting="eps-base"}"#: 1], "critical members n2 install"),
         ([#"spine_setting_disagrees{setting="encryption"}"#: 1], "critical members n2 encryption"),
         (["spine_keyspaces_not_restored": 1], "warning keyspaces - recovery"),
+        (
+            [#"spine_transaction_in_doubt_seconds{keyspace="a.2",decider="a.1"}"#: 9],
+            "critical keyspaces - alerts"
+        ),
         ([applied: 99], "warning lag n2 stalls"),
         ([applied: 100, committed: 9_000], nil),
         (["spine_groups_log_stalled": 1], "critical disk-latency n2 stalls"),

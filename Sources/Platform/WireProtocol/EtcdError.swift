@@ -76,6 +76,11 @@ package struct EtcdError: Error, Hashable, Sendable {
         "\(notAppliedText) the keyspace is closed here, as the source or the target of a mirror; see spinectl mirror status"
     )
 
+    package static let locked = EtcdError(
+        unavailable,
+        "\(notAppliedText) a transaction across shards or partitions has locked these records; try again, and run spinectl doctor if this lasts"
+    )
+
     /// - Parameter what: the subject of the sentence.
     package static func acrossShards(_ what: String) -> EtcdError {
         .precondition(
@@ -264,6 +269,7 @@ package struct EtcdError: Error, Hashable, Sendable {
         case .noSpace: self = .noSpace
         case .corrupt: self = .corrupt
         case .closed: self = .closed
+        case .locked: self = .locked
         case .transferMismatch(let what): self = .precondition(what)
         case .malformed(let what): self = .malformed(what)
         }

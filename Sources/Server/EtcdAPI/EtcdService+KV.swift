@@ -38,10 +38,11 @@ extension EtcdService {
         ) throws(RecordReadFailure) -> Etcdserverpb_RangeResponse {
             let result = try reader.range(request, answerLimits)
             return Etcdserverpb_RangeResponse(
-                result, header: header(revision: reader.revision, keyspace: keyspace))
+                result, header: header(revision: reader.completeRevision, keyspace: keyspace))
         }
         let isScan = request.range.end != .single
-        let context = try store.authorize(reading: [request.range], call.context(keyspace))
+        var context = try store.authorize(reading: [request.range], call.context(keyspace))
+        context.readsOneKey = !isScan
         read(context, linearizable: !wire.serializable, isScan: isScan, call, answer)
     }
 
@@ -83,7 +84,7 @@ extension EtcdService {
             ) throws(RecordReadFailure) -> Etcdserverpb_TxnResponse {
                 let result = try reader.compare(request, answerLimits)
                 return Etcdserverpb_TxnResponse(
-                    result, header: header(revision: reader.revision, keyspace: keyspace))
+                    result, header: header(revision: reader.completeRevision, keyspace: keyspace))
             }
             let context = try store.authorize(
                 reading: KeyAccess(.txn(request)).reads, call.context(keyspace))
@@ -127,18 +128,14 @@ extension EtcdService {
         _ context: RequestContext, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
     ) {
-        if isScan {
-            return store.scan(
-                mode: ReadMode(linearizable: linearizable), context, body,
-                completion: { result in
-                    switch result {
-                    case .success(let response): call.succeed(response)
-                    case .failure(let error): call.fail(error)
-                    }
-                })
-        }
         store.read(ReadMode(linearizable: linearizable), context) { result in
             guard let reader = call.valueOrFail(result) else { return }
+            // A scan also waits for locks.
+            if isScan || !reader.pendingTransactions.isEmpty {
+                return store.scan(result, context, body) {
+                    if let response = call.valueOrFail($0) { call.succeed(response) }
+                }
+            }
             do throws(RecordReadFailure) {
                 call.succeed(try body(reader))
             } catch {

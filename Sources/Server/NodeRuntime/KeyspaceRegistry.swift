@@ -52,6 +52,8 @@ final class KeyspaceRegistry: Sendable, Sequence, ExpressibleByDictionaryLiteral
     var keys: [GroupID] { state.withLock { $0.stores.keys.sorted() } }
     var values: [RecordStore] { map(\.value) }
     var keyspaces: [KeyspaceID] { values.map(\.keyspace) }
+    /// The shards and partitions, in no order.
+    var shards: [RecordStore] { state.withLock(\.stores).values.filter(\.keyspace.isShard) }
     /// The groups that follow the cluster's membership.
     var builtInGroups: [GroupID] { keys.filter { !$0.isPlaced } }
 

@@ -20,6 +20,7 @@ package final class Node: Sendable {
     let replicator: Replicator
     let leases: LeaseManager
     let watching: WatchService
+    let locks: LockWaits
     let pipelines = PipelineBoard()
     let membership: MembershipManager
     let placements: PlacementManager
@@ -110,6 +111,7 @@ package final class Node: Sendable {
             environment: WatchService.Environment(
                 board: context.board, progressInterval: configuration.watchProgressInterval,
                 electionTimeout: configuration.electionTimeout, stateGuard: stateGuard))
+        locks = LockWaits(context, feeds: watching.feed.feeds)
         reads = ReadCoordinator(context, stateGuard: stateGuard)
         proposer = Proposer(context, reads: reads, firstSequence: generator.next() >> 1)
         alarms = AlarmManager(context, proposer: proposer, reads: reads, roster: roster) {
@@ -190,6 +192,7 @@ package final class Node: Sendable {
         later.node = self
         addMetrics { monitor.metricsText }
         addMetrics { [placements] in placements.availabilityMetrics }
+        addMetrics { [locks] in locks.metricsText }
         addMetrics { [healing] in healing.metricsText }
         addMetrics { [sickness] in sickness.metricsText }
         addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }

@@ -18,6 +18,12 @@ extension RecordsService {
         let consistency = try ReadConsistency(wire.serializable, wire.maxStalenessMilliseconds)
         let context = try store.authorize(reading: [.key(asked.key)], call.context(keyspace))
         store.read(consistency: consistency, context) { result in
+            // A scan waits for locks.
+            if case .success(let (first, staleness)) = result, !first.pendingTransactions.isEmpty {
+                return call.scan(.success(first), context.ofOneKey, store) {
+                    reader throws(RecordReadFailure) in try asked.answer(reader, staleness)
+                }
+            }
             call.answer(result, store) { reader, staleness throws(RecordReadFailure) in
                 try asked.answer(reader, staleness)
             }
@@ -122,7 +128,7 @@ extension RecordsService {
         ) {
             let staleness = (try? result.get())?.staleness
             // A page without values may still read a thousand large versions.
-            call.scan(result.map { $0.0 }, context, store) {
+            call.scan(result.map { $0.0 }, context.ofOneKey, store) {
                 reader throws(RecordReadFailure) -> Spine_V1_HistoryResponse in
                 if let below { try reader.refuseSkipped(below.revision) }
                 let page = try reader.history(
@@ -151,6 +157,14 @@ extension RecordsService {
     /// Another cluster may hold other records at the same revision.
     private func continuationScope(_ keyspace: KeyspaceID) -> Bytes {
         Bytes("\(store.cluster)/\(keyspace)".utf8)
+    }
+}
+
+extension RequestContext {
+    fileprivate var ofOneKey: RequestContext {
+        var context = self
+        context.readsOneKey = true
+        return context
     }
 }
 

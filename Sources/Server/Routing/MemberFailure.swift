@@ -12,6 +12,7 @@ package struct MemberFailure: Sendable {
         case closed
         case noLeader
         case noSpace
+        case overloaded
         case leaseExists
         /// The call ended with its connection.
         case connectionLost
@@ -25,6 +26,7 @@ package struct MemberFailure: Sendable {
             case EtcdError.closed.message: self = .closed
             case EtcdError.noLeader.message: self = .noLeader
             case EtcdError.noSpace.message: self = .noSpace
+            case EtcdError.tooManyRequests.message: self = .overloaded
             case EtcdError.leaseExists.message: self = .leaseExists
             default: self = .other
             }
@@ -42,5 +44,7 @@ package struct MemberFailure: Sendable {
 
     /// False only if the request certainly did not reach a replica. A paused member may still apply a request that it
     /// has not responded to.
-    var mayHaveHadEffect: Bool { wasSent && cause != .noReplica && cause != .untrustedReplica }
+    package var mayHaveHadEffect: Bool {
+        wasSent && cause != .noReplica && cause != .untrustedReplica
+    }
 }

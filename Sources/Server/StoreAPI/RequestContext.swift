@@ -11,8 +11,15 @@ package struct RequestContext: Sendable {
     package var actor: String?
     /// Set by `Store.authorize(reading:_:)`. Without it, a read needs permission for the whole keyspace.
     package var isReadAuthorized = false
-    /// For backups and transfers. Other linearizable reads fail while a transfer has closed the keyspace.
+    /// For backups and transfers. Other linearizable reads fail while a transfer has closed the keyspace,
+    /// and wait for the transactions that are prepared in it.
     package var readsWhileClosed = false
+    /// The time, in microseconds, as of which a shard or partition is read. The group must have closed it.
+    package var moment: UInt64?
+    /// The group's revision at that moment, if an earlier read has found it.
+    package var momentRevision: Revision?
+    /// Such a read waits for at most one transaction, and never falls back to a moment.
+    package var readsOneKey = false
     private let origin: any RequestOrigin
 
     package init(_ origin: any RequestOrigin, keyspace: KeyspaceID) {
@@ -27,6 +34,7 @@ package struct RequestContext: Sendable {
     }
 
     package var caller: Caller { origin.caller }
+    package var deadline: NIODeadline? { origin.deadline }
     /// The client has cancelled or disconnected, or its deadline has passed. Readable from any thread.
     package var isCancelled: Bool { origin.isCancelled }
     /// The client's `x-request-id`, unchecked; nil if it sent none.

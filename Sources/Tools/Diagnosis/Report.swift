@@ -94,6 +94,7 @@ extension Examination {
         case .keyspaces:
             checkKeyspaces()
             checkNotRestored()
+            checkTransactions()
         case .members:
             checkMembers()
             checkSettings()

@@ -7,6 +7,7 @@ import Routing
 import StoreAPI
 import SwiftProtobuf
 import Threading
+import Transactions
 import Transfers
 import WireProtocol
 
@@ -92,6 +93,13 @@ extension ShardClient: ShardCluster {
     }
 
     func shard(_ number: UInt32) -> any TransferParty { Party(client: self, number: number) }
+
+    func send(_ call: GroupCall) throws -> TransactionResponse {
+        guard let map = store.shards(of: keyspace), isWanted() else { throw CancellationError() }
+        return try waitFor {
+            await KeyspaceGroups(map, store: store, connections: connections).send(call)
+        }
+    }
 
     func map() throws -> ShardMap? {
         try waitFor {

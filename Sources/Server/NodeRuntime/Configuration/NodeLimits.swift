@@ -10,6 +10,9 @@ package enum NodeLimits {
     static let pendingProposalBytes = 256 << 20
     /// Linearizable reads that wait for their index; otherwise as above.
     static let waitingReads = 65_536
+    /// Reads and writes that wait for prepared transactions, and for one of them. Further ones fail as locked.
+    static let lockWaits = 16_384
+    static let waitsForOneTransaction = 2_048
     /// Committed entries of a group that wait for the state machine. At the limit the leader takes
     /// no more proposals: a stalled disk must not let the log run away from the state.
     static let applyBacklogEntries: UInt64 = 10_000

@@ -19,13 +19,14 @@ final class CompletionTable: Sendable {
         set { batchStart.store(newValue, ordering: .relaxed) }
     }
 
-    /// False at a limit of `NodeLimits`.
+    /// False at a limit of `NodeLimits`, unless it is to be inserted `regardless`.
     func insert(
-        _ completion: @escaping ProposalCompletion, sequence: UInt64, bytes: Int
+        _ completion: @escaping ProposalCompletion, sequence: UInt64, bytes: Int,
+        regardless: Bool = false
     ) -> Bool {
         state.withLock { state in
-            guard state.completions.count < NodeLimits.pendingProposals,
-                state.bytes + bytes <= NodeLimits.pendingProposalBytes || state.bytes == 0
+            let fits = state.bytes + bytes <= NodeLimits.pendingProposalBytes || state.bytes == 0
+            guard regardless || fits && state.completions.count < NodeLimits.pendingProposals
             else { return false }
             state.completions[sequence] = (completion, bytes)
             state.bytes += bytes

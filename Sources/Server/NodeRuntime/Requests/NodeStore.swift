@@ -45,10 +45,35 @@ package final class NodeStore: Store {
     package func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
     ) {
+        guard body.needsLevelFour, clusterLevel < .four else {
+            return propose(body, context, completion)
+        }
+        // The member that sent it may have learned of the level first.
+        Task {
+            if case .failure = await node.level.upgradeState(linearizable: true) {
+                return completion(.failure(.noLeader))
+            }
+            _ = await awaitLevel(.four, context)
+            propose(body, context, completion)
+        }
+    }
+
+    private func propose(
+        _ body: Command.Body, _ context: RequestContext, _ completion: @escaping ProposalCompletion
+    ) {
         if let refusal = refusal(of: body) { return completion(.failure(.refused(refusal))) }
+        let keyspace = context.located
         node.proposer.submit(
-            body, to: context.located, by: actor(of: context),
-            completion: keyValueTimer.timing(tracing(proposal: completion, context), context))
+            body, to: keyspace, by: actor(of: context),
+            completion: completing(body, in: keyspace, context, completion))
+    }
+
+    private func completing(
+        _ body: Command.Body, in keyspace: KeyspaceID, _ context: RequestContext,
+        _ completion: @escaping ProposalCompletion
+    ) -> ProposalCompletion {
+        let timed = keyValueTimer.timing(tracing(proposal: completion, context), context)
+        return repeatingWhileLocked(body, in: keyspace, context, timed)
     }
 
     package func submit(
@@ -59,17 +84,15 @@ package final class NodeStore: Store {
             for (body, completion) in commands { submit(body, context, completion: completion) }
             return
         }
+        let keyspace = context.located
         let timed = commands.map {
-            (
-                body: $0.body,
-                completion: keyValueTimer.timing(tracing(proposal: $0.completion, context), context)
-            )
+            (body: $0.body, completion: completing($0.body, in: keyspace, context, $0.completion))
         }
-        node.proposer.submit(together: timed, to: context.located, by: actor(of: context))
+        node.proposer.submit(together: timed, to: keyspace, by: actor(of: context))
     }
 
     /// nil below cluster level 2: a member of release 0.1.0 stops at an entry with an actor.
-    private func actor(of context: RequestContext) -> String? {
+    func actor(of context: RequestContext) -> String? {
         if context.isRevert, context.keyspace != .system, clusterLevel >= .four {
             return Authorship(author: context.actor, .revert).stored
         }
@@ -78,6 +101,16 @@ package final class NodeStore: Store {
     }
 
     private func refusal(of body: Command.Body) -> CommandRefusal? {
+        if clusterLevel < .four, body.copiesTransactions {
+            return .malformed(
+                "the source has used transactions across groups, which need cluster level 4; "
+                    + "see `spinectl upgrade status`")
+        }
+        if body.needsLevelFour, clusterLevel < .four {
+            return .malformed(
+                "a write with checks or across groups needs cluster level 4; nothing was written. See `spinectl upgrade status`"
+            )
+        }
         if case .transfer = body, clusterLevel < .two {
             return .transferMismatch(
                 "a mirror needs cluster level 2; see `spinectl upgrade status`")
@@ -100,6 +133,9 @@ package final class NodeStore: Store {
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
         let (keyspace, run) = (context.located, tracing(read: run, context))
         switch mode {
+        case .linearizable where keyspace.isShard,
+            _ where context.moment != nil && keyspace.isShard:
+            readGuarded(keyspace, context, run: keyValueTimer.timing(run, context))
         case .linearizable:
             node.reads.read(keyspace, linearizable: true, run: keyValueTimer.timing(run, context))
         case .serializable:
@@ -116,8 +152,13 @@ package final class NodeStore: Store {
         consistency: ReadConsistency, _ context: RequestContext,
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
     ) {
-        let run = tracing(read: run, context)
-        node.reads.read(context.located, consistency, run: keyValueTimer.timing(run, context))
+        let keyspace = context.located
+        let run = keyValueTimer.timing(tracing(read: run, context), context)
+        guard keyspace.isShard, consistency == .linearizable || context.moment != nil else {
+            return node.reads.read(keyspace, consistency, run: run)
+        }
+        guard takesReads else { return run(.failure(.overloaded)) }
+        readGuarded(keyspace, context) { run($0.map { ($0, staleness: .zero) }) }
     }
 
     package func scan<Value: Sendable>(
@@ -125,8 +166,12 @@ package final class NodeStore: Store {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
+        let keyspace = context.located
+        if keyspace.isShard, case .success(let reader) = found {
+            return scanWhileLocked(reader, of: keyspace, context, body, completion: completion)
+        }
         node.reads.scan(
-            found, of: context.located, isWanted: { !context.isCancelled }, body,
+            found, of: keyspace, isWanted: { !context.isCancelled }, body,
             completion: completion)
     }
 
@@ -218,6 +263,16 @@ package final class NodeStore: Store {
     ) {
         AuditLog(logger: node.context.logger).refused(
             operation, in: context.keyspace, because: reason)
+    }
+}
+
+extension Command.Body {
+    fileprivate var needsLevelFour: Bool {
+        switch self {
+        case .transaction: true
+        case .write(let batch, _): !batch.checks.isEmpty
+        default: false
+        }
     }
 }
 

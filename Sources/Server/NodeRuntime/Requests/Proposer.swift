@@ -95,9 +95,9 @@ final class Proposer: NodeComponent {
         completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void
     ) {
         guard let proposal = prepare(body, for: keyspace, by: actor, completion) else { return }
-        if !mailboxes.turns.post(.propose(proposal)) {
-            completions.take(proposal.sequence)?(.failure(.overloaded))
-        }
+        if mailboxes.turns.post(.propose(proposal)) { return }
+        if body.passesLimits, mailboxes.consensus.postRegardless(.propose(proposal)) { return }
+        completions.take(proposal.sequence)?(.failure(.overloaded))
     }
 
     /// Notes who waits for the command. Nil: `completion` has been told why it cannot be proposed.
@@ -131,7 +131,10 @@ final class Proposer: NodeComponent {
         guard command.count <= RequestLimits.commandBytes else {
             return refuse(.tooLarge(bytes: command.count, limit: RequestLimits.commandBytes))
         }
-        guard completions.insert(completion, sequence: sequence, bytes: command.count) else {
+        guard
+            completions.insert(
+                completion, sequence: sequence, bytes: command.count, regardless: body.passesLimits)
+        else {
             return refuse(.overloaded)
         }
         board.requested(keyspace.group)
@@ -184,6 +187,13 @@ final class Proposer: NodeComponent {
             }
             completion(refusal)
         }
+    }
+}
+
+extension Command.Body {
+    /// A small command that ends a transaction or closes a moment. Requests that were admitted wait for it.
+    fileprivate var passesLimits: Bool {
+        if case .transaction(let command) = self { command.part == nil } else { false }
     }
 }
 

@@ -15,7 +15,14 @@ package struct ServiceCall: Sendable {
     package func instruction(_ name: ShardInstruction) -> String? { rpc.instruction(name) }
 
     package func context(_ keyspace: KeyspaceID) -> RequestContext {
-        RequestContext(rpc, keyspace: keyspace)
+        var context = RequestContext(rpc, keyspace: keyspace)
+        if let fields = instruction(.moment)?.split(separator: ",") {
+            context.moment = fields.first.flatMap { UInt64($0) }
+            context.momentRevision = fields.dropFirst().first.flatMap { Int64($0) }.map {
+                Revision($0)
+            }
+        }
+        return context
     }
 
     /// The keyspace that the client chose, `default` unless it says otherwise.

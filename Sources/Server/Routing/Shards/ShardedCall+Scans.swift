@@ -7,7 +7,8 @@ import StoreAPI
 import SwiftProtobuf
 import WireProtocol
 
-/// Ranges and queries, which read one shard after another. Such a response is no snapshot, and its revision is 0.
+/// Ranges and queries, which read one shard after another. From cluster level 4 a linearizable one reads them all at one
+/// moment. The response's revision is 0.
 extension ShardedCall {
     func range(_ request: Etcdserverpb_RangeRequest, _ message: ByteBuffer) async throws
         -> ByteBuffer
@@ -28,24 +29,28 @@ extension ShardedCall {
                 throw EtcdError.acrossShards(
                     "a range over several shards with a revision, or not sorted by key,")
             }
-            return try await range(
-                request, over: request.sortOrder == .descend ? shards.reversed() : shards
-            ).buffer()
+            guard !request.serializable, store.clusterLevel >= .four else {
+                return try await range(request, over: shards, at: nil).buffer()
+            }
+            return try await atOneMoment(of: shards, in: map, for: message) {
+                try await range(request, over: shards, at: $0).buffer()
+            }
         }
     }
 
-    private func range(_ request: Etcdserverpb_RangeRequest, over shards: [ShardMap.Shard])
-        async throws
-        -> Etcdserverpb_RangeResponse
-    {
+    private func range(
+        _ request: Etcdserverpb_RangeRequest, over shards: [ShardMap.Shard], at moment: UInt64?
+    ) async throws -> Etcdserverpb_RangeResponse {
         var (response, bytes) = (Etcdserverpb_RangeResponse(), 0)
-        for shard in shards {
+        for shard in request.sortOrder == .descend ? shards.reversed() : shards {
             var part = request
             if request.limit > 0 {
                 part.limit -= Int64(response.kvs.count)
                 part.countOnly = request.countOnly || part.limit == 0
             }
-            let message = try await send(MethodPath.KV.range, try part.buffer(), to: shard)
+            let message = try await send(
+                MethodPath.KV.range, try part.buffer(), to: shard,
+                with: moment.map { (.moment, "\($0)") })
             bytes += message.readableBytes
             guard bytes <= AnswerLimits.read.bytesMax else {
                 throw EtcdError.answerTooLarge(limit: AnswerLimits.read.bytesMax)
@@ -60,7 +65,7 @@ extension ShardedCall {
         return response
     }
 
-    /// The pages of one shard are of one revision.
+    /// Without a moment, the pages of one shard are of one revision.
     func query(_ request: Spine_V1_QueryRequest) async throws -> Spine_V1_QueryResponse {
         guard request.revision == 0 else { throw EtcdError.acrossShards("a query at a revision") }
         let clauses =
@@ -87,23 +92,71 @@ extension ShardedCall {
             }
             cursor = given
         }
+        let isLinearizable = !request.serializable && request.maxStalenessMilliseconds == 0
+        var response: Spine_V1_QueryResponse
+        if request.continuation.isEmpty, isLinearizable, store.clusterLevel >= .four {
+            response = try await firstPage(of: request, &cursor)
+        } else {
+            response = try await page(of: request, &cursor) { part, cursor in
+                try await retrying { try await read(part, &cursor, in: $0) }
+            }
+        }
+        if !cursor.pieces.isEmpty { response.continuation = Data(cursor.token(scope: scope)) }
+        return response
+    }
+
+    /// Chooses the query's moment. A split or merge makes the whole page start again.
+    private func firstPage(of request: Spine_V1_QueryRequest, _ cursor: inout ShardCursor)
+        async throws -> Spine_V1_QueryResponse
+    {
+        try await retrying { map in
+            try await atOneMoment(of: map.shards, in: map, for: try request.buffer()) { moment in
+                cursor = ShardCursor(.init(.everything))
+                cursor.moment = moment
+                let response = try await page(of: request, &cursor) {
+                    try await read($0, &$1, in: map)
+                }
+                let unread = cursor.pieces.map { map.shard(of: $0.keys.lower) }
+                let found = try await revisions(of: unread, in: map, at: moment)
+                for index in found.indices { cursor.pieces[index].revision = found[index] }
+                return response
+            }
+        }
+    }
+
+    /// One page of the cursor's first piece.
+    private func read(
+        _ request: Spine_V1_QueryRequest, _ cursor: inout ShardCursor, in map: ShardMap
+    ) async throws -> Spine_V1_QueryResponse {
+        cursor.align(with: map)
+        let piece = cursor.pieces[0]
+        let shard = map.shard(of: piece.keys.lower)
+        var part = request
+        part.continuation = Data(piece.continuation)
+        let known = piece.revision == .none ? "" : ",\(piece.revision.rawValue)"
+        let page = try Spine_V1_QueryResponse(
+            try await send(
+                MethodPath.Records.query, try part.buffer(), to: shard,
+                with: cursor.moment.map { (.moment, "\($0)\(known)") }))
+        // At a moment, a piece spans merged shards only if they were at the same revision.
+        if cursor.moment == nil || Revision(page.revision) < shard.floor(of: piece.keys) {
+            try check(piece.keys, at: page.revision, in: shard)
+        }
+        return page
+    }
+
+    /// Fills a page from one piece after another, and advances the cursor.
+    private func page(
+        of request: Spine_V1_QueryRequest, _ cursor: inout ShardCursor,
+        read: (Spine_V1_QueryRequest, inout ShardCursor) async throws -> Spine_V1_QueryResponse
+    ) async throws -> Spine_V1_QueryResponse {
         var response = Spine_V1_QueryResponse()
         let limit = request.limit == 0 ? 100 : request.limit
         var isPageFull = false
         while !cursor.pieces.isEmpty, !isPageFull {
-            let page: Spine_V1_QueryResponse = try await retrying { map in
-                cursor.align(with: map)
-                let piece = cursor.pieces[0]
-                let shard = map.shard(of: piece.keys.lower)
-                var part = request
-                (part.continuation, part.limit) = (
-                    Data(piece.continuation), limit - Int64(response.records.count)
-                )
-                let page: Spine_V1_QueryResponse = try await send(
-                    MethodPath.Records.query, part, to: shard)
-                try check(piece.keys, at: page.revision, in: shard)
-                return page
-            }
+            var part = request
+            part.limit = limit - Int64(response.records.count)
+            let page = try await read(part, &cursor)
             // After a merge the shard has more keys than the piece.
             let records = page.records.filter { cursor.pieces[0].keys.contains(Bytes($0.key)) }
             if !response.records.isEmpty,
@@ -116,7 +169,6 @@ extension ShardedCall {
             if page.continuation.isEmpty { cursor.pieces.removeFirst() }
             isPageFull = !page.continuation.isEmpty || response.records.count >= limit
         }
-        if !cursor.pieces.isEmpty { response.continuation = Data(cursor.token(scope: scope)) }
         return response
     }
 
