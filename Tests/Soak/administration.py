@@ -14,7 +14,7 @@ from .model import History, Revert, format_time, now
 from .restoring import contents
 from .timing import POLL_SECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually, require
-from .workload import Workload
+from .workload import BOUNDARY, Workload
 from .world import CREATED, PLAIN, SHARDED, World
 
 # Further keyspaces that come and go, and whether they are sharded.
@@ -97,7 +97,7 @@ def split(world: World, chance: Random) -> None:
 
 
 def merge(world: World, chance: Random) -> None:
-    while not (inner := sorted(eventually("the shards", lambda: _boundaries(world), pause=POLL_SECONDS))[1:]):
+    while not (inner := sorted(eventually("the shards", lambda: _boundaries(world), pause=POLL_SECONDS).keys() - {"", BOUNDARY})):
         split(world, chance)
     _reshard(world, chance.choice(inner), is_boundary=False)
 
@@ -138,6 +138,7 @@ def revert(world: World, chance: Random) -> None:
     end = now()
     world.await_archive(end)
     eventually(f"the revert of {name}", lambda: _revert(world, workload.history, Revert(prefix, start, end, now())), pause=POLL_SECONDS)
+    workload.count_money()
 
 
 def compact_and_back_up(world: World, chance: Random) -> None:

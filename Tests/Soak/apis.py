@@ -11,6 +11,7 @@ from lib.cluster import Node
 
 from .connections import Connections, Unavailable, Unexpected
 from .model import Version, Write, partition_of
+from .money import check_total, is_account
 from .timing import REQUEST_SECONDS
 
 IDENTIFIER_SYSTEM = "urn:soak:partition"
@@ -107,8 +108,10 @@ class KeyValues:
             response = self.connections.client(node, self.keyspace).get(key, REQUEST_SECONDS, range_end=end)
         except grpc.RpcError as error:
             raise self.connections.classify(node, error) from None
+        if key == b"\0":
+            check_total(response["kvs"])
         return {model_key(self.keyspace, kv["key"]): Version(kv["mod_revision"], model_value(self.keyspace, kv["value"]))
-                for kv in response["kvs"]}
+                for kv in response["kvs"] if not is_account(kv["key"])}
 
 
 class FHIR:

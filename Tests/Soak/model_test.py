@@ -6,7 +6,9 @@ from Harness.checks import check
 from Soak.check_history import check_histories
 from Soak.check_levels import check_levels
 from Soak.check_restore import Manifest, Restore, check_restore
+from Soak.connections import Unexpected
 from Soak.model import NEVER, REVERTER, Change, History, Outcome, Read, Revert, Version, Write, format_time
+from Soak.money import check_total
 
 SECOND = 1_000_000
 A, B = "p0/a", "p0/b"
@@ -160,3 +162,10 @@ def test_only_lasting_growth_is_a_leak():
     levels = {("leak", "descriptors"): list(range(100, 160)), ("step", "disk MiB"): [100] * 45 + [1100] * 15,
               ("cache", "memory MiB"): [min(20 * number, 400) for number in range(60)]}
     assert list(check_levels(levels)) == ["descriptors of leak did not level off: 109, 129, 149"]
+
+
+def test_half_a_transfer_is_found():
+    found = [{"key": b"p0/k1", "value": b"w1"}, {"key": b"p0~1", "value": b"-7"}, {"key": b"p3~0", "value": b"7"}]
+    check_total(found)
+    with pytest.raises(Unexpected, match="add up to -7"):
+        check_total(found[:2])

@@ -6,6 +6,7 @@ from typing import Any
 from .apis import is_fhir, model_key, model_value
 from .connections import Unexpected
 from .model import Change, History
+from .money import is_account
 from .timing import STREAM_SECONDS
 
 
@@ -25,7 +26,8 @@ class Feed:
         name = self.history.name
         for response in self.open(client):
             # Keys that start with `$` are the FHIR layer's own.
-            pending += [self._change(change) for change in response["changes"] if not (is_fhir(name) and change["key"][:1] == b"$")]
+            pending += [self._change(change) for change in response["changes"]
+                        if not (change["key"][:1] == b"$" if is_fhir(name) else is_account(change["key"]))]
             self.revision, self.position = response["through_revision"], response["position"]
             whole = [change for change in pending if self.history.is_sharded or change.revision <= self.revision]
             self.history.changes += whole

@@ -15,6 +15,7 @@ from .client import PARTITIONS, Client
 from .connections import Connections, Unavailable, Unexpected
 from .deployment import Deployment
 from .model import NEVER, History, Write, now
+from .money import read_total, transfer
 from .streams import Feed, Watch
 from .timing import PAUSE_SECONDS, REQUEST_SECONDS, RETRY_SECONDS
 from .waiting import eventually, in_background, require
@@ -22,13 +23,18 @@ from .waiting import eventually, in_background, require
 CLIENTS = 2
 # The share of requests that may go to a stopped or paused member.
 BLIND_SHARE = 0.15
+# The share of a sharded keyspace's requests that move or count money.
+MONEY_SHARE = 0.4
+# Every transfer crosses this shard boundary, which is never merged: a revert undoes a write within one shard record by record.
+BOUNDARY = f"{PARTITIONS[2]}/"
 
 
 class Workload:
     def __init__(self, deployment: Deployment, connections: Connections, history: History, chance: Random,
-                 report: Callable[[str], None]) -> None:
+                 report: Callable[[str], None], has_money: bool) -> None:
         self.deployment, self.connections, self.history, self.chance, self.report = deployment, connections, history, chance, report
         self.stops_clients, self.stops_streams = threading.Event(), threading.Event()
+        self.has_money = has_money
         start = 0 if history.is_sharded else self.call("its first revision", self._compacted_through)
         self.feed = Feed(history, start)
         # A watch cannot span shards.
@@ -76,8 +82,22 @@ class Workload:
         while not self.stops_clients.wait(client.chance.expovariate(1 / PAUSE_SECONDS) + min(5 * took, REQUEST_SECONDS / 2)):
             began = time.monotonic()
             node = client.chance.choice(self.deployment.nodes) if client.chance.random() < BLIND_SHARE else self.member()
-            self._tolerating_faults(partial(client.random_request, node))
+            if self.has_money and client.chance.random() < MONEY_SHARE:
+                self._tolerating_faults(partial(self._call, node, partial(self._bank, client.chance)))
+            else:
+                self._tolerating_faults(partial(client.random_request, node))
             took = time.monotonic() - began
+
+    @staticmethod
+    def _bank(chance: Random, client: Any) -> None:
+        if chance.random() < 0.5:
+            transfer(client, chance, chance.choice(PARTITIONS[:2]), chance.choice(PARTITIONS[2:]))
+        else:
+            read_total(client, chance)
+
+    def count_money(self) -> None:
+        if self.has_money:
+            self.call("the total", lambda client: read_total(client, self.chance))
 
     def _follow(self, stream: Feed | Watch) -> None:
         while not self.stops_streams.wait(RETRY_SECONDS):
@@ -89,6 +109,8 @@ class Workload:
             return eventually(f"a write to {partition} of {self.history.name}", lambda: client.mark(self.member(), partition))
 
         client: Client = self.client()
+        if self.has_money:
+            self.call("a transfer", lambda raw: require(transfer(raw, client.chance, PARTITIONS[0], PARTITIONS[-1]), "a conflict"))
         writes = map(mark, PARTITIONS if self.history.is_sharded else PARTITIONS[:1])
         return {value for write in writes for value in write.effects.values()}
 
@@ -104,6 +126,7 @@ class Workload:
         self.history.complete_through = moment
 
     def read_everywhere(self) -> None:
+        self.count_money()
         client = self.client()
         for node in self.deployment.nodes:
             for partition in PARTITIONS:

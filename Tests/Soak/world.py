@@ -16,7 +16,6 @@ from lib.cluster import Node
 
 from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
 from .ballast import BALLAST, Ballast
-from .client import PARTITIONS
 from .connections import Connections, Unavailable
 from .deployment import NHS_BASES, Deployment
 from .lives import Lives
@@ -29,7 +28,7 @@ from .subscription_quota import SubscriptionQuota
 from .summary_records import SummaryRecords
 from .timing import ARCHIVE_SECONDS, COMMAND_SECONDS, POLL_SECONDS
 from .waiting import Failure, concurrently, eventually, in_background, require
-from .workload import Workload
+from .workload import BOUNDARY, Workload
 
 SHARDED, PLAIN, BASE = "people", "scripts", "fhir-eps"
 CREATED = (SHARDED, PLAIN, BASE, PARTITIONED)
@@ -144,7 +143,7 @@ class World:
         self._start_workload(self._create(name, is_sharded))
 
     def _create(self, name: str, is_sharded: bool) -> History:
-        sharding = ["--sharded", "--partition-segments", 1, *(["--split-at", f"{PARTITIONS[2]}/"] if name == SHARDED else [])]
+        sharding = ["--sharded", "--partition-segments", 1, *(["--split-at", BOUNDARY] if name == SHARDED else [])]
         spread = ["--partitions", BASE_PARTITIONS] if is_partitioned(name) else sharding
 
         def attempt() -> None:
@@ -166,7 +165,8 @@ class World:
 
     def _start_workload(self, history: History) -> None:
         self.histories.append(history)
-        self.workloads[history.name] = Workload(self.deployment, self.connections, history, Random(self.chance.random()), self.report)
+        self.workloads[history.name] = Workload(self.deployment, self.connections, history, Random(self.chance.random()), self.report,
+                                                has_money=history.name == SHARDED)
 
     def delete(self, name: str) -> None:
         """The keyspace's clients carry on until it is gone."""
