@@ -119,6 +119,10 @@ import Testing
         }
         let shards = try completed(try map(.bytes(1)).splitting(at: key("m")), floor: 3).merging(2)
         check(shards, \.encoded) { try ShardMap(decoding: $0) }
+        let base = try #require(KeyspaceID(name: "fhir-new"))
+        var moved = try #require(ShardMap(base: base, partitions: 2, incarnation: 1, replicas: 1))
+        moved.movedFrom = .fhir
+        check(moved, \.encoded) { try ShardMap(decoding: $0) }
 
         var cursor = ShardCursor(.init(.everything, revision: Revision(4)))
         cursor.align(with: shards)
@@ -145,7 +149,7 @@ import Testing
             .open(nil), .abandon, .release,
         ]
         let reads: [TransferRead] = [
-            .status, .extras, .size, .splitKey(.bytes(3)),
+            .status, .extras, .size, .splitKey(.bytes(3)), .presence([[1], [2, 3]]), .unindexed,
             .changes(.everything, after: Revision(2), through: Revision(5), .digest),
             .versions(
                 shards.shards[0].keys, after: page.nextAfter, through: Revision(9),

@@ -218,8 +218,9 @@ def test_destructive_actions_need_a_second_person(site):
         assert failure(root.txn, success=[{"request_delete_range": {"key": b"\0", "range_end": b"\0"}}])[0] == "PERMISSION_DENIED"
         assert "approval" in failure(root.delete, b"\1", range_end=b"\xff", timeout=30)[1]
         assert root.get(b"a/k")["count"] == 1
-    with check("a move into partitions that awaits its approval closes neither base"):
-        request("keyspace", "partition", "fhir", "--into", "fhir-new", "--partitions", 2, *site.at)
+    with check("a move into partitions that awaits its approval does not stall the archive"):
+        move = ["keyspace", "partition", "fhir", "--into", "fhir-new", "--partitions", 2, *site.at]
+        fence = request(*move)
         backups.wait_archived(site.root, site.cluster)
     change = ["audit", "set", *site.at, "writes"]
     with check("an approval needs an enrolled key of another person, and time"):
@@ -253,3 +254,10 @@ def test_destructive_actions_need_a_second_person(site):
                 status, body = http("GET", f"{node.fhir}/{path}", token=token)
                 assert status in (200, 404, 410) and CONTENT not in body, (path, status, body)
         assert [e["outcome"] for e in site.search(1, "--kind", "request", "--record", "Observation/o")] == ["approved by second"]
+    with check("the approved move ends, and copies that erasure"):
+        moved = site.cluster.nodes[0].fhir + "-new/_history"
+        assert http("GET", moved, token=token)[0] == 503
+        assert submit(sign(fence)).returncode == 0
+        site.root.ok(*move)
+        status, body = http("GET", moved, token=token)
+        assert status == 200 and CONTENT not in body, body

@@ -1,35 +1,51 @@
 import Primitives
 import RecordModel
 
-/// Distributes the versions of a FHIR base over the partitions of another (docs/formats/transfer.md).
+/// Distributes the versions of a FHIR base over the partitions of another (docs/formats/transfer.md). All progress is
+/// stored in the partitions, so a run may end at any call.
 ///
-/// The source is fenced throughout, so every run reads the same rows and places them alike. Each target's cursor
-/// names the last row that it has, so the move may crash, or run twice at once.
+/// Invariants:
+/// 1. The partition that has a version of a key gets all its later ones.
+/// 2. A partition opens only after the source is fenced, and all its versions have been compared.
 package struct PartitionMove {
-    /// Takes all versions of a key, and a way to read those of another. Returns the numbers of the targets, from 1.
-    package typealias Place = ([RecordVersion], (Bytes) throws -> [RecordVersion]) throws -> [Int]
+    /// Takes a key and its newest content. Gives a partition's number, and maybe a key whose partition is to be preferred.
+    package typealias Place = (Bytes, Record?) -> (partition: Int, beside: Bytes?)
 
-    private struct Target {
-        var party: any TransferParty
-        var state: TransferState
-        /// It includes `rows`.
-        var cursor: TransferCursor
-        var rows: Bytes = []
+    package enum Event: Hashable, Sendable {
+        case copied(versions: UInt64)
+        case verifying
+        /// The observer should sleep for about 100 ms.
+        case awaitingIndex
+        /// The source is about to be fenced.
+        case closing
+        case opened(isIndexed: Bool)
     }
 
-    private let source: any TransferParty
-    private let parties: [any TransferParty]
-    private let id, origin: String
-    private let place: Place
-    private let batchBytes: Int
-    private var targets: [Target] = []
+    /// The source is fenced once a catch-up covers no more revisions than this, or no fewer than the one before.
+    private static let lagMax: Int64 = 1_000
+    /// After so many waits with a fenced source, the partitions open without a complete index.
+    private static let fencedWaitsMax = 50
+    private static let eventsPerHold = 256
 
+    let source: any TransferParty
+    var targets: MoveTargets
+    let place: Place
+    private let isOnline: Bool
+    private let observe: (Event) throws -> Void
+    private var events = 0
+
+    /// - Parameters:
+    ///   - run: random; it tells this run's commands from another's.
+    ///   - isOnline: needs cluster level 4. Otherwise the source is fenced first.
     package init(
         _ source: any TransferParty, named name: String, into base: String,
-        _ targets: [any TransferParty], batchBytes: Int = 1 << 20, place: @escaping Place
-    ) {
-        (self.source, parties, self.place, self.batchBytes) = (source, targets, place, batchBytes)
-        (id, origin) = (Self.id(base), "keyspace \(name)")
+        _ parties: [any TransferParty], run: UInt64, isOnline: Bool, batchBytes: Int = 1 << 20,
+        place: @escaping Place, observe: @escaping (Event) throws -> Void
+    ) throws {
+        (self.source, self.place, self.isOnline, self.observe) = (source, place, isOnline, observe)
+        targets = try MoveTargets(
+            parties, id: Self.id(base), origin: "keyspace \(name)", run: run, batchBytes: batchBytes
+        )
     }
 
     private static func id(_ base: String) -> String { "to-" + base }
@@ -52,179 +68,93 @@ package struct PartitionMove {
     package static func undo(_ source: any TransferParty, into base: String) throws {
         try check(source, into: base)
         try Mirror.release(source, fencedFor: id(base))
+        source.releaseHold(Transfer.holdName(id(base)))
     }
 
-    /// - Parameter progress: takes the versions copied so far.
+    /// - Parameter accepted: called once the targets are known to be empty, or to be from this source.
     /// - Returns: the number of versions, without the server's own records.
-    package mutating func run(progress: (UInt64) -> Void) throws -> UInt64 {
-        let last = try begin()
-        let loading = targets.filter { $0.state.phase == .loading }.map {
-            $0.cursor.legs[0].nextKey ?? []
-        }
-        if let start = loading.min(by: { $0.lexicographicallyPrecedes($1) }) {
-            let source = source
-            try Self.forEachKey(in: KeyInterval(lower: start, upper: nil), of: source, last) {
-                versions in
-                let numbers = try place(versions) { key in
-                    var found: [RecordVersion] = []
-                    try Self.forEachKey(in: KeyInterval(.key(key)), of: source, last) { found = $0 }
-                    return found
-                }
-                for number in numbers { try add(versions, to: number - 1, progress) }
+    package mutating func run(accepted: () throws -> Void = {}) throws -> UInt64 {
+        let wasFenced = try Self.checked(source.read(.status).state, targets.id).phase == .fenced
+        try targets.checkOrigin(sourceIsFenced: wasFenced)
+        try accepted()
+        if !targets.hasOpened {
+            if !isOnline { try fence() }
+            let status = try source.read(.status)
+            try targets.takeOver(from: status)
+            guard status.floor <= max(targets.copy.floor, .initial) else {
+                throw TransferFailure.startAgain("the old base has been compacted during the move")
             }
+            try hold()
+            try copyVersions()
+            try verifyVersions()
+            if isOnline, !wasFenced { try approach() }
+            try fence()
+            try verifyChanges()
         }
-        for index in targets.indices where targets[index].state.phase == .loading {
-            try flush(index, reaching: last.point)
+        let last = try source.read(.extras)
+        try open(after: last)
+        source.releaseHold(Transfer.holdName(targets.id))
+        guard wasFenced else { return targets.versions }
+        // An open partition has no cursor, and release 0.3.0 counted other rows too.
+        return try MovedKey.counted.reduce(0) {
+            try $0 + source.digest(of: $1, .init(revision: last.revision, floor: last.floor)).count
         }
-        let expected = try Self.digest(of: [source], last)
-        // An open partition shows that an earlier run has compared them.
-        guard
-            try targets.contains(where: { $0.state.phase == .serving })
-                || Self.digest(of: parties, last) == expected
-        else {
-            throw TransferFailure(
-                "the records of the two bases differ; delete the new one, and run this command with --undo"
-            )
+    }
+
+    mutating func report(_ event: Event) throws {
+        events += 1
+        if events.isMultiple(of: Self.eventsPerHold) { try hold() }
+        try observe(event)
+    }
+
+    private func hold() throws {
+        try source.hold(
+            Transfer.holdName(targets.id), at: targets.copy.floor, seconds: Transfer.holdSeconds)
+    }
+
+    /// Follows the source until the partitions are searchable, and little is left to copy.
+    private mutating func approach() throws {
+        var previous = Int64.max
+        while true {
+            let (isIndexed, start) = (try targets.areIndexed(), targets.verified.revision)
+            try verifyChanges()
+            let lag = targets.verified.revision.rawValue - start.rawValue
+            if isIndexed, lag <= Self.lagMax || lag >= previous { return }
+            if !isIndexed { try report(.awaitingIndex) }
+            previous = lag
+        }
+    }
+
+    private func fence() throws {
+        var state = try Self.checked(source.read(.status).state, targets.id)
+        while state.phase != .fenced {
+            try observe(.closing)
+            // After the source's sequence is read: an undo deletes the targets first, and then advances that sequence.
+            try targets.checkOwned()
+            state = try Self.checked(
+                source.apply(.fence, for: targets.id, after: state), targets.id)
+        }
+    }
+
+    private mutating func open(after last: TransferPage) throws {
+        guard last.state.phase == .fenced,
+            targets.hasOpened || last.revision == targets.verified.revision
+        else { throw TransferFailure("the old base serves again; run this command again") }
+        var isIndexed = try isOnline && targets.areIndexed()
+        for _ in 0..<Self.fencedWaitsMax where isOnline && !isIndexed && !targets.hasOpened {
+            try observe(.awaitingIndex)
+            isIndexed = try targets.areIndexed()
         }
         var extras = TransferExtras()
         let metadata = try TransferExtras(decoding: last.content[...]).metadata
         (extras.metadata.retention, extras.metadata.holds) = (metadata.retention, metadata.holds)
-        // The first partition has the definitions that writes need, so it opens last.
-        for index in targets.indices.reversed() where targets[index].state.phase != .serving {
-            try apply(.open(extras), to: index)
-        }
-        return expected.count
+        try targets.open(extras)
+        try observe(.opened(isIndexed: isIndexed))
     }
+}
 
-    /// Closes the source and then the targets. The fence may need an approval, and closed targets would stall the
-    /// archive until somebody gives it.
-    ///
-    /// - Returns: the source's final state, with its extras.
-    private mutating func begin() throws -> TransferPage {
-        var state = try Self.checked(source.read(.status).state, id)
-        let first = TransferCursor(
-            origin: origin, legs: [.init(revision: .none, floor: .none, nextKey: [])])
-        targets = try parties.map { party in
-            let found = try party.read(.status)
-            let cursor =
-                found.state.cursor.isEmpty
-                ? first : try TransferCursor(decoding: found.state.cursor)
-            let isResumed: Bool =
-                found.state.id == id && cursor.origin == origin
-                && (state.phase == .fenced || found.state.phase == .loading && cursor.rows == 0)
-            guard isResumed || found.state.sequence == 0 && found.revision == .initial else {
-                throw TransferFailure(
-                    "the new base is not empty; choose another name"
-                        + (state.phase == .fenced
-                            ? ", after you have deleted it and run this command with --undo" : ""))
-            }
-            return Target(party: party, state: found.state, cursor: cursor)
-        }
-        while state.phase != .fenced {
-            state = try Self.checked(source.apply(.fence, for: id, after: state), id)
-        }
-        for index in targets.indices where targets[index].state.sequence == 0 {
-            try apply(.begin(cursor: first.encoded), to: index)
-        }
-        return try source.read(.extras)
-    }
-
-    private mutating func add(
-        _ versions: [RecordVersion], to index: Int, _ progress: (UInt64) -> Void
-    ) throws {
-        for version in versions {
-            let (leg, position) = (
-                targets[index].cursor.legs[0],
-                VersionPosition(revision: version.modRevision, subRevision: version.subRevision)
-            )
-            if let key = leg.nextKey, let after = leg.nextAfter,
-                version.key == key ? position <= after : version.key.lexicographicallyPrecedes(key)
-            {
-                continue
-            }
-            targets[index].rows += VersionRow.encode(version)
-            targets[index].cursor.rows += 1
-            targets[index].cursor.legs[0].nextKey = version.key
-            targets[index].cursor.legs[0].nextAfter = position
-            guard targets[index].rows.count >= batchBytes else { continue }
-            try flush(index, reaching: nil)
-            progress(targets.reduce(0) { $0 + $1.cursor.rows })
-        }
-    }
-
-    private mutating func flush(_ index: Int, reaching point: RestoreCommand.Point?) throws {
-        try apply(
-            .copy(rows: targets[index].rows, cursor: targets[index].cursor.encoded, point),
-            to: index)
-        targets[index].rows = []
-    }
-
-    private mutating func apply(_ step: TransferCommand.Step, to index: Int) throws {
-        let target = targets[index]
-        let state = try target.party.apply(step, for: id, after: target.state)
-        guard state.sequence == target.state.sequence + 1,
-            state.phase == .serving || state.cursor == target.cursor.encoded
-        else {
-            throw TransferFailure(
-                "partition \(index + 1) did not take a step, because another command is moving the base or its clock is behind; run this command again"
-            )
-        }
-        targets[index].state = state
-    }
-
-    private static func forEachKey(
-        in keys: KeyInterval, of party: any TransferParty, _ last: TransferPage,
-        _ body: ([RecordVersion]) throws -> Void
-    ) throws {
-        var versions: [RecordVersion] = []
-        try forEachPage(.rows, in: keys, of: party, last) { page in
-            for version in try VersionRow.decodeAll(page.content) {
-                if let first = versions.first, first.key != version.key {
-                    try body(versions)
-                    versions = []
-                }
-                // A delivery position is saved every second, and only the last counts.
-                if version.key.starts(with: "$subscription/".utf8) {
-                    versions = version.kind == .deletion ? [] : [version]
-                } else {
-                    versions.append(version)
-                }
-            }
-        }
-        if !versions.isEmpty { try body(versions) }
-    }
-
-    /// Without the keys that start with `$`, some of which are dropped or go to every partition.
-    private static func digest(of parties: [any TransferParty], _ last: TransferPage) throws -> (
-        count: UInt64, digest: LogicalDigest
-    ) {
-        var (count, digest) = (UInt64(0), LogicalDigest())
-        for keys in [
-            KeyInterval(lower: [], upper: Bytes("$".utf8)),
-            KeyInterval(lower: Bytes("%".utf8), upper: nil),
-        ] {
-            for party in parties {
-                try forEachPage(.digest, in: keys, of: party, last) {
-                    count += $0.count
-                    digest.add($0.digest)
-                }
-            }
-        }
-        return (count, digest)
-    }
-
-    private static func forEachPage(
-        _ form: TransferRead.Form, in keys: KeyInterval, of party: any TransferParty,
-        _ last: TransferPage, _ body: (TransferPage) throws -> Void
-    ) throws {
-        var (next, after): (Bytes?, VersionPosition?) = (keys.lower, nil)
-        while let lower = next {
-            let page = try party.read(
-                .versions(
-                    KeyInterval(lower: lower, upper: keys.upper), after: after,
-                    through: last.revision, floor: last.floor, form))
-            try body(page)
-            (next, after) = (page.nextKey, page.nextAfter)
-        }
+extension TransferFailure {
+    static func startAgain(_ cause: String) -> TransferFailure {
+        TransferFailure("\(cause); delete the new base, and run this command with --undo")
     }
 }

@@ -44,7 +44,7 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
         package var position: ArchivePosition
         /// nil if the group has delivered nothing, and stays where it was.
         package var delivery: Delivery?
-        /// Both only for a shard that is new to the archive.
+        /// Both for a shard that is new to the archive. The map also comes with the first rows of a moved base.
         package var ancestors: [Ancestor]?
         package var map: ShardMap?
     }
@@ -257,6 +257,8 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
                 ))
             if old == nil, let map = group.map {
                 (entry.ancestors, entry.map) = (attempt?.upload.ancestors ?? [], map.settled)
+            } else if old?.revision == .initial, group.map?.movedFrom != nil {
+                entry.map = group.map
             }
             if let upload = attempt?.upload, let delivery = attempt?.delivery {
                 entry.delivery = delivery

@@ -75,15 +75,10 @@ extension Transfer {
     ) throws -> (source: TransferPage, isEqual: Bool) {
         let page = try source.read(
             .versions(keys, after: nil, through: revision, floor: floor, form))
-        var (next, count, digest) = (keys.lower as Bytes?, UInt64(0), LogicalDigest())
-        while let lower = next {
-            let rest = KeyInterval(lower: lower, upper: page.nextKey ?? keys.upper)
-            let part = try target.read(
-                .versions(rest, after: nil, through: revision, floor: floor, form))
-            (next, count) = (part.nextKey, count + part.count)
-            digest.add(part.digest)
-        }
-        return (page, count == page.count && digest == page.digest)
+        let found = try target.digest(
+            of: KeyInterval(lower: keys.lower, upper: page.nextKey ?? keys.upper),
+            .init(revision: revision, floor: floor), form)
+        return (page, found.count == page.count && found.digest == page.digest)
     }
 
     /// - Returns: the revision up to which the changes are equal.

@@ -1,5 +1,7 @@
 import FHIRCore
+import FHIRSearch
 import ResourceLimits
+import Synchronization
 
 /// The configuration of one base on one member.
 package struct DatabaseSettings: Sendable {
@@ -8,8 +10,13 @@ package struct DatabaseSettings: Sendable {
     package var baseURL: String?
     /// Shared by all bases of a process.
     package var memberOrigins = MemberOrigins()
-    /// This base's URL at each member.
-    var memberBases: [String] { memberOrigins.all.map { "\($0)/\(mount)" } }
+    /// This base's URL at each member, and the former base's.
+    var memberBases: [String] {
+        let names = formerBase.map { [mount, $0.name] } ?? [mount]
+        return memberOrigins.all.flatMap { origin in names.map { "\(origin)/\($0)" } }
+    }
+    /// `baseURL` before `of` has changed it.
+    private var builtInURL: String?
     /// nil allows every request.
     package var gatekeeper: (any FHIRGatekeeper)?
     /// The first segment of the base's paths.
@@ -45,9 +52,32 @@ package struct DatabaseSettings: Sendable {
         (settings.partitioned, settings.partition) = (base.partitioned, base.partition)
         settings.bases = base.directory ?? bases
         if base.name != FHIRBase.builtInName {
-            settings.baseURL = baseURL.map { "\(FHIRBase.root(of: $0))/\(base.name)" }
+            (settings.builtInURL, settings.baseURL) = (builtInURL ?? baseURL, url(of: base.name))
         }
         return settings
+    }
+
+    private func url(of name: String) -> String? {
+        (builtInURL ?? baseURL).map {
+            name == FHIRBase.builtInName ? $0 : "\(FHIRBase.root(of: $0))/\(name)"
+        }
+    }
+
+    /// nil unless the records have been moved here from a base with another name.
+    package var formerBase: FormerBase? {
+        guard let name = partitioned?.movedFrom.withLock({ $0 }), name != mount else { return nil }
+        return FormerBase(name: name, configuredURL: url(of: name))
+    }
+
+    /// As `SearchView.localBases`.
+    package func localBases(_ base: String) -> [String] {
+        formerBase?.url(beside: base).map { [base, $0] } ?? [base]
+    }
+
+    /// This base's URL, for one that may have been stored before a move.
+    package func presentBase(_ stored: String) -> String {
+        guard let former = formerBase, !stored.hasSuffix("/" + mount) else { return stored }
+        return "\(FHIRBase.root(of: stored, mount: former.name))/\(mount)"
     }
 
     /// The services whose records are in this base.

@@ -1,5 +1,6 @@
 import FHIRSearch
 import RPC
+import RecordModel
 
 /// One FHIR base on a member that has a replica of its keyspace (docs/reference/fhir-bases.md).
 package struct FHIRBase: Sendable {
@@ -40,6 +41,10 @@ package struct FHIRBase: Sendable {
                 try $0.patientRecords.person(name, followingMerges: true)
             }
         } catch {
+            // The target of a move has served nobody yet.
+            if partitioned != nil, error.diagnostics == FHIRFailure(.refused(.closed)).diagnostics {
+                return AuditedPerson()
+            }
             person = try await db.withView {
                 try $0.patientRecords.person(name, followingMerges: false)
             }
@@ -50,7 +55,9 @@ package struct FHIRBase: Sendable {
         let ids: Set<String> =
             if case .id(let id) = name { person.ids.union([id]) } else { person.ids }
         do {
-            person.keys = try await db.withView { try $0.patientRecords.auditedKeys(of: ids) }
+            person.keys = try await db.withView(base: db.settings.baseURL ?? "") {
+                try $0.patientRecords.auditedKeys(of: ids)
+            }
         } catch {
             person.failure = person.failure ?? "the record was not listed: \(error.diagnostics)"
         }

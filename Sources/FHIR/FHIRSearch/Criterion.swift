@@ -76,7 +76,7 @@ package struct Criterion {
 extension SearchView {
     func parser(_ parameter: Parameter, name: String? = nil) -> ValueParser {
         ValueParser(
-            name: name ?? parameter.code, id: parameter.id, base: base, now: now,
+            name: name ?? parameter.code, id: parameter.id, bases: localBases(base), now: now,
             targets: parameter.targets, isBoolean: parameter.isBoolean, names: nameMatching,
             zone: zone, hasLocalDateTerms: hasLocalDateTerms)
     }

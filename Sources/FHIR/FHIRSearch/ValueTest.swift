@@ -28,8 +28,8 @@ struct ValueTest {
 struct ValueParser {
     var name: String
     var id: Bytes
-    /// The server's base URL.
-    var base: String
+    /// The URLs under which a reference is local.
+    var bases: [String]
     /// For the prefix `ap`.
     var now: Int64
     var targets: [String] = []
@@ -133,9 +133,8 @@ struct ValueParser {
 
     /// A reference to this server, in relative or absolute form.
     func local(_ target: LocalReference) -> ValueTest {
-        .any(of: [
-            relative(target), url("\(base)/\(target.type)/\(target.id)", version: target.version),
-        ])
+        let urls = bases.map { url("\($0)/\(target.type)/\(target.id)", version: target.version) }
+        return .any(of: [relative(target)] + urls)
     }
 
     func relative(_ target: LocalReference) -> ValueTest {
@@ -171,10 +170,10 @@ struct ValueParser {
                 matches: { if case .reference(let found) = $0 { found.id == text } else { false } },
                 filters: [.prefix(Term.make(id, .reference, text.utf8, ""))])
             let types = targets.isEmpty ? ResourceType.all : targets
-            return .any(of: [relative] + types.map { url("\(base)/\($0)/\(text)", version: nil) })
+            let urls = bases.flatMap { base in types.map { "\(base)/\($0)/\(text)" } }
+            return .any(of: [relative] + urls.map { url($0, version: nil) })
         }
-        let target = ReferenceTarget(
-            text.hasPrefix(base + "/") ? String(text.dropFirst(base.count + 1)) : text)
+        let target = ReferenceTarget(bases.path(of: text) ?? text)
         if let type, let named = target.type, named != type {
             throw invalid("the value does not name a \(type)")
         }

@@ -116,6 +116,11 @@ package struct KeyspacesService: StoreService {
                         "\(feature) needs cluster level 3; see spinectl upgrade status")
                         as EtcdError)
             }
+            if case .createSharded(let map, _, _) = request, map.movedFrom != nil,
+                await !store.awaitLevel(.four, context)
+            {
+                return call.fail(EtcdError.movedBaseNeedsLevel)
+            }
             var unarchived: String?
             if case .delete = request, keyspace.isPlaced, keyspace.auditGroup == nil,
                 store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
@@ -229,6 +234,7 @@ package struct KeyspacesService: StoreService {
             keyspace.name, serving == nil, UInt32(placements[0].replicasWanted)
         )
         whole.incarnation = report.shardMap(of: keyspace)?.incarnation ?? 0
+        whole.movedFrom = report.shardMap(of: keyspace)?.movedFrom?.name ?? ""
         whole.shards = (serving ?? placements).map { state(of: $0, report) }
         whole.restoring = whole.shards.contains(where: \.restoring)
         return whole

@@ -17,9 +17,9 @@ struct CompartmentLink: Hashable {
 
     /// In document order.
     ///
-    /// - Parameter base: `--fhir-base-url`. If nil, every absolute reference counts as local, because a reader's search
+    /// - Parameter bases: under `--fhir-base-url`. If nil, every absolute reference counts as local, because a reader's search
     ///   resolves it against the reader's `Host` header.
-    static func all(in resource: JSONObject, base: String?) -> [CompartmentLink] {
+    static func all(in resource: JSONObject, bases: [String]?) -> [CompartmentLink] {
         var links: [CompartmentLink] = []
         var path: [String] = []
         func visit(_ json: JSONValue) {
@@ -33,7 +33,7 @@ struct CompartmentLink: Hashable {
                     path.removeLast()
                 }
             case .string(let text) where !textElements.contains(path.last ?? ""):
-                guard let (type, id) = localTarget(text, base: base),
+                guard let (type, id) = localTarget(text, bases: bases),
                     RecordTypes.personal.contains(type)
                 else { return }
                 links.append(
@@ -45,12 +45,14 @@ struct CompartmentLink: Hashable {
         return links
     }
 
-    private static func localTarget(_ text: String, base: String?) -> (type: String, id: String)? {
+    private static func localTarget(_ text: String, bases: [String]?) -> (type: String, id: String)?
+    {
         // Without a canonical version, or the id of a resource that the target contains.
         let whole = text.utf8.prefix { $0 != UInt8(ascii: "|") && $0 != UInt8(ascii: "#") }
         switch ReferenceTarget(String(decoding: whole, as: UTF8.self)) {
         case .relative(let type, let id, _): return (type, id)
-        case .absolute(let root, let type, let id, _) where base.map({ root == $0 + "/" }) ?? true:
+        case .absolute(let root, let type, let id, _)
+        where bases?.contains(String(root.dropLast())) ?? true:
             return (type, id)
         default: return nil
         }

@@ -13,8 +13,8 @@ struct PatientOwnership {
 
     /// The ids of the Patient, and of those that are merged with it.
     let patients: Set<String>
-    /// `--fhir-base-url`.
-    let base: String?
+    /// The base's URL under `--fhir-base-url`, and then the former base's.
+    let bases: [String]?
 
     /// Whether each subject of the resource, if it has any, is a literal reference to the patient.
     func isSubject(of resource: JSONObject) -> Bool {
@@ -37,7 +37,7 @@ struct PatientOwnership {
         switch (element.string ?? element["reference"]?.string).map(ReferenceTarget.init) {
         case .relative("Patient", let id, _)?: patients.contains(id)
         case .absolute(let root, "Patient", let id, _)?:
-            patients.contains(id) && root == base.map { $0 + "/" }
+            patients.contains(id) && bases?.contains(String(root.dropLast())) == true
         default: false
         }
     }

@@ -73,7 +73,8 @@ struct ScopeCheck: Sendable {
     private func ownership(in view: SearchView) throws -> PatientOwnership? {
         try db.access.grant.patient.map {
             PatientOwnership(
-                patients: try view.patientRecords.linked(to: $0), base: db.settings.baseURL)
+                patients: try view.patientRecords.linked(to: $0),
+                bases: db.settings.baseURL.map(view.localBases))
         }
     }
 
@@ -173,10 +174,10 @@ struct ScopeCheck: Sendable {
         in tree: JSONObject, replacing old: JSONObject?, _ ownership: PatientOwnership,
         _ targets: inout LinkTargets, in view: SearchView
     ) throws {
-        let existing = Set(old.map { CompartmentLink.all(in: $0, base: ownership.base) } ?? [])
+        let existing = Set(old.map { CompartmentLink.all(in: $0, bases: ownership.bases) } ?? [])
         let ownPatients = ownership.patients.map { KeptResource.key("Patient", $0) }
-        let records = view.patientRecords(base: ownership.base ?? "")
-        for link in CompartmentLink.all(in: tree, base: ownership.base)
+        let records = view.patientRecords(base: ownership.bases?.first ?? "")
+        for link in CompartmentLink.all(in: tree, bases: ownership.bases)
         where !existing.contains(link) && !ownPatients.contains(link.target) {
             guard targets.accepted.insert(link.target).inserted else { continue }
             guard !targets.deleted.contains(link.target),

@@ -40,10 +40,11 @@ package struct DirectoryBuilder: Sendable {
             })
     }
 
-    /// - Returns: false if the directory is complete.
+    /// - Returns: false if the directory is complete, or a move has yet to open the base.
     package func step() async throws -> Bool {
         if try await partition.withReader(
-            linearizable: false, { (try PartitionLayout.hasCompleteDirectory($0), 0) })
+            linearizable: false,
+            { (try $0.transfer.phase != .serving || PartitionLayout.hasCompleteDirectory($0), 0) })
         {
             return false
         }
@@ -111,7 +112,7 @@ struct PublishCall: PartitionCall {
             markers += layout.markers(of: Filing(tree).routing.all, type: key.type, in: own)
         }
         try await PartitionedWrite(db: partition.db).publish(
-            claims: Array(claims), markers: markers, for: own, keepsClaims: true)
+            claims: claims.map { ($0, own) }, markers: markers, keepsClaims: true)
         try await store(Self.progressKey, progress.wireBytes)
         return progress.nextKey == nil
     }

@@ -43,8 +43,7 @@ package struct Definitions: Sendable {
         let terminology = try terminology(view)
         switch set {
         case .valueSet(let url):
-            let relative =
-                url.hasPrefix(view.base + "/") ? String(url.dropFirst(view.base.count + 1)) : url
+            let relative = view.localBases(view.base).path(of: url) ?? url
             let stored =
                 relative.hasPrefix("ValueSet/")
                 ? try view.confined(to: nil) { try view.resource(Bytes(relative.utf8)) } : nil

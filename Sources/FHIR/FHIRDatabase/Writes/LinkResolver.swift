@@ -17,7 +17,7 @@ struct LinkResolver: Sendable {
     func resolve(_ writes: inout WriteSet, stored: [Bytes: JSONObject])
         async throws(FHIRFailure)
     {
-        let bases = [requestBase] + db.settings.memberBases
+        let bases = db.settings.localBases(requestBase) + db.settings.memberBases
         let prefixes = bases.map { Bytes("\($0)/".utf8) }
         var matched: [String: Record] = [:]
         // The links in these two types lead to the resources that they hold.

@@ -17,6 +17,8 @@ package struct AuditedPerson: Sendable {
     package var keys: Set<Bytes> = []
     /// Why the lists may be incomplete.
     package var failure: String?
+
+    package init() {}
 }
 
 extension PatientRecords {

@@ -33,7 +33,7 @@ struct ResourceLink {
         }
     }
 
-    func isLocal(to serverBase: String) -> Bool { base == nil || base == serverBase }
+    func isLocal(to bases: [String]) -> Bool { base.map(bases.contains) ?? true }
 
     /// The index terms for the links that `Term.referring` leaves out. They do not tell whether a link is local.
     static func terms(of resource: JSONValue) -> [Bytes] {

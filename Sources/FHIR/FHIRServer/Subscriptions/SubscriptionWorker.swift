@@ -178,7 +178,7 @@ package struct SubscriptionWorker: Sendable {
                 if let progress, progress.epoch == record.createRevision {
                     start = max(start, progress.position)
                 }
-                view.base = cursor.base
+                view.base = server.database.presentBase(cursor.base)
                 let hook = try RestHook(subscription.treeWithSecrets, server)
                 if let right = hook.topic?.right {
                     // A write with the status `error` keeps the cursor, and its criteria are not checked.
@@ -198,7 +198,7 @@ package struct SubscriptionWorker: Sendable {
                 reading.scan = .success(
                     try SubscriptionScan(
                         hook, from: start, delivered: delivered,
-                        root: FHIRBase.root(of: cursor.base, mount: server.mount), in: view
+                        root: FHIRBase.root(of: view.base, mount: server.mount), in: view
                     ))
             } catch let failure as FHIRFailure {
                 reading.scan = .failure(failure)

@@ -216,6 +216,15 @@ package nonisolated struct Spine_V1_ReshardRequest: Sendable {
     set {change = .splitBytes(newValue)}
   }
 
+  /// Sets `KeyspaceState.moved_from` of a partitioned base, once. Needs cluster level 4.
+  package var movedFrom: String {
+    get {
+      if case .movedFrom(let v)? = change {return v}
+      return String()
+    }
+    set {change = .movedFrom(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Change: Equatable, Sendable {
@@ -228,6 +237,8 @@ package nonisolated struct Spine_V1_ReshardRequest: Sendable {
     /// Gives up the split or merge in progress.
     case abort(Bool)
     case splitBytes(UInt64)
+    /// Sets `KeyspaceState.moved_from` of a partitioned base, once. Needs cluster level 4.
+    case movedFrom(String)
 
   }
 
@@ -463,6 +474,9 @@ package nonisolated struct Spine_V1_KeyspaceState: Sendable {
 
   /// It was created with `restored_from`, and is neither open nor backed up yet.
   package var restoring: Bool = false
+
+  /// Of a partitioned base: the base that was moved into it. References by that base's URL count as local.
+  package var movedFrom: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -753,7 +767,7 @@ nonisolated extension Spine_V1_ShardsRequest: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Spine_V1_ReshardRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReshardRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}split_at\0\u{3}split_shard\0\u{3}merge_shard\0\u{1}abort\0\u{3}split_bytes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}split_at\0\u{3}split_shard\0\u{3}merge_shard\0\u{1}abort\0\u{3}split_bytes\0\u{3}moved_from\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -802,6 +816,14 @@ nonisolated extension Spine_V1_ReshardRequest: SwiftProtobuf.Message, SwiftProto
           self.change = .splitBytes(v)
         }
       }()
+      case 7: try {
+        var v: String?
+        try decoder.decodeSingularStringField(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .movedFrom(v)
+        }
+      }()
       default: break
       }
     }
@@ -835,6 +857,10 @@ nonisolated extension Spine_V1_ReshardRequest: SwiftProtobuf.Message, SwiftProto
     case .splitBytes?: try {
       guard case .splitBytes(let v)? = self.change else { preconditionFailure() }
       try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
+    }()
+    case .movedFrom?: try {
+      guard case .movedFrom(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularStringField(value: v, fieldNumber: 7)
     }()
     case nil: break
     }
@@ -1062,7 +1088,7 @@ nonisolated extension Spine_V1_KeyspaceReplica.Rebuild: SwiftProtobuf._ProtoName
 
 nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspaceState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0\u{1}shards\0\u{1}incarnation\0\u{1}restoring\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0\u{1}shards\0\u{1}incarnation\0\u{1}restoring\0\u{3}moved_from\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1079,6 +1105,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
       case 7: try { try decoder.decodeRepeatedMessageField(value: &self.shards) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
       case 9: try { try decoder.decodeSingularBoolField(value: &self.restoring) }()
+      case 10: try { try decoder.decodeSingularStringField(value: &self.movedFrom) }()
       default: break
       }
     }
@@ -1112,6 +1139,9 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if self.restoring != false {
       try visitor.visitSingularBoolField(value: self.restoring, fieldNumber: 9)
     }
+    if !self.movedFrom.isEmpty {
+      try visitor.visitSingularStringField(value: self.movedFrom, fieldNumber: 10)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1125,6 +1155,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if lhs.shards != rhs.shards {return false}
     if lhs.incarnation != rhs.incarnation {return false}
     if lhs.restoring != rhs.restoring {return false}
+    if lhs.movedFrom != rhs.movedFrom {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

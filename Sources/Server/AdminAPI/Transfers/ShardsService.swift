@@ -82,7 +82,7 @@ package struct ShardsService: StoreService {
     private func changing(_ map: ShardMap, _ request: Spine_V1_ReshardRequest) async throws
         -> ShardMap
     {
-        guard !map.isPartitionedBase else {
+        guard !map.isPartitionedBase || !request.movedFrom.isEmpty else {
             throw EtcdError.precondition("the partitions of \(map.keyspace) are fixed")
         }
         switch request.change {
@@ -110,8 +110,30 @@ package struct ShardsService: StoreService {
             var next = map
             next.splitBytes = try ShardMap.checked(splitBytes: bytes)
             return next
+        case .movedFrom(let name): return try await noting(movedFrom: name, in: map)
         case nil: throw EtcdError.malformed("the request names no change")
         }
+    }
+
+    /// The name decides which references are local, so a base with records of its own cannot get one.
+    private func noting(movedFrom name: String, in map: ShardMap) async throws -> ShardMap {
+        var next = map
+        next.movedFrom = KeyspaceID(name: name)
+        guard map.isPartitionedBase, next.movedFrom?.isFHIR == true else {
+            throw EtcdError.malformed("only a FHIR base is moved, and into a partitioned one")
+        }
+        guard store.clusterLevel >= .four else { throw EtcdError.movedBaseNeedsLevel }
+        if let known = map.movedFrom, known.name != name {
+            throw EtcdError.precondition("\(map.keyspace) was made for the records of \(known)")
+        }
+        for shard in map.shards {
+            let page = try await resharder.client(of: map.keyspace).call(
+                .read(.status), shard.number)
+            guard page.revision == .initial || page.state.sequence > 0 else {
+                throw EtcdError.precondition("no base has been moved into \(map.keyspace)")
+            }
+        }
+        return next
     }
 
     private func describe(_ map: ShardMap, withSizes: Bool) async -> Spine_V1_ShardsResponse {
@@ -143,6 +165,11 @@ package struct ShardsService: StoreService {
         }
         return response
     }
+}
+
+extension EtcdError {
+    static let movedBaseNeedsLevel = precondition(
+        "a base that keeps another's URLs needs cluster level 4; see spinectl upgrade status")
 }
 
 extension ShardMap {

@@ -53,7 +53,7 @@ package final class EtcdParty: TransferParty, Sendable {
             Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (Data([0]), true) })
         page.point.revision = Revision(status.header.revision)
         switch read {
-        case .status, .extras, .size, .splitKey: break
+        case .status, .extras, .size, .splitKey, .presence, .unindexed: break
         case .versions(let keys, _, let through, _, let form):
             try await addKeys(keys, at: through, form, to: &page)
         case .changes(_, let after, let through, let form):

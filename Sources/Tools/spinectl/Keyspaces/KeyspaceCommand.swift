@@ -59,6 +59,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
         }
 
         private func create(_ client: SpineClient) async throws -> [Spine_V1_KeyspaceState] {
+            if KeyspaceID(name: name)?.isFHIR == true {
+                try await client.keyspaces()?.checkNotFormerName(name)
+            }
             guard let wire = sharding.wire, !sharding.splitAt.isEmpty else {
                 return try await client.createKeyspace(
                     name, replicas: replicas, sharding: sharding.wire, shardMap: partitionMap())

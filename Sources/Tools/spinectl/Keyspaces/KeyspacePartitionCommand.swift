@@ -13,7 +13,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "partition",
         abstract:
-            "Move a FHIR base into a new partitioned one, with its ids and history. Neither serves meanwhile.",
+            "Move a FHIR base into a new partitioned one, with its ids and history. It serves until a short pause at the end.",
         examples: ["spinectl keyspace partition fhir-gp --into fhir-gp2 --partitions 16"])
 
     @OptionGroup var connection: ConnectionOptions
@@ -63,9 +63,11 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                     return try report("\(name) serves", versions: nil)
                 }
                 // Before anything is created.
-                try await offload { _ = try PartitionMove.check(source, into: into) }
-                let map = try ShardMap(
+                let state = try await offload { try PartitionMove.check(source, into: into) }
+                let isOnline = try await hasLevelFour(client)
+                var map = try ShardMap(
                     newBase: into, partitions: partitions, replicas: replicas ?? 3)
+                map.movedFrom = isOnline ? KeyspaceID(name: name) : nil
                 if let existing {
                     guard existing.shards.count == partitions,
                         existing.replicasWanted == replicas ?? existing.replicasWanted
@@ -75,15 +77,42 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                         )
                     }
                 } else {
+                    try keyspaces.checkNotFormerName(into)
                     _ = try await client.createKeyspace(
                         into, replicas: replicas ?? 3, shardMap: map.encoded)
                 }
                 try await copyAuditing(client)
-                try await move(source, to: map.groups)
+                if state.phase == .serving || !isOnline { warn(isOnline: isOnline) }
+                try await move(
+                    client, to: map.groups, isOnline: isOnline,
+                    lacksName: isOnline && existing?.movedFrom ?? name != name)
             } catch let failure as TransferFailure {
                 throw OperatorError(failure.description)
             }
         }
+    }
+
+    /// A new cluster reaches its level moments after its first election.
+    private func hasLevelFour(_ client: SpineClient) async throws -> Bool {
+        for _ in 0..<100 {
+            let status = try await client.upgradeStatus()
+            if status.level >= 4 { return true }
+            if status.isHeld || status.members.contains(where: { $0.supportedLevel ?? 4 < 4 }) {
+                break
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+        return false
+    }
+
+    private func warn(isOnline: Bool) {
+        complain(
+            "once \(name) closes, its open exports end, and requests to its URL fail, also for an attachment's URL in a stored resource or NRL pointer. Point clients, proxies and the NHS's APIs (spinectl settings set) at \(into) then"
+        )
+        guard !isOnline else { return }
+        complain(
+            "warning: below cluster level 4 (spinectl upgrade status), neither base serves during the move, and resources that are linked by the absolute URL of \(name) LEAVE THEIR PATIENTS' RECORDS. To bring them back, keep \(name), and run this command again at level 4"
+        )
     }
 
     /// Before the new base serves. It never audits less than the old one.
@@ -100,23 +129,46 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
         }
     }
 
-    private func move(_ source: SpineParty, to groups: [KeyspaceID]) async throws {
+    private func observer(_ client: SpineClient) -> (PartitionMove.Event) throws -> Void {
+        var reportedAt = ContinuousClock.now
+        func progress(_ text: String) {
+            guard .now - reportedAt > .seconds(10) else { return }
+            complain("\(text); after an interruption, run this command again")
+            reportedAt = .now
+        }
+        return { event in
+            switch event {
+            case .copied(let versions): progress("\(versions) versions copied")
+            case .verifying: progress("comparing the two bases")
+            case .awaitingIndex:
+                progress("waiting for the search index of \(into)")
+                try waitFor { try await Task.sleep(for: .milliseconds(100)) }
+            // The settings may have changed during the copy.
+            case .closing: try waitFor { try await copyAuditing(client) }
+            case .opened(let isIndexed):
+                let caveat = "; large searches get 503 until GET $reindex shows it as searchable"
+                complain("\(into) is open" + (isIndexed ? "" : caveat))
+            }
+        }
+    }
+
+    /// - Parameter lacksName: the new base was created without `ShardMap.movedFrom`.
+    private func move(
+        _ client: SpineClient, to groups: [KeyspaceID], isOnline: Bool, lacksName: Bool
+    ) async throws {
+        let source = SpineParty(client, isSource: true)
         try await connection.run(keyspaces: groups[...]) { clients in
             let targets: [SpineParty] = groups.compactMap { clients[$0] }.map {
                 SpineParty($0, isSource: false)
             }
             let layout = PartitionLayout(count: groups.count)
             let versions = try await offload {
-                var (move, reportedAt) = (
-                    PartitionMove(
-                        source, named: name, into: into, targets, place: layout.destinations),
-                    ContinuousClock.now
-                )
-                return try move.run { copied in
-                    guard .now - reportedAt > .seconds(10) else { return }
-                    complain(
-                        "\(copied) versions copied; after an interruption, run this command again")
-                    reportedAt = .now
+                var move = try PartitionMove(
+                    source, named: name, into: into, targets, run: .random(in: 0 ... .max),
+                    isOnline: isOnline, place: layout.destination, observe: observer(client))
+                return try move.run {
+                    guard lacksName else { return }
+                    _ = try waitFor { try await client.reshard(into, .movedFrom(name)) }
                 }
             }
             if try await offload({ try !source.read(.status).point.skippedRevisions.gaps.isEmpty })
@@ -135,6 +187,16 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
         try output.print(
             columns: [], rows: [["OK", text]],
             json: Outcome(from: name, into: into, versions: versions), inSnakeCase: true)
+    }
+}
+
+extension [Spine_V1_KeyspaceState] {
+    /// A reference to a patient of such a base would be filed under the moved base's patient with that id.
+    func checkNotFormerName(_ name: String) throws {
+        guard let moved = first(where: { $0.movedFrom == name && $0.name != name }) else { return }
+        throw refusal(
+            "\(name) was moved into \(moved.name), which takes references by its URL for local; choose another name"
+        )
     }
 }
 
