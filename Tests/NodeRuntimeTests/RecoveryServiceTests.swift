@@ -39,7 +39,7 @@ import Testing
                     received[name]?.count = count
                     received[name]?.digest = digest
                 }
-            case .end, .details, .confirmed, .missing, .policy, .settings: break
+            case .end, .details, .confirmed, .missing, .moments, .policy, .settings: break
             }
         }
         return received.withLock { $0 }

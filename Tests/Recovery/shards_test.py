@@ -1,13 +1,18 @@
 """Backups, restores, reverts and drills of a sharded keyspace, across splits and merges."""
 
+import itertools
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from Harness.calls import PATIENCE
+from Harness.calls import PATIENCE, http
 from Harness.checks import check
 from lib import records
 from lib.backups import endpoints, wait_archived
-from Recovery.support import content, moment
+from Recovery.replay_test import Plan, basic, enable, put
+from Recovery.support import content, manifests, moment, values
 
 NAME = "people"
 KEYS = [b"%c/%d" % (letter, number) for letter in b"agmt" for number in range(3)]
@@ -70,6 +75,95 @@ def test_two_shards_are_reverted_and_restored(site):
     source, _ = make_source(site)
     revert_all_shards(site, source)
     restore_stopped_member(site, source)
+
+
+def transact(cluster, value, *keys):
+    with connect(cluster) as client:
+        client.transact([records.put(key, value) for key in keys], timeout=PATIENCE)
+
+
+def points_beside_a_writer(site, source):
+    """The writer's numbers go to `a` and `z` together, and then to `b` and `y` in turn."""
+    stop = threading.Event()
+
+    def count():
+        with connect(source) as client:
+            for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
+                for keys in ([b"a", b"z"], [b"b"], [b"y"]):
+                    client.transact([records.put(key, b"%d" % number) for key in keys], timeout=PATIENCE)
+
+    transact(source, b"0", b"a", b"z", b"b", b"y")
+    clear, sealed = site.path("clear"), site.path("sealed")
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(count)
+        try:
+            source.ok("snapshot", "create", clear)
+            source.ok("snapshot", "create", sealed, "--recipient", site.recipient)
+            repository = enable(site, source)
+        finally:
+            stop.set()
+        writer.result()
+    point = next(found for found in map(content, manifests(repository)) if found["kind"] == "point")
+    for name, words in (("clear", [clear]), ("sealed", [sealed, *site.identity]), ("scheduled", [repository, *site.identity, "--point", point["sequence"]])):
+        source.ok("snapshot", "restore", *words, "--keyspace", NAME, "--as", name)
+        a, b, y, z = map(int, values(source, name).values())
+        assert a == z >= b >= y >= a - 1, name
+    return repository
+
+
+def test_transactions_stay_whole(site):
+    source = site.cluster()
+    source.ok("keyspace", "create", NAME, "--replicas", 1, "--sharded", "--split-at", "m")
+    archive = ["--repository", points_beside_a_writer(site, source), *site.identity]
+    before, start = values(source, NAME), moment()
+    for value, *keys in ((b"1", b"a", b"z"), (b"2", b"z"), (b"3", b"c", b"z"), (b"4", b"d", b"x")):
+        transact(source, value, *keys)
+    end = moment()
+    transact(source, b"later", b"x")
+    after = values(source, NAME)
+    wait_archived(site.ctl, source, PATIENCE)
+    words = ["backup", "revert", *archive, "--from", start, "--to", end, "--keyspace", NAME]
+
+    with check("a revert keeps the transaction of which one record has changed since"):
+        plan = source.json(*words, "--dry-run")["plan"]
+        for _ in range(2):
+            kept = {row["key"]: row["action"] for row in source.json(*words, "--plan", plan)["records"]}
+            assert kept == {"d": "keep: transaction", "x": "keep: changed later"}
+        assert values(source, NAME) == {**before, b"d": b"4", b"x": b"later"}
+    with check("a replay repeats each transaction once"):
+        words = ["backup", "replay", *archive, "--after", start, "--until", end, "--keyspace", NAME]
+        plan = source.json(*words, "--dry-run")["plan"]
+        for _ in range(2):
+            done = source.json(*words, "--plan", plan, "--out", site.path("review"))
+            assert [done[name] for name in ("replayed", "present", "review")] == [3, 1, 0]
+        assert values(source, NAME) == after
+
+
+@pytest.mark.full
+def test_a_bundle_across_partitions_is_reverted_and_replayed_whole(site):
+    source = site.cluster(3)
+    source.ok("keyspace", "create", "fhir-parts", "--partitions", 4, "--replicas", 1)
+    base, repository, start = source.nodes[0].fhir + "-parts", enable(site, source), moment()
+    for bundle in "ab":
+        entries = [{"request": {"method": "PUT", "url": f"Basic/{bundle}{n}"}, "resource": basic(f"{bundle}{n}", f"Patient/p{n}")} for n in range(6)]
+        assert http("POST", base, {"resourceType": "Bundle", "type": "transaction", "entry": entries}, content_type="application/fhir+json")[0] == 200
+    end, originals = moment(), [json.loads(http("GET", f"{base}/Basic/a{n}")[1]) for n in range(6)]
+    put(base, basic("b0", "Patient/p0", language="cy"))
+    wait_archived(site.ctl, source, PATIENCE)
+    archive = ["--repository", repository, *site.identity]
+    plan = Plan(site.ctl, site.path("review"), *archive, "--after", start)
+    with site.restored(repository, "--to-time", start, nodes=3) as restored:
+        assert plan.apply(endpoints(restored)) == ((3, 0, 0), {})
+        for original in originals:
+            url = f"{restored.nodes[0].fhir}-parts/Basic/{original['id']}/_history/{original['meta']['versionId']}"
+            assert json.loads(http("GET", url)[1]) == original
+    words = ["backup", "revert", *archive, "--from", start, "--to", end]
+    done = source.json(*words)
+    assert (done["deleted"], done["kept"]) == (6, 6)
+    history = json.loads(http("GET", f"{base}/Basic/_history")[1])["entry"]
+    assert len({entry["response"]["lastModified"] for entry in history if entry["request"]["method"] == "DELETE"}) == 1
+    assert source.json(*words, "--allow-partial-transactions")["deleted"] == 5
+    assert plan.apply(endpoints(source)) == ((2, 1, 0), {})
 
 
 @pytest.mark.full

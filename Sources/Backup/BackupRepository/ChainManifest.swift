@@ -126,6 +126,9 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package var settings: String?
     /// Of a segment: each sharded keyspace's split size, by `ShardMap.identity`. It changes without new shards.
     package var splitBytes: [String: UInt64]?
+    /// By `ShardMap.identity`: the backups up to here have every version of the keyspace up to this time, and that includes
+    /// each write acknowledged before `covered`. nil below cluster level 4, and without shards.
+    package var moments: [String: UTCTime]?
     /// `SealedDetails` as an age file, in base64.
     package var sealed: String
 

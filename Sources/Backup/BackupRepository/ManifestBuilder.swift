@@ -127,6 +127,21 @@ package struct ManifestBuilder: Sendable {
         users = (summary, isIncluded ? policy.encoded : nil)
     }
 
+    /// For the parts that `begin` has added.
+    package mutating func state(_ moments: [String: UTCTime?]) {
+        if !moments.isEmpty { clusterLevel = .four }
+        for index in parts.indices {
+            parts[index].moment = parts[index].keyspace.shardOf.flatMap { moments[$0] ?? nil }
+        }
+    }
+
+    /// Of the keyspaces whose shards have all reached the same one.
+    private var moments: [String: UTCTime]? {
+        let shards = parts.compactMap { part in part.keyspace.shardOf.map { ($0, part.moment) } }
+        guard clusterLevel >= .four, !shards.isEmpty else { return nil }
+        return Dictionary(shards) { $0 == $1 ? $0 : nil }.compactMapValues(\.self)
+    }
+
     /// The manifest, still without a place in the chain.
     ///
     /// - Parameter covered: nil if the source may have been behind the cluster.
@@ -153,7 +168,7 @@ package struct ManifestBuilder: Sendable {
             covered: covered ?? keyspaces.map(\.lastWrite).max() ?? now, keepUntil: keepUntil,
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,
             policy: users?.summary, settings: settings.isEmpty ? nil : settings,
-            splitBytes: splitBytes.isEmpty ? nil : splitBytes,
+            splitBytes: splitBytes.isEmpty ? nil : splitBytes, moments: moments,
             sealed: try sealed.sealed(to: policy.recipients, inRuns: version >= 4))
     }
 

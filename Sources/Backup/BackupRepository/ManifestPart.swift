@@ -7,6 +7,8 @@ import Transfers
 package struct ManifestPart: Sendable {
     package var keyspace: ChainManifest.Keyspace
     var details: SealedDetails.Keyspace
+    /// Set by the coordinator if the part reaches a `SettledMoment`.
+    package var moment: UTCTime?
 
     package var isClosed: Bool { details.metadata.isClosed }
     package var bytes: Int { keyspace.packs.reduce(0) { $0 + $1.bytes } }

@@ -26,6 +26,8 @@ package enum SnapshotEvent: Sendable {
     case settings(String)
     /// A created keyspace that a stale stream leaves out.
     case missing(keyspace: String)
+    /// By `ShardMap.identity`, before `end`; nil for a keyspace that does not show one moment.
+    case moments([String: UTCTime?])
     /// Nothing follows; a stream that ends without it was cut off.
     case end
 }
@@ -153,7 +155,11 @@ extension SpineClient {
             let settings: [SnapshotEvent] =
                 end.settings.isEmpty
                 ? [] : [.settings(String(decoding: end.settings, as: UTF8.self))]
-            let known: [SnapshotEvent] = settings + end.missingKeyspaces.map(SnapshotEvent.missing)
+            var known: [SnapshotEvent] = settings + end.missingKeyspaces.map(SnapshotEvent.missing)
+            if !end.momentsUs.isEmpty {
+                known.append(
+                    .moments(end.momentsUs.mapValues { $0 == 0 ? nil : UTCTime(microseconds: $0) }))
+            }
             return known
                 + (end.policy.isEmpty ? [] : [.policy([UInt8](end.policy))]) + [.end]
         default: return [try event(chunk)]

@@ -35,6 +35,10 @@ package struct PointPlanner<Part: Sendable>: Sendable {
     /// The numbers of the uploads whose results are still wanted.
     package var running: Set<Int> { Set(jobs.compactMap(\.running?.number)) }
 
+    package func hasPart(of group: ArchiveGroup) -> Bool {
+        jobs.contains { $0.group.id == group.id && $0.part != nil }
+    }
+
     /// Follows moves, splits and merges. The archive has the keyspaces that were created since the point began.
     ///
     /// - Returns: false if a keyspace has been deleted before it was uploaded. The point must then begin again.

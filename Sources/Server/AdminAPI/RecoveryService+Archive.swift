@@ -35,7 +35,8 @@ extension RecoveryService {
                 Task {
                     do {
                         try await ArchiveHold.set(
-                            Revision(request.revision), seconds: request.seconds, store, context)
+                            Revision(request.revision), seconds: request.seconds,
+                            point: request.point, store, context)
                         call.succeed(Spine_V1_ArchiveHoldResponse())
                     } catch {
                         call.fail(error as? NodeError ?? .storage("\(error)"))
@@ -107,7 +108,8 @@ extension RecoveryService {
                     of: request.incarnation, linearizable: !request.options.stale, context)
                 return .success {
                     if stream(
-                        reader, created, covered: covered, holds: holds, request.options, context,
+                        reader, created, covered: covered, moment: request.momentUs, holds: holds,
+                        request.options, context,
                         to: writer)
                     {
                         writer.finish()
@@ -188,13 +190,27 @@ extension RecoveryService {
     /// - Returns: false if the client has gone.
     func relay(
         _ keyspace: ArchiveGroup, _ options: Spine_V1_CreateSnapshotRequest,
+        at moment: PointMoment?,
         to writer: RPCStreamWriter, hasBegun: inout Bool
     )
         throws -> Bool
     {
-        let stream = try waitFor { try await archive.point(of: keyspace, options) }
+        // The archive continues a confirmed point from its revisions, so that keeps its later rows.
+        let stream = try waitFor {
+            try await archive.point(of: keyspace, options, at: options.confirm ? nil : moment?.time)
+        }
         hasBegun = true
         while let chunk = try waitFor(stream.next) {
+            if let moment, case .keyspaceStart(let start) = chunk.part {
+                let implied = keyspace.id.retainsAllVersions ? 0 : start.compactRevision
+                let floor = Revision(
+                    Int64(clamping: start.hasHistoryFloor ? start.historyFloor : implied))
+                guard moment.isKept(by: keyspace, floor: floor) else {
+                    throw ArchiveClient.Failure(
+                        keyspace: keyspace.id,
+                        reason: "it was compacted or replaced while the point was taken")
+                }
+            }
             guard send(try keyspace.completing(chunk), to: writer) else { return false }
         }
         return true
@@ -220,7 +236,7 @@ extension Store {
             return KeyspaceCreation(replicas: placement.replicasWanted, incarnation: incarnation)
         }
         _ = try await check()
-        let reader = try await value(ReadMode(linearizable: linearizable), context, { $0 })
+        let reader = try await value(ReadMode(linearizable: linearizable), context, { $0.latest })
             .get()
         let checked = try await check()
         return (reader, checked)

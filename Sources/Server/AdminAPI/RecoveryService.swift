@@ -87,7 +87,7 @@ package struct RecoveryService: StoreService {
 
     /// Each keyspace is cut by one view of the engine, at the revision that a linearizable read
     /// found or later; later writes do not show. The built-in keyspaces' cuts are moments apart, and a
-    /// created keyspace is cut when its turn comes.
+    /// created keyspace is cut when its turn comes, all its shards at one moment.
     private func createSnapshot(
         _ request: Spine_V1_CreateSnapshotRequest, _ call: RPCCallContext, _ writer: RPCStreamWriter
     ) {
@@ -153,10 +153,24 @@ package struct RecoveryService: StoreService {
         }
         var end = Spine_V1_SnapshotChunk()
         end.end = Spine_V1_SnapshotChunk.End()
+        let moments = PointMoments(archive, holdsHistory: true)
+        let holding = Task { await moments.keepHolds() }
+        defer { holding.cancel() }
         for keyspace in cut.created {
             var hasBegun = false
             do {
-                guard try relay(keyspace, request, to: writer, hasBegun: &hasBegun) else { return }
+                var moment: PointMoment?
+                if !request.stale, let map = archive.mapForMoment(of: keyspace) {
+                    moment = try waitFor { try await moments.moment(of: keyspace) }
+                    // The cluster level may have risen since the keyspace's first shard was sent.
+                    if cut.created.first(where: { $0.map?.identity == map.identity }) == keyspace {
+                        end.end.momentsUs[map.identity] = moment?.time.microseconds ?? 0
+                    } else if end.end.momentsUs[map.identity] == nil {
+                        end.end.momentsUs[map.identity] = 0
+                    }
+                }
+                guard try relay(keyspace, request, at: moment, to: writer, hasBegun: &hasBegun)
+                else { return }
             } catch {
                 // A stale point is for an emergency, in which the other keyspaces are better than nothing.
                 guard request.stale, !hasBegun else {
@@ -171,13 +185,16 @@ package struct RecoveryService: StoreService {
         writer.finish()
     }
 
+    /// - Parameter moment: later versions are left out, unless it is 0.
     /// - Returns: false if the stream has ended.
     func stream(
-        _ reader: RecordReader, _ created: KeyspaceCreation?, covered: UTCTime?, holds: [PointHold],
+        _ reader: RecordReader, _ created: KeyspaceCreation?, covered: UTCTime?, moment: UInt64 = 0,
+        holds: [PointHold],
         _ request: Spine_V1_CreateSnapshotRequest, _ context: RequestContext,
         to writer: RPCStreamWriter
     ) -> Bool {
         do {
+            let reader = try moment == 0 ? reader : reader.exporting(at: moment)
             let isClosed = request.withMetadata && reader.restoreProgress.isClosed
             var start = start(of: reader)
             if request.withMetadata {
@@ -225,13 +242,14 @@ package struct RecoveryService: StoreService {
     func start(of reader: RecordReader) -> Spine_V1_SnapshotChunk.KeyspaceStart {
         var start = Spine_V1_SnapshotChunk.KeyspaceStart()
         start.keyspace = reader.keyspace.name
-        start.revision = UInt64(reader.revision.rawValue)
-        start.compactRevision = UInt64(clamping: reader.compactRevision.rawValue)
-        if let floor = reader.statedHistoryFloor {
+        let point = reader.restorePoint
+        start.revision = UInt64(point.revision.rawValue)
+        start.compactRevision = UInt64(clamping: point.compactRevision.rawValue)
+        if let floor = point.historyFloor {
             start.historyFloor = UInt64(clamping: floor.rawValue)
         }
         start.skippedRevisions = reader.skippedRevisions.wire
-        start.timestampUs = reader.newestTimestamp.microseconds
+        start.timestampUs = reader.moment ?? reader.newestTimestamp.microseconds
         start.clusterID = store.cluster.rawValue
         return start
     }

@@ -19,7 +19,8 @@ import Testing
     private static let (firstValue, clientValue) = (9, 8)
 
     private static func write(
-        _ values: [Int: Int], as author: String, _ admin: FHIRClient, _ bases: TestBases
+        _ values: [Int: Int], as author: String, apart: Bool = false, _ admin: FHIRClient,
+        _ bases: TestBases
     ) async throws {
         let entries: [JSONValue] = values.sorted { $0.key < $1.key }.map { record, value in
             let request: JSONValue = [
@@ -28,7 +29,7 @@ import Testing
             let resource: JSONValue = [
                 "resourceType": "Basic", "id": .string("r\(record)"),
                 "code": ["text": .string("\(value)")],
-                "subject": ["reference": "Patient/p"],
+                "subject": ["reference": .string(apart ? "Patient/p\(record)" : "Patient/p")],
             ]
             return value == 0 ? ["request": request] : ["request": request, "resource": resource]
         }
@@ -108,6 +109,42 @@ import Testing
                 return Authorship(author: steps[$0].author, .replay(origin, first: origin))
             }
             #expect(history.reversed().map(\.authorship).filter { $0.origin != nil } == expected)
+        }
+    }
+
+    @Test(arguments: [true, false])
+    func aTransactionAcrossPartitionsIsReplayedWholeAndOnce(restoring: Bool) async throws {
+        try await withServices(.partitioned) { admin, _, bases in
+            func write(_ records: Range<Int>, _ value: Int) async throws {
+                try await Self.write(
+                    Dictionary(uniqueKeysWithValues: records.map { ($0, value) }), as: "ann",
+                    apart: true, admin, bases)
+            }
+            try await write(0..<12, 1)
+            try await write(0..<1, 2)
+            var (archive, point) = try (TestArchive(admin, bases), TestRestorePoint(admin, bases))
+            for (records, value) in [(0..<6, 3), (0..<6, 0), (0..<6, 4), (6..<12, 5)] {
+                try await write(records, value)
+            }
+            try archive.close()
+            try #require(archive.transactions.count == 4)
+            try #require(Set(archive.transactions[0].changes.map(\.after.modRevision)).count > 1)
+            try await point.undo(restoring: restoring)
+            try await write(11..<12, 6)
+            for _ in 0..<2 {
+                #expect(
+                    try await archive.replay() == [
+                        0: .replayed, 1: .replayed, 2: .replayed,
+                        3: .setAside("Basic/r11 has been written since"),
+                    ])
+            }
+            for record in 0..<12 {
+                let origins = try archive.history(of: "Basic/r\(record)").compactMap(
+                    \.authorship.origin)
+                let last = archive.transactions[2].changes.first { $0.name == "Basic/r\(record)" }
+                #expect(origins.count == (record < 6 ? 3 : 0))
+                #expect(origins.first == last.map { Authorship.Origin($0.after) })
+            }
         }
     }
 

@@ -20,6 +20,8 @@ struct TestArchive {
     let groups: [(store: TestRecordService, db: Database)]
     /// In the order of each base.
     var transactions: [Transaction] = []
+    /// Their changes in each group.
+    private var parts: [Transaction] = []
     private let starts: [Revision]
 
     init(_ admin: FHIRClient, _ bases: TestBases) throws {
@@ -29,7 +31,7 @@ struct TestArchive {
     }
 
     mutating func close() throws {
-        transactions = []
+        (transactions, parts) = ([], [])
         for (group, start) in starts.enumerated() {
             let reader = try groups[group].store.reader()
             let log = try reader.changeLog(
@@ -41,20 +43,31 @@ struct TestArchive {
                 changes[after.modRevision, default: []].append(
                     .init(before: before.first, after: after))
             }
-            transactions += changes.values.map { Transaction(group: group, changes: $0) }
+            for part in changes.values {
+                parts.append(Transaction(group: group, changes: part))
+            }
         }
-        transactions.removeAll { $0.changes.allSatisfy { ReplayedRecords.isDerived($0.key) } }
+        for part in parts where !part.changes.allSatisfy({ ReplayedRecords.isDerived($0.key) }) {
+            if let nonce = part.changes[0].after.transaction?.nonce,
+                let index = transactions.firstIndex(where: {
+                    $0.changes[0].after.transaction?.nonce == nonce
+                })
+            {
+                transactions[index].changes += part.changes
+            } else {
+                transactions.append(part)
+            }
+        }
         transactions.sort { $0.changes[0].after.timestamp < $1.changes[0].after.timestamp }
     }
 
     /// Undoes the writes that `includes` chooses by key, and holds those that protect.
     func revert(_ includes: (String) -> Bool = { _ in true }) async throws {
         for (number, (store, db)) in groups.enumerated() {
-            let (own, reader) = (transactions.filter { $0.group == number }, try store.reader())
+            let (own, reader) = (parts.filter { $0.group == number }, try store.reader())
             let holds = own.flatMap {
                 Protection.holds(
-                    of: $0.changes.map { ($0.before, $0.after) },
-                    isPartitioned: db.settings.partitioned != nil)
+                    of: $0.changes.map { ($0.before, $0.after) })
             }
             try await db.placeHolds(holds, in: db.replica.number)
             var undoing: [Bytes: RecordModel.Operation] = [:]

@@ -12,9 +12,11 @@ import Transfers
 ///
 /// Fault model: an upload fails or is late; a group stalls; a manifest's request or response is lost; the coordinator
 /// crashes, or carries on beside its successor. Shards split and merge, keyspaces are deleted and created again, and
-/// clients write, expunge and compact between any two steps.
+/// clients write, expunge and compact between any two steps. They transfer money between shards, with finishes
+/// that come much later.
 final class ArchiveModel {
     private var random: SeededGenerator
+    private var bank: SeededGenerator
     private let cluster: ModelCluster
     private let store = UnreliableBucket()
     private let identities: [AgeIdentity]
@@ -27,6 +29,7 @@ final class ArchiveModel {
 
     init(seed: UInt64) async throws {
         random = SeededGenerator(seed: seed)
+        bank = SeededGenerator(seed: ~seed)
         cluster = try ModelCluster()
         cluster.compacts = seed % 2 == 1
         identities = [try AgeIdentity(secret: ModelCoordinator.secret)]
@@ -36,6 +39,10 @@ final class ArchiveModel {
     }
 
     private func write() throws {
+        if bank.below(8) == 0 { try cluster.settle() }
+        if case let (from, to) = (UInt8(bank.below(8)), UInt8(bank.below(12))), from != to, to < 8 {
+            try cluster.transfer(from: from, to: to, finishes: bank.below(3) > 0)
+        }
         for _ in 0..<random.below(4) { try cluster.changeAtRandom(&random) }
     }
 
@@ -122,6 +129,7 @@ final class ArchiveModel {
 
     private func catchUp() async throws {
         (cluster.stalled, deposed) = ([], nil)
+        try cluster.settle()
         let wanted = cluster.now
         for _ in 0..<8 where claims.last ?? epoch < wanted {
             try coordinator.beginSegment()
@@ -149,7 +157,8 @@ final class ArchiveModel {
             "only \(chain.restorable) of \(first)...\(last) is restorable")
         var verifier = ChainVerifier(chain, identities: identities, workspace: quiet)
         let warnings = try await verifier.verifyAll().filter {
-            !$0.contains("belong to no manifest")
+            // Unlike `Archiver`, the model does not wait for a stalled shard before it picks a point's moment.
+            !$0.contains("belong to no manifest") && !$0.contains("one moment")
         }
         try require(
             verifier.problems.isEmpty && warnings.isEmpty, "\(verifier.problems) \(warnings)")
@@ -190,12 +199,44 @@ final class ArchiveModel {
             than: try await RestorePlan(.only, in: chain, base: point, identities: identities),
             in: chain)
         try await check(.latest, at: cluster.now, from: chain.spans[0].point.sequence, in: chain)
+        try await checkTotals(in: chain)
         let timeline = try await Timeline(of: chain, identities: identities, workspace: quiet)
         try require(timeline.gaps.isEmpty, "the timeline has gaps: \(timeline.gaps)")
         let deletions = timeline.outliers.count { $0.kind == .keyspaceDeletion }
         try require(
             deletions <= cluster.histories.values.count { $0.deleted != nil },
             "the timeline takes a split or merge for a deletion")
+    }
+
+    /// Each point alone, and the archive as it stood at some manifests, have whole transfers.
+    private func checkTotals(in chain: Chain) async throws {
+        for entry in chain.entries where entry.kind == .point || bank.below(8) == 0 {
+            let plan = try await RestorePlan(
+                .manifest(entry.sequence), in: chain, identities: identities)
+            let selection = try KeyspaceSelection(parsing: "people", of: "")
+            guard let family = plan.keyspaces.first(where: \.isShard)?.family else { continue }
+            if case .ragged(let check) = plan.ending(of: family), check.mayBeCompacted { continue }
+            let warnings = Mutex("")
+            let workspace = Workspace { line in warnings.withLock { $0 += line } }
+            let source = try await ChainSource(
+                plan, in: chain, only: selection, identities: identities, workspace: workspace)
+            let found = try await balances(in: source)
+            try require(
+                found.values.reduce(0, &+) == 0
+                    || warnings.withLock { $0.contains("may have parts") },
+                "manifest \(entry.sequence) has \(found)")
+            if let omission = source.keyspaces.compactMap(\.omission).first {
+                reached.insert(
+                    omission.transactions == nil ? "cut at a moment" : "torn transaction")
+            }
+            guard entry.kind == .point, let moment = entry.moments?[family] else { continue }
+            var expected: [UInt8: UInt8] = [:]
+            for write in cluster.histories[family]?.writes ?? []
+            where write.time <= moment && write.key[1] == 9 {
+                expected[write.key[0]] = write.value?[0]
+            }
+            try require(found == expected, "point \(entry.sequence) is not at its moment")
+        }
     }
 
     /// A restore and its later transactions together give the final state, each change building on the one before.
@@ -217,6 +258,12 @@ final class ArchiveModel {
         try require(later.gaps.isEmpty, "after \(plan.time): \(later.gaps)")
         try await later.forEach { transaction in
             for change in transaction.changes {
+                // A restore keeps an expunge from after its moment.
+                if let known = versions[transaction.keyspace.name]?[change.after.key],
+                    known.isExpunge, change.after.timestamp < known.timestamp
+                {
+                    continue
+                }
                 let old = versions[transaction.keyspace.name, default: [:]].updateValue(
                     change.after, forKey: change.after.key)
                 try require(

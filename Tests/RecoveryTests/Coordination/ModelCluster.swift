@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import RecordStore
+import Transactions
 import Transfers
 
 struct ModelFailure: Error, CustomStringConvertible {
@@ -166,6 +167,14 @@ final class ModelCluster: ShardCluster {
         return true
     }
 
+    func split(at key: Bytes) throws {
+        try install(try shardMap.splitting(at: key))
+        var change = Resharding(shardMap, in: self)
+        try change?.prepare()
+        _ = try change?.commit()
+        try install(shardMap.settled)
+    }
+
     private func install(_ map: ShardMap) throws {
         shardMap = map
         stores = stores.filter { !$0.key.isShard || map.groups.contains($0.key) }
@@ -173,6 +182,73 @@ final class ModelCluster: ShardCluster {
         for shard in map.shards {
             let id = Self.people.shard(shard.number)
             shardKeys[KeyspaceCreation.identity(of: id.name, stores[id]?.created)] = shard.keys
+        }
+    }
+
+    // MARK: Transactions across shards
+
+    var shards: [RecordStore] { shardMap.settled.groups.compactMap { stores[$0]?.shard.store } }
+
+    /// Moves 1 between two accounts, which start at 0. An account's key is its partition and 9.
+    ///
+    /// - Parameter finishes: otherwise the coordinator dies after the decision.
+    func transfer(from: UInt8, to: UInt8, finishes: Bool = true) throws {
+        let identity = shardMap.identity
+        let writes = [([from, 9], UInt8.max), ([to, 9], 1)].map { (key: Bytes, amount: UInt8) in
+            (
+                key: key,
+                value: [
+                    amount &+ (histories[identity]?.writes.last { $0.key == key }?.value?[0] ?? 0)
+                ]
+            )
+        }
+        let batch = RecordBatch(
+            writes.map { RecordWrite(key: $0, change: .put(value: $1, contentType: [], terms: [])) }
+        )
+        let division = BatchDivision(batch, shardMap)
+        func committed() {
+            histories[identity]?.writes += writes.map { Write(time: now, key: $0, value: $1) }
+        }
+        guard stalled.isDisjoint(with: division.parts.keys.map(Self.people.shard)) else { return }
+        guard division.parts.count > 1 else {
+            if case .success = try run(.write(batch, nil), in: Self.people.shard(division.decider))
+            {
+                committed()
+            }
+            return
+        }
+        let id = TransactionID(start: now.microseconds, nonce: now.microseconds)
+        _ = try ShardedWrite(batch, division, token: nil, id: id).run { call in
+            if case .apply(.finish) = call.request, !finishes { return .unknown }
+            let response = try send(call)
+            if case .decided = response { committed() }
+            if case .refused(.locked) = response { return .unserved }
+            return response
+        }
+    }
+
+    private func sendUnlessStalled(_ call: GroupCall) throws -> TransactionResponse {
+        try stalled.contains(Self.people.shard(call.group)) ? .unserved : send(call)
+    }
+
+    func settle() throws {
+        for (shard, store) in zip(shardMap.shards, shards) {
+            _ = try Settlement(
+                of: shard.number, in: shardMap, ending: store.transactionStatus.prepared,
+                forgetsThrough: nil
+            ).run(send: sendUnlessStalled)
+        }
+    }
+
+    /// - Parameter settles: the prepared transactions end while it waits.
+    func moment(settles: Bool) throws -> UTCTime? {
+        var hasWaited = false
+        guard shardMap.shards.count > 1 else { return nil }
+        return try SettledMoment(shardMap.shards.map(\.number), patience: 1).run { _ in
+            hasWaited = true
+        } send: { call in
+            if hasWaited, settles { try settle() }
+            return try sendUnlessStalled(call)
         }
     }
 
@@ -198,6 +274,20 @@ final class ModelCluster: ShardCluster {
                 }
             }
             return page
+        }
+    }
+
+    func send(_ call: GroupCall) throws -> TransactionResponse {
+        let id = Self.people.shard(call.group)
+        switch call.request {
+        case .read(let read):
+            return try stores[id]?.shard.store.makeReader().respond(to: read) ?? .unserved
+        case .apply(let command):
+            switch try run(.transaction(command), in: id) {
+            case .success(.transaction(let response)): return response
+            case .failure(let refusal): return .refused(refusal)
+            default: return .unserved
+            }
         }
     }
 

@@ -59,6 +59,10 @@ final class ModelCoordinator {
     private var point:
         (planner: Points, covered: UTCTime, uploads: [Points.Upload], base: StoredManifest?)?
 
+    /// By the number of the upload.
+    private var moments: [Int: UTCTime] = [:]
+    private var pointMoment: PointMoment?
+
     var isTakingPoint: Bool { point != nil }
     var hasUploads: Bool { !uploads.isEmpty }
 
@@ -94,7 +98,7 @@ final class ModelCoordinator {
     private func hold(_ positions: [ArchivePosition]) throws {
         for position in positions
         where cluster.groups.contains(where: { $0.identity == position.identity })
-            && !cluster.stalled.contains(position.id)
+            && !cluster.stalled.contains(position.id) && (point == nil || !position.id.isShard)
         {
             try cluster.run(
                 .retention(
@@ -125,7 +129,10 @@ final class ModelCoordinator {
         guard segments.cut == nil else { return }
         switch segments.begin(cluster.groups, covered: cluster.tick(), replaced: cluster.shardKeys)
         {
-        case .upload(let new): uploads += new
+        case .upload(let new):
+            uploads += new
+            let moment = try cluster.moment(settles: lastSegment % 2 == 0)
+            for upload in new { moments[upload.number] = moment }
         case .restart(let damage):
             throw ModelFailure(description: "the archive broke: \(damage ?? "")")
         }
@@ -146,7 +153,9 @@ final class ModelCoordinator {
             // A deposed coordinator's positions are no longer held.
             return segments.failed(upload, because: Segments.compacted)
         }
-        segments.delivered(try await store(export, of: reader), for: upload)
+        var delivery = try await store(export, of: reader)
+        if delivery.nextWrite == nil { delivery.part.moment = moments[upload.number] }
+        segments.delivered(delivery, for: upload)
     }
 
     private func store(_ changes: SegmentExport, of reader: RecordReader) async throws
@@ -204,6 +213,12 @@ final class ModelCoordinator {
         async throws -> StoredManifest?
     {
         var pending = point ?? (Points(cluster.groups, retryDelay: .zero), cluster.tick(), [], base)
+        if point == nil {
+            let revisions = cluster.shards.map(\.revision)
+            pointMoment = try cluster.moment(settles: true).map {
+                PointMoment($0, of: cluster.shardMap, after: revisions)
+            }
+        }
         point = nil
         guard pending.planner.observed(cluster.groups) else { return nil }
         pending.uploads += pending.planner.nextUploads(at: .zero, stalled: [])
@@ -219,10 +234,13 @@ final class ModelCoordinator {
                         reader, after: $0.after, archived: $0.archived, isWhole: true,
                         pageBytes: 300)
                 }
-                let part =
+                var part =
                     if let changes { try await store(changes, of: reader).part } else {
                         try await export(reader)
                     }
+                if pointMoment?.isKept(by: upload.group, floor: reader.historyFloor) == true {
+                    part.moment = pointMoment?.time
+                }
                 pending.planner.delivered(part, bytes: part.bytes, for: upload)
             } else {
                 pending.planner.failed(upload, because: "unavailable", at: .zero)

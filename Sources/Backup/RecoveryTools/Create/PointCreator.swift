@@ -104,6 +104,13 @@ package struct PointCreator {
                 stated.leaveOut([name])
                 workspace.warn(
                     "keyspace \(name) is not included, because no replica of it responded")
+            case .moments(let moments):
+                sink.state(moments)
+                for (name, time) in moments where time == nil {
+                    workspace.warn(
+                        "keyspace \(name.prefix { $0 != "#" }) does not show one moment, because a shard took no writes; a restore leaves out its incomplete transactions"
+                    )
+                }
             case .details, .end: break
             }
         }

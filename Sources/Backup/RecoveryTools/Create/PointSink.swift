@@ -27,6 +27,8 @@ package protocol PointSink: AnyObject {
     func begin(_ head: KeyspaceHead) async throws
     func append(_ rows: Bytes, count: UInt64) async throws
     func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) async throws
+    /// After the last keyspace, as in `SnapshotEvent.moments`.
+    func state(_ moments: [String: UTCTime?])
     /// - Parameter policy: without credentials; nil if authentication is off.
     /// - Returns: the manifest's SHA-256.
     func finish(policy: Policy?, settings: ClusterSettings) async throws -> String
@@ -73,6 +75,9 @@ package final class DirectorySink: PointSink {
     package func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) throws {
         try opened().endKeyspace(rowCount: rowCount, digest: digest)
     }
+
+    /// The shards have their moment as their timestamp, and no later rows.
+    package func state(_ moments: [String: UTCTime?]) {}
 
     package func finish(policy: Policy?, settings: ClusterSettings) throws -> String {
         // A point of a cluster with the defaults needs no further hidden file.
@@ -138,6 +143,8 @@ package final class RepositorySink: PointSink {
         try await open?.builder.end(
             rowCount: rowCount, digest: digest, agreeing: agreeing, voters: voters)
     }
+
+    package func state(_ moments: [String: UTCTime?]) { open?.builder.state(moments) }
 
     package func finish(policy users: Policy?, settings: ClusterSettings) async throws -> String {
         guard case (var chain, var builder, let head)? = open else {

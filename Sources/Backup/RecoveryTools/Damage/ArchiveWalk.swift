@@ -104,7 +104,7 @@ final class ArchiveWalk {
     /// - Parameter span: the next one of `Chain.route`.
     func read(_ span: Chain.Span) async throws {
         var plan = RestorePlan(span, chain)
-        plan.keepsErased = true
+        (plan.keepsErased, plan.allowsPartialTransactions) = (true, true)
         let source = try await ChainSource(
             plan, in: chain, identities: identities, workspace: workspace)
         let manifests = plan.manifests

@@ -6,6 +6,8 @@ import WireProtocol
 extension RevertPlan {
     /// Restores that wait for unique values to become free. Further ones are kept, and the next run tries them again.
     private static let blockedMax = 1_000
+    /// A transaction takes no further record at this size.
+    private static let unitBytesMax = 8 << 20
 
     /// - Parameter each: receives every step with what became of it.
     package func apply(_ each: (Step) -> Void) async throws {
@@ -43,7 +45,7 @@ extension RevertPlan {
         for phase in Phase.allCases where phases.contains(phase) {
             let cursor = try steps.cursor()
             try await Self.process {
-                try cursor.nextStep { $0.phase == phase }
+                try cursor.nextStep { $0.phase == phase && $0.unit == nil }
             } with: { [writer] in
                 try await writer.write($0, sessions[$0.keyspace])
             } then: { planned, step in
@@ -53,11 +55,53 @@ extension RevertPlan {
                 blocked.append(planned)
             }
         }
+        try await applyUnits(sessions, finish)
         for (_, own) in Dictionary(grouping: blocked, by: \.keyspace.whole) {
             try await unblock(own).forEach(finish)
         }
         try await revertReceipts()
         (counts, applied) = (done, results)
+    }
+
+    /// Writes each unit in one transaction. One that is too large takes several, and the first failure keeps the rest.
+    @inline(never) private func applyUnits(
+        _ sessions: [KeyspaceID: SpineSession], _ finish: (Step) throws -> Void
+    ) async throws {
+        let (sorted, all) = (ExternalSorter(scratch: workspace.scratch), try steps.cursor())
+        while let step = try all.nextStep(where: { $0.unit != nil }) {
+            try sorted.add(
+                key: TransactionSorter.ordered(UInt64(step.unit ?? 0))[...],
+                value: step.encoded[...])
+        }
+        let cursor = try sorted.cursor()
+        var (next, divided) = (try cursor.nextStep(), Set<Int>())
+        while next != nil {
+            var last: Int?
+            try await Self.process { () -> (steps: [Step], isKept: Bool)? in
+                // A unit's next piece waits for the outcome of this one.
+                guard let unit = next?.unit, unit != last else { return nil }
+                var (piece, bytes) = ([Step](), 0)
+                while let step = next, step.unit == unit, piece.count < RecordLimits.writesMax,
+                    bytes < Self.unitBytesMax
+                {
+                    piece.append(step)
+                    (bytes, next) = (bytes + step.row.count, try cursor.nextStep())
+                }
+                if next?.unit == unit { divided.insert(unit) }
+                last = unit
+                return (piece, units.isKept(unit))
+            } with: { [writer] in
+                try await writer.write(
+                    unit: $0.steps, isKept: $0.isKept, sessions[$0.steps[0].keyspace])
+            } then: { _, done in
+                if !done.isWritten, let unit = done.steps[0].unit { units.keep(unit) }
+                try done.steps.forEach(finish)
+            }
+        }
+        guard !divided.isEmpty else { return }
+        workspace.warn(
+            "\(divided.count.counting("set")) of linked transactions took several writes each, so readers may have seen parts; \(divided.count(where: units.isKept)) stopped at a conflict, and may stay reverted in part"
+        )
     }
 
     /// Resources whose unique values were swapped block each other. This restores those that only such resources block.
@@ -92,7 +136,7 @@ extension RevertPlan {
     private func revertReceipts() async throws {
         let cursor = try receipts.cursor()
         var (undone, denied) = (ArraySlice<UInt8>(), 0)
-        try await Self.process {
+        try await Self.process { () -> Step? in
             while let (key, value) = try cursor.next() {
                 guard !value.isEmpty else {
                     undone = key.dropLast()

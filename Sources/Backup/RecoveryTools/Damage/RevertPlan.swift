@@ -17,6 +17,7 @@ package final class RevertPlan {
     /// After `apply`: what became of the resources' steps.
     var applied: ExternalSorter?
     let writer: RevertWriter
+    let units = RevertUnits()
     let permissions: RevertPermissions
     let workspace: Workspace
     private let undone: TransactionSorter
@@ -52,58 +53,30 @@ package final class RevertPlan {
         let hasher = try RunningSHA256()
         try hasher.update(Bytes("spine revert plan 1 \(cluster)\n".utf8))
         let suspects = ExternalSorter(scratch: workspace.scratch)
+        for keyspace in RevertUnits.keyspaces(of: source, in: selection) {
+            try await survey(
+                isRestored: isRestored, keyspaces,
+                scanning: {
+                    let scan = try RevertScan(source, keyspace, undoing: period, selection)
+                    scan.units = units
+                    return scan
+                }, aside: { _ in }, each: units.add)
+        }
         for keyspace in selection.keyspaces(of: source) {
-            let scan = try RevertScan(source, keyspace, undoing: period, selection)
-            scan.vanished = { [receipts] revisions in
-                for each in revisions {
-                    try receipts.add(key: Self.receiptKey(keyspace, each, rank: 0))
-                }
-            }
-            var isChecked = false
-            func selected() async throws -> Step? {
-                while let step = try await scan.next() {
-                    if step.isOfReceipt {
-                        try addReceipt(step)
-                    } else if step.isOutside {
-                        try suspects.add(key: step.sortKey[...], value: step.encoded[...])
-                    } else {
-                        if !isChecked { try await keyspaces.check(keyspace.whole) }
-                        isChecked = true
-                        return step
+            try await survey(isRestored: isRestored, keyspaces, binds: true) {
+                let scan = try RevertScan(source, keyspace, undoing: period, selection)
+                scan.vanished = { [receipts] revisions in
+                    for each in revisions {
+                        try receipts.add(key: Self.receiptKey(keyspace, each, rank: 0))
                     }
                 }
-                return nil
-            }
-            func check(_ next: () async throws -> Step?) async throws {
-                try await Self.process(next) { [writer] in
-                    try await writer.checked($0)
-                } then: { _, step in
-                    if step.action != .keepLeased { try hasher.update(step.fingerprint) }
-                    try add(step)
-                }
-            }
-            guard isRestored else {
-                try await check(selected)
-                continue
-            }
-            // The first scan finds the keys, and the second reads only the versions that the cluster has of them.
-            scan.includesVanished = true
-            let ends = ExternalSorter(scratch: workspace.scratch)
-            try await Self.process(selected) { [writer] in
-                try await writer.lastRestoredRevision(of: $0)
-            } then: { step, revision in
-                try ends.add(key: step.key[...], value: ArraySlice("\(revision)".utf8))
-            }
-            let (again, cursor) = (
-                try RevertScan(source, keyspace, undoing: period, selection), try ends.cursor()
-            )
-            again.vanished = scan.vanished
-            try await check {
-                while let (key, end) = try cursor.next() {
-                    let revision = Revision(Int64(String(decoding: end, as: UTF8.self)) ?? .max)
-                    if let step = try await again.step(of: key, through: revision) { return step }
-                }
-                return nil
+                return scan
+            } aside: { step in
+                guard !step.isOfReceipt else { return try addReceipt(step) }
+                try suspects.add(key: step.sortKey[...], value: step.encoded[...])
+            } each: { step in
+                if step.action != .keepLeased { try hasher.update(step.fingerprint) }
+                try add(step)
             }
         }
         let (bases, cursor) = (Set(written.map(\.whole)), try suspects.cursor())
@@ -112,6 +85,69 @@ package final class RevertPlan {
             if step.isWrite { try add(step) }
         }
         hash = Hex.encode(try hasher.finish())
+    }
+
+    /// Compares the steps of one keyspace with the cluster.
+    ///
+    /// - Parameters:
+    ///   - binds: `units` is complete.
+    ///   - aside: receives the receipts and the suspect Subscriptions, unchecked.
+    @_optimize(none)  // As `init`.
+    private func survey(
+        isRestored: Bool, _ keyspaces: RevertedKeyspaces, binds: Bool = false,
+        scanning makeScan: () throws -> RevertScan, aside: (Step) throws -> Void,
+        each take: (Step) throws -> Void
+    ) async throws {
+        let scan = try makeScan()
+        var isChecked = false
+        func selected() async throws -> Step? {
+            while let step = try await scan.next() {
+                guard !step.isOfReceipt, !step.isOutside else {
+                    try aside(step)
+                    continue
+                }
+                if !isChecked { try await keyspaces.check(step.keyspace.whole) }
+                isChecked = true
+                return step
+            }
+            return nil
+        }
+        guard isRestored else { return try await check(selected, binds: binds, take) }
+        // The first scan finds the keys, and the second reads only the versions that the cluster has of them.
+        scan.includesVanished = true
+        let ends = ExternalSorter(scratch: workspace.scratch)
+        try await Self.process(selected) { [writer] in
+            try await writer.lastRestoredRevision(of: $0)
+        } then: { step, revision in
+            try ends.add(key: step.key[...], value: ArraySlice("\(revision)".utf8))
+        }
+        let (again, cursor) = (try makeScan(), try ends.cursor())
+        func restored() async throws -> Step? {
+            while let (key, end) = try cursor.next() {
+                let revision = Revision(Int64(String(decoding: end, as: UTF8.self)) ?? .max)
+                if let step = try await again.step(of: key, through: revision) { return step }
+            }
+            return nil
+        }
+        try await check(restored, binds: binds, take)
+    }
+
+    @inline(never) private func check(
+        _ next: () async throws -> Step?, binds: Bool, _ take: (Step) throws -> Void
+    ) async throws {
+        try await Self.process {
+            try await next().map { binds ? units.bound($0) : $0 }
+        } with: { [writer] in
+            try await writer.checked($0)
+        } then: { _, checked in
+            var step = checked
+            if let unit = step.unit, step.action != .restore, step.action != .delete {
+                // It has changed since the units were formed.
+                if step.action != .none { units.keep(unit) }
+                step.unit = nil
+            }
+            try take(step)
+        }
     }
 
     @inline(never) private func add(_ step: Step) throws {
@@ -129,23 +165,23 @@ package final class RevertPlan {
     @inline(never) private func addReceipt(_ step: Step) throws {
         guard step.isWrite else { return }
         try receipts.add(
-            key: Self.receiptKey(step.keyspace, step.archived.lowerBound, rank: 1),
+            key: Self.receiptKey(step.keyspace, step.revisions.last ?? 0, rank: 1),
             value: step.encoded[...])
     }
 
     static func receiptKey(_ keyspace: KeyspaceID, _ revision: Int64, rank: UInt8) -> ArraySlice<
         UInt8
     > {
-        ArraySlice("\(keyspace.name) \(revision)".utf8) + [rank]
+        ArraySlice("\((revision < 0 ? keyspace.whole : keyspace).name) \(revision)".utf8) + [rank]
     }
 
     /// Works on several steps at a time, and gives the results in order.
-    @inline(never) static func process<Value: Sendable>(
-        _ next: () async throws -> Step?,
-        with work: @escaping @Sendable (Step) async throws -> Value,
-        then take: (Step, Value) throws -> Void
+    @inline(never) static func process<Job: Sendable, Value: Sendable>(
+        _ next: () async throws -> Job?,
+        with work: @escaping @Sendable (Job) async throws -> Value,
+        then take: (Job, Value) throws -> Void
     ) async throws {
-        var batch: [Step]
+        var batch: [Job]
         repeat {
             batch = []
             while batch.count < concurrency, let step = try await next() { batch.append(step) }

@@ -25,6 +25,10 @@ final class RevertScan {
         var run: [Bytes] = []
         var runBytes = 0
         var revisions: [Int64] = []
+        var transactions: [TransactionKey] = []
+        var keptTransactions: [TransactionKey] = []
+        /// Another write has built on the run.
+        var isBuiltOn = false
         var forged: [Bytes] = []
         var cancellations: Set<String> = []
         var builtOn: [Bytes] = []
@@ -38,6 +42,9 @@ final class RevertScan {
     var includesVanished = false
     /// Otherwise this receives their revisions, whose receipts are to go.
     var vanished: (([Int64]) throws -> Void)?
+    /// Receives the selected records that get no step.
+    var units: RevertUnits?
+
     /// By the Subscription's id, the base URL in its cursor. Cursors precede resources in key order.
     private var bases: [Bytes: String] = [:]
     private let cursor: RowCursor
@@ -120,20 +127,29 @@ final class RevertScan {
         if isSelected, !history.isInRun {
             (history.before, history.run, history.revisions) = (previous, [], [])
             history.runBytes = 0
+            if history.isBuiltOn { history.keptTransactions += history.transactions }
+            (history.transactions, history.isBuiltOn) = ([], false)
         }
         // A write that returns to the earlier contents, such as a revert's, builds on nothing.
         if history.isInRun, !isSelected, !endsLease,
-            history.builtOn.reduce(0, { $0 + $1.count }) < Self.runBytesMax,
             try row.record()?.value != history.before?.record()?.value
         {
-            history.builtOn += history.run
+            history.isBuiltOn = true
+            if history.builtOn.reduce(0, { $0 + $1.count }) < Self.runBytesMax {
+                history.builtOn += history.run
+            }
         }
         history.isInRun = isSelected || endsLease
         guard history.isInRun else { return }
         history.last = row
         let put = endsLease ? previous : row
         history.leasedPut = put?.lease == LeaseID.none ? nil : put?.modRevision
-        if keyspace.isFHIR { history.revisions.append(row.modRevision.rawValue) }
+        if keyspace.isPlaced { history.transactions.append(TransactionKey(row)) }
+        if keyspace.isFHIR {
+            history.revisions.append(
+                row.transaction == nil
+                    ? row.modRevision.rawValue : -Int64(clamping: row.microseconds))
+        }
 
         var replaced = previous?.encoded ?? []
         if history.runBytes > Self.runBytesMax, let pair = history.run.popLast() {
@@ -170,7 +186,25 @@ final class RevertScan {
         // Other keys that start with `$` are the FHIR layer's own, such as delivery positions and export jobs.
         // Unique parameters are in force only while `$unique` exists.
         let isRecord = !has("$", last) || last.isDeletion && last.key.elementsEqual("$unique".utf8)
-        guard isRecord && !isOutside || has("$request/", last) else { return nil }
+        func tied(_ step: RevertPlan.Step) -> RevertPlan.Step {
+            var step = step
+            (step.transactions, step.keptTransactions) = (
+                history.transactions, history.keptTransactions
+            )
+            step.isErased = newest.isExpunge
+            return step
+        }
+        func skip() {
+            units?.add(
+                tied(
+                    .init(
+                        keyspace: keyspace, key: Bytes(last.key), action: .none, expected: 0,
+                        isOutside: isOutside)))
+        }
+        guard isRecord && !isOutside || has("$request/", last) else {
+            skip()
+            return nil
+        }
         let earlier = try history.before?.record().map {
             keyspace.isFHIR ? Self.asNewFHIRVersion($0) : $0
         }
@@ -183,6 +217,7 @@ final class RevertScan {
         // Created and deleted within the run, and not seen since.
         if last.isDeletion, action == .delete, !includesVanished {
             try vanished?(history.revisions)
+            skip()
             return nil
         }
         var step = RevertPlan.Step(
@@ -212,7 +247,7 @@ final class RevertScan {
                 }
             }
         }
-        return step
+        return tied(step)
     }
 
     /// A Subscription outside the prefix, or one that a named actor wrote after the period, would get the reverted records too.

@@ -24,6 +24,8 @@ extension RevertPlan {
         case uncancel
         /// Give a kept resource the label `R` or `V` that the period's writes removed.
         case restrict
+        /// Another record of its unit is kept, or is not selected. See `RevertUnits`.
+        case keepTransaction
 
         var isAmendment: Bool { [.switchOff, .uncancel, .restrict].contains(self) }
     }
@@ -51,7 +53,7 @@ extension RevertPlan {
         var undone: Bytes?
         /// The revision of the last put to undo, if it has a lease. That version can vanish at any time.
         var leasedPut: Int64?
-        /// In a FHIR base: those of the versions to undo.
+        /// In a FHIR base: those of the versions to undo. The negated time stands for a transaction across groups.
         var revisions: [Int64] = []
         /// Of a prescription: the request keys of the selected cancellations.
         var cancellations: Set<String> = []
@@ -63,6 +65,8 @@ extension RevertPlan {
         var isOutside = false
         /// The coding, in JSON, of a label `R` or `V` that a selected write removed; empty if none did.
         var restriction: Bytes = []
+        /// Steps with the same one are written in one transaction.
+        var unit: Int?
 
         // Only known while the plan is made.
         /// The rows of the versions to undo, each followed by that of its predecessor.
@@ -73,6 +77,11 @@ extension RevertPlan {
         var builtOn: [Bytes] = []
         /// The revisions of the key's last selected version, and of its last archived one.
         var archived: ClosedRange<Int64> = 0...0
+        /// Those of the versions to undo, and of the earlier selected versions that stay.
+        var transactions: [TransactionKey] = []
+        var keptTransactions: [TransactionKey] = []
+        /// Its newest archived version is an expunge.
+        var isErased = false
 
         package var isWrite: Bool { action == .restore || action == .delete || action.isAmendment }
         var isOfResource: Bool { keyspace.isFHIR && ResourceKey(key) != nil }
@@ -94,7 +103,9 @@ extension RevertPlan {
         /// The selected versions whose effects may outlast the revert.
         func addKeptVersions(to sorter: TransactionSorter) throws {
             guard !isOutside else { return }
-            let kept = builtOn + (action == .keepLeased || action == .keepExpunged ? run : [])
+            let kept =
+                builtOn
+                + ([.keepLeased, .keepExpunged, .keepTransaction].contains(action) ? run : [])
             try add(kept.filter { !forged.contains($0) }, to: sorter)
         }
 
@@ -127,7 +138,7 @@ extension RevertPlan.Step {
         let planned: RevertPlan.Action =
             switch action {
             case .none: earlier == nil ? .delete : .restore
-            case .switchOff, .uncancel, .restrict: .keepChangedLater
+            case .switchOff, .uncancel, .restrict, .keepTransaction: .keepChangedLater
             default: action
             }
         var writer = ByteWriter()
@@ -146,6 +157,7 @@ extension RevertPlan.Step {
         writer.write(UInt8((needsNewPrescription ? 1 : 0) | (isOutside ? 2 : 0)))
         writer.write(expected)
         writer.write(leasedPut ?? 0)
+        writer.write(Int64(unit ?? -1))
         for text in [keyspace.name, base, cancellations.joined(separator: " ")] {
             writer.writeLengthPrefixed(Bytes(text.utf8))
         }
@@ -160,7 +172,7 @@ extension RevertPlan.Step {
         var reader = ByteReader(bytes)
         let action = RevertPlan.Action(rawValue: try reader.read(UInt8.self, "action")) ?? .none
         let flags = try reader.read(UInt8.self, "flags")
-        let numbers = try (0..<2).map { _ in try reader.read(Int64.self, "revision") }
+        let numbers = try (0..<3).map { _ in try reader.read(Int64.self, "revision") }
         let texts = try (0..<3).map { _ in
             String(decoding: try reader.readLengthPrefixed("text"), as: UTF8.self)
         }
@@ -173,6 +185,7 @@ extension RevertPlan.Step {
             leasedPut: numbers[1] == 0 ? nil : numbers[1],
             cancellations: Set(texts[2].split(separator: " ").map(String.init)),
             needsNewPrescription: flags & 1 != 0, base: texts[1], isOutside: flags & 2 != 0)
+        unit = numbers[2] < 0 ? nil : Int(numbers[2])
         restriction = Bytes(try reader.readLengthPrefixed("label"))
         while reader.remaining > 0 { revisions.append(try reader.read(Int64.self, "revision")) }
     }

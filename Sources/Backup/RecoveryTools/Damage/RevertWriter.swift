@@ -5,6 +5,7 @@ import Foundation
 import Primitives
 import RecordModel
 import SpineClient
+import SwiftProtobuf
 import Synchronization
 import WireProtocol
 
@@ -130,17 +131,9 @@ final class RevertWriter: Sendable {
                 "partition \(step.keyspace) takes only FHIR resources; leave the other keys out with --prefix"
             )
         }
-        let condition = [SpineCondition.modRevision(step.expected)]
-        let write =
-            step.earlier.map {
-                SpineWrite.put(
-                    step.key, $0.value,
-                    contentType: String(decoding: $0.contentType, as: UTF8.self),
-                    terms: $0.terms.map { SpineTerm(name: $0.name, value: $0.value) }, if: condition
-                )
-            } ?? .delete(step.key, if: condition)
+
         var step = step
-        guard case .conflict = try await session.write([write]) else { return step }
+        guard case .conflict = try await session.write([step.write]) else { return step }
         if step.expected == step.leasedPut {
             let again = try await checked(step)
             if again.expected == 0 { return try await self.write(again, session) }
@@ -148,6 +141,28 @@ final class RevertWriter: Sendable {
         step.action = .keepChangedLater
         guard step.isOfSubscription else { return step }
         return try await self.write(try await checked(step), session)
+    }
+
+    /// Writes all the steps or none. A record that stays still gets its amendment.
+    func write(unit steps: [Step], isKept: Bool, _ session: SpineSession?) async throws -> (
+        steps: [Step], isWritten: Bool
+    ) {
+        var cause = RevertPlan.Action.keepTransaction
+        if !isKept, let session {
+            guard case .conflict = try await session.write(steps.map(\.write)) else {
+                return (steps, true)
+            }
+        } else if !isKept, let response = try await call(steps[0], with: steps.dropFirst()) {
+            if response.written { return (steps, true) }
+            if response.duplicate { cause = .keepDuplicate }
+        }
+        var kept: [Step] = []
+        for var step in steps {
+            step.action = cause
+            kept.append(try await write(try await checked(step), session))
+        }
+        // The call may have been repeated after it took effect.
+        return kept.allSatisfy { $0.action == .none } ? (steps, true) : (kept, false)
     }
 
     /// nil if the key-value API has to do it.
@@ -206,7 +221,10 @@ final class RevertWriter: Sendable {
     }
 
     /// `Reconcile/Revert`; nil below cluster level 4.
-    func call(_ step: Step, vacating: [Bytes] = [], checkOnly: Bool = false) async throws
+    func call(
+        _ step: Step, with others: ArraySlice<Step> = [], vacating: [Bytes] = [],
+        checkOnly: Bool = false
+    ) async throws
         -> Spine_V1_RevertResponse?
     {
         guard !isBelowLevelFour.load(ordering: .relaxed) else { return nil }
@@ -214,6 +232,9 @@ final class RevertWriter: Sendable {
         (request.row, request.expectedModRevision) = (Data(step.row), step.expected)
         (request.base, request.checkOnly) = (step.base, checkOnly)
         request.vacating = vacating.map { Data($0) }
+        request.others = others.map { other in
+            .with { ($0.row, $0.expectedModRevision) = (Data(other.row), other.expected) }
+        }
         do throws(SpineError) {
             return try await client(step.keyspace.whole).reconcile(
                 MethodPath.Reconcile.revert, request, Spine_V1_RevertResponse.self)
@@ -227,5 +248,15 @@ final class RevertWriter: Sendable {
             )
         }
         return nil
+    }
+}
+
+extension RevertPlan.Step {
+    fileprivate var write: SpineWrite {
+        let condition = [SpineCondition.modRevision(expected)]
+        guard let earlier else { return .delete(key, if: condition) }
+        return .put(
+            key, earlier.value, contentType: String(decoding: earlier.contentType, as: UTF8.self),
+            terms: earlier.terms.map { SpineTerm(name: $0.name, value: $0.value) }, if: condition)
     }
 }

@@ -172,6 +172,8 @@ package struct RecordScope: Sendable {
     package var keyspace: KeyspaceID?
     package var prefix: Bytes
     package var actors = ActorFilter()
+    /// For a revert: treat each record by itself, also in a transaction across groups.
+    package var allowsPartialTransactions = false
 
     package init(keyspace: KeyspaceID?, prefix: Bytes) {
         self.keyspace = keyspace

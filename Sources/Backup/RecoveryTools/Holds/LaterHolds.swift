@@ -34,17 +34,19 @@ package final class LaterHolds {
             workspace.progress("finding the writes that protect", done, of: later.count)
             guard transaction.keyspace.isFHIR, transaction.time <= until ?? transaction.time
             else { return }
-            if carriesOver, try carried.note(transaction) { last = transaction.time }
-            for hold in Protection.holds(
-                of: transaction.changes.map { ($0.before, $0.after) },
-                isPartitioned: transaction.keyspace.isShard)
-            {
-                if exclusions.excludes(actor: transaction.actor, at: transaction.time) {
-                    for name in hold.reasons.names { unheld[name, default: 0] += 1 }
-                    continue
+            for transaction in transaction.parts {
+                if carriesOver, try carried.note(transaction) { last = transaction.time }
+                for hold in Protection.holds(
+                    of: transaction.changes.map { ($0.before, $0.after) })
+                {
+                    if exclusions.excludes(actor: transaction.actor, at: transaction.time) {
+                        for name in hold.reasons.names { unheld[name, default: 0] += 1 }
+                        continue
+                    }
+                    try sorted.add(
+                        key: Self.place(transaction.keyspace, hold.key)[...], value: hold.value[...]
+                    )
                 }
-                try sorted.add(
-                    key: Self.place(transaction.keyspace, hold.key)[...], value: hold.value[...])
             }
         }
         try carried.forEach {
@@ -57,16 +59,9 @@ package final class LaterHolds {
         }
         warning.map(workspace.warn)
         let hasher = try RunningSHA256()
-        var halfHeld = 0
         try forEach { group, hold in
             (count, last) = (count + 1, max(last, hold.time))
-            if group.isShard, hold.reasons.contains(.merge) { halfHeld += 1 }
             try hasher.update(Self.place(group, hold.key) + hold.value)
-        }
-        if halfHeld > 0 {
-            workspace.warn(
-                "the survivors of \(halfHeld.counting("merge")) in partitioned bases get no hold, so a merged record's restriction does not cover them until the replay; `spinectl backup holds list` names those records"
-            )
         }
         if count > 0 { fingerprint = Hex.encode(try hasher.finish()) }
     }
@@ -83,9 +78,35 @@ package final class LaterHolds {
         return UTCTime(microseconds: parts.dropFirst().first.flatMap { UInt64($0) } ?? 0)
     }
 
-    /// By group, and then by key.
-    func forEach(_ body: (KeyspaceID, RecoveryHold) throws -> Void) throws {
-        let cursor = try sorted.cursor()
+    /// By the group that stores the hold, and then by key.
+    ///
+    /// - Parameter maps: of the partitioned bases.
+    func forEach(
+        storedUnder maps: [ShardMap], scratch: String,
+        _ body: (KeyspaceID, RecoveryHold) throws -> Void
+    ) throws {
+        guard !maps.isEmpty else { return try forEach(body) }
+        let placed = ExternalSorter(scratch: scratch)
+        try forEach { group, hold in
+            var holder = group
+            if hold.source != nil, group.isShard,
+                let groups = maps.first(where: { $0.keyspace == group.whole })?.groups
+            {
+                holder =
+                    groups[
+                        PartitionLayout(count: groups.count).directory(of: hold.resourceKey)
+                            .partition - 1]
+            }
+            try placed.add(key: Self.place(holder, hold.key)[...], value: hold.value[...])
+        }
+        try forEach(in: placed, body)
+    }
+
+    /// By the group of the write, and then by key.
+    func forEach(in other: ExternalSorter? = nil, _ body: (KeyspaceID, RecoveryHold) throws -> Void)
+        throws
+    {
+        let cursor = try (other ?? sorted).cursor()
         var entry = try cursor.next()
         while let (place, value) = entry {
             var (group, hold) = try Self.decode(place, value)

@@ -56,7 +56,8 @@ package final class SourceWithHolds: RestoreSource {
             } ?? source.id
         let indices = Dictionary(keyspaces.indices.map { (source.keyspaces[$0].id, $0) }) { $1 }
         var (current, absent) = (Int?.none, [String: Int]())
-        try holds.forEach { group, hold in
+        let maps = keyspaces.compactMap(\.metadata.shardMap).filter(\.isPartitionedBase)
+        try holds.forEach(storedUnder: maps, scratch: workspace.scratch) { group, hold in
             guard let index = indices[group] else {
                 if !groups.contains(group.name) { absent[group.whole.name, default: 0] += 1 }
                 return

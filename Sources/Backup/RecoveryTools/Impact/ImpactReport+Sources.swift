@@ -32,9 +32,15 @@ extension ImpactReport {
         try selection.check(source)
         let undone = TransactionSorter(scratch: workspace.scratch)
         let kept = TransactionSorter(scratch: workspace.scratch)
+        let units = RevertUnits()
+        for keyspace in RevertUnits.keyspaces(of: source, in: selection) {
+            let scan = try RevertScan(source, keyspace, undoing: period, selection)
+            scan.units = units
+            while let step = try await scan.next() { units.add(step) }
+        }
         for keyspace in selection.keyspaces(of: source) {
             let scan = try RevertScan(source, keyspace, undoing: period, selection)
-            while let step = try await scan.next() {
+            while let step = try await scan.next().map(units.bound) {
                 try step.addUndoneVersions(to: undone)
                 try step.addKeptVersions(to: kept)
             }

@@ -203,7 +203,7 @@ package final class ImpactReport {
                 time: transaction.time, kind: "record \(verb)", description: "record \(verb)",
                 keyspace: transaction.keyspace.whole.name,
                 key: String(validating: after.key, as: UTF8.self) ?? "0x" + Hex.encode(after.key),
-                revision: transaction.revision.rawValue, actor: transaction.actor,
+                revision: after.modRevision.rawValue, actor: transaction.actor,
                 trusted: transaction.isTrusted, note: note)
             guard isFHIR, let key = ResourceKey(after.key) else {
                 lines.append((line, nil))

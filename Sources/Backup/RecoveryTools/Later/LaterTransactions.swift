@@ -25,6 +25,8 @@ package final class LaterTransactions {
     package let start: UTCTime
     /// The last moment of the archive that was read.
     package let end: UTCTime
+    /// Every group has been read through this time.
+    let complete: UTCTime
     package let count: Int
     package let untrustedCount: Int
     package let gaps: [Gap]
@@ -51,6 +53,7 @@ package final class LaterTransactions {
         let walk = LaterWalk(after: plan, in: chain, only: keyspaces, identities, workspace)
         try await walk.run()
         origin = (plan, chain, identities)
+        complete = walk.complete
         (start, end, gaps, sorted) = (plan.time, walk.end, walk.gaps, walk.sorted)
         (deleted, recreated) = walk.replacedKeyspaces
         (count, untrustedCount) = try sorted.counts()

@@ -16,7 +16,7 @@ final class LaterWalk {
     private let identities: [AgeIdentity]
     private let workspace: Workspace
     /// Every group has been read through this time.
-    private var complete: UTCTime
+    private(set) var complete: UTCTime
     /// The newest manifest that has been read.
     private var last: Chain.Entry
     /// By `Chain.Part.identity`, the last revision in the plan's manifests and in those that have been read.
@@ -25,6 +25,10 @@ final class LaterWalk {
     private var restored: [String: WholeKeyspace]?
     /// By `identity(of:in:)`, how far the walk has got.
     private var collected: [String: WholeKeyspace] = [:]
+    /// The names of the keyspaces of which the restore may leave out rows before its target.
+    private let trimmed: Set<String>
+    /// Those rows, by `RestoredKeyspace.family`. Set with `restored`.
+    private var omissions: [String: Omission] = [:]
     private var hasReadSpan = false
     /// The cause of the next gap.
     private var damage: String?
@@ -39,6 +43,10 @@ final class LaterWalk {
         (end, complete) = (plan.time, max(plan.time, plan.point.covered))
         last = plan.manifests.last ?? plan.point
         revisions = plan.lastRevisions
+        trimmed = Set(
+            Dictionary(grouping: plan.keyspaces.filter(\.isShard), by: \.family).filter {
+                plan.ending(of: $0.key) != nil
+            }.map(\.value[0].keyspaceName))
     }
 
     var replacedKeyspaces: (deleted: [KeyspaceID], recreated: [KeyspaceID]) {
@@ -105,7 +113,7 @@ final class LaterWalk {
 
     private func read(_ span: Chain.Span, of chain: Chain, isTrusted: Bool) async throws {
         var whole = RestorePlan(span, chain)
-        whole.keepsErased = true
+        (whole.keepsErased, whole.allowsPartialTransactions) = (true, true)
         let hasGap = complete < span.start
         var lost: [String: String] = [:]
         if hasGap {
@@ -160,7 +168,9 @@ final class LaterWalk {
                 let isNew =
                     revisions[part.identity].map { part.revisions.upperBound > $0 } ?? isLate
                 let isCut = plan.cutTime != nil && !hasReadSpan && isLate && entry.kind == .segment
-                if isNew || isCut { changed.insert(part.keyspaceName) }
+                if isNew || isCut || !hasReadSpan && trimmed.contains(part.keyspaceName) {
+                    changed.insert(part.keyspaceName)
+                }
             }
         }
         return changed
@@ -174,6 +184,7 @@ final class LaterWalk {
         _ collected: WholeKeyspace?, isTrusted: Bool
     ) async throws {
         let cut = (restored == nil ? plan.time : plan.cutTime)?.microseconds ?? .max
+        let omission = part.map.flatMap { omissions[$0.identity] }
         let filled = source.restoredThrough(in: part)
         let cursor = part.cursor { try source.rows(at: $0) }
         var (previous, done): (RowView?, Int) = (nil, 0)
@@ -184,7 +195,7 @@ final class LaterWalk {
                 workspace.progress("looking for later writes in \(part.id)", done, of: 0)
             }
             guard
-                row.microseconds > cut
+                row.microseconds > cut || omission?.contains(row) == true
                     || row.modRevision > restored?.revision(of: row.key) ?? row.modRevision,
                 row.modRevision > max(filled(row.key), collected?.revision(of: row.key) ?? .none)
             else { continue }
@@ -202,7 +213,9 @@ final class LaterWalk {
         let revisions = plan.lastRevisions
         for part in plan.keyspacesEver where isSelected(part) {
             let id = try RestoredKeyspace.id(named: part.name, replicas: part.replicas)
-            if id.orderedPart != id { shards.insert(part.name) }
+            if id.orderedPart != id || trimmed.contains(part.keyspaceName) {
+                shards.insert(part.name)
+            }
             let revision = Revision(revisions[part.identity] ?? 1)
             found[part.identity] = WholeKeyspace(
                 id: id, shards: [.init(index: 0, keys: .everything, revision: revision)], map: nil)
@@ -213,6 +226,9 @@ final class LaterWalk {
             let source = try await ChainSource(
                 examined, in: planChain, share: shards, identities: identities, workspace: workspace
             )
+            for group in source.keyspaces where group.omission != nil {
+                omissions[group.family] = group.omission
+            }
             for part in try WholeKeyspace.all(in: source) {
                 found[Self.identity(of: part, in: source)] = part
             }

@@ -62,6 +62,9 @@ package final class Replay {
     /// The last honest expunge of each key, also after `until`: erased content must never come back.
     private var erasures: [KeyspaceID: [Bytes: UTCTime]] = [:]
 
+    /// The last expunge in each keyspace, whoever made it.
+    private var lastExpunges: [KeyspaceID: UTCTime] = [:]
+
     /// - Parameter until: nil for the last archived transaction.
     package init(
         _ later: LaterTransactions, until: UTCTime?, excluding exclusions: Exclusions,
@@ -73,6 +76,9 @@ package final class Replay {
             gaps: later.gaps.filter { gap in until.map { gap.from < $0 } ?? true })
         try await later.forEach { transaction in
             summary.until = until ?? max(summary.until, transaction.time)
+            if transaction.changes.contains(where: \.after.isExpunge) {
+                lastExpunges[transaction.keyspace.whole] = transaction.time
+            }
             guard transaction.isTrusted, !isExcluded(transaction) else { return }
             for change in transaction.changes where change.after.isExpunge {
                 erasures[transaction.keyspace.whole, default: [:]][change.after.key] =
@@ -196,6 +202,13 @@ package final class Replay {
         else { return .bookkeeping }
         guard !transaction.changes.allSatisfy(\.isLeased) else { return .leased }
         var rest = transaction
+        // Where the archive is complete, only an expunge removes a version.
+        if rest.lacksVersions, let expunged = lastExpunges[keyspace],
+            rest.time <= min(expunged, later.complete),
+            !later.gaps.contains(where: { $0.from < rest.time && rest.time <= $0.to ?? rest.time })
+        {
+            rest.lacksVersions = false
+        }
         // A leased key ends with its lease, whether or not its deletion is replayed.
         rest.changes.removeAll { change in
             change.isLeased && change.after.content == nil

@@ -81,6 +81,10 @@ final class ReplaySender {
         guard !transaction.isPartial, bytes <= Self.transactionBytesMax else {
             return try list(transaction, "it is too large for one request")
         }
+        guard !transaction.lacksVersions else {
+            return try list(
+                transaction, "it wrote to several groups, and the archive has only a part of it")
+        }
         if nextCount == Self.transactionsMax || nextBytes + bytes > Self.batchBytesMax {
             try await send()
         }

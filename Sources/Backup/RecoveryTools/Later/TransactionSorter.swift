@@ -3,8 +3,8 @@ import RecordModel
 
 /// Turns versions, which a backup has in key order, back into transactions in timestamp order.
 ///
-/// The sort key is the transaction (timestamp, keyspace, revision, author) and then the record's key. A version that
-/// is added twice counts once.
+/// The sort key is the transaction (timestamp, keyspace, revision or nonce, author), then the group and the record's key.
+/// A version that is added twice counts once.
 final class TransactionSorter {
     private let sorter: ExternalSorter
     /// A larger transaction is given out in pieces. Only range deletions and the ends of leases get so large.
@@ -21,9 +21,11 @@ final class TransactionSorter {
         var key = ByteWriter()
         key.writeRaw(Self.ordered(row.microseconds))
         key.writeRaw(Self.ordered(UInt64(try row.decoded().timestamp.logical)))
-        key.writeLengthPrefixed(Bytes(keyspace.name.utf8))
-        key.writeRaw(Self.ordered(UInt64(row.modRevision.rawValue)))
+        key.writeLengthPrefixed(
+            Bytes((row.transaction == nil ? keyspace : keyspace.whole).name.utf8))
+        key.writeRaw(Self.ordered(TransactionKey(row).number))
         key.writeLengthPrefixed(row.actor ?? [])
+        key.writeRaw([0] + keyspace.name.utf8 + [0] as Bytes)
         key.writeRaw(row.key)
         let value: Bytes = [isTrusted ? 1 : 0] + row.encoded + (previous?.encoded ?? [])
         try sorter.add(key: key.bytes[...], value: value[...])
@@ -38,12 +40,20 @@ final class TransactionSorter {
         withUnsafeBytes(of: number.bigEndian) { Bytes($0) }
     }
 
+    private static func split(_ key: ArraySlice<UInt8>, of row: RowView) -> (
+        transaction: ArraySlice<UInt8>, group: ArraySlice<UInt8>
+    ) {
+        let head = key.dropLast(row.key.count + 1)
+        let end = head.lastIndex(of: 0) ?? head.startIndex
+        return (head[..<end], head[end...].dropFirst())
+    }
+
     func counts() throws -> (all: Int, untrusted: Int) {
         var (all, untrusted, last) = (0, 0, ArraySlice<UInt8>())
         let cursor = try sorter.cursor()
         while let (key, value) = try cursor.next() {
             var rows = value.dropFirst()
-            let transaction = key.dropLast(try RowView(taking: &rows).key.count)
+            let transaction = Self.split(key, of: try RowView(taking: &rows)).transaction
             guard transaction != last else { continue }
             last = transaction
             all += 1
@@ -56,7 +66,14 @@ final class TransactionSorter {
         var current: ArchivedTransaction?
         var (lastKey, lastTransaction, bytes) = (ArraySlice<UInt8>(), ArraySlice<UInt8>(), 0)
         func flush() async throws {
-            current?.changes.sort { $0.after.subRevision < $1.after.subRevision }
+            current?.changes.sort {
+                ($0.after.modRevision, $0.after.subRevision) < (
+                    $1.after.modRevision, $1.after.subRevision
+                )
+            }
+            if let changes = current?.changes, let mark = changes.first?.after.transaction {
+                current?.lacksVersions = changes.count < mark.versions
+            }
             if let current { try await body(current) }
             current?.changes = []
             bytes = 0
@@ -67,15 +84,13 @@ final class TransactionSorter {
             var rows = value.dropFirst()
             let row = try RowView(taking: &rows)
             let after = try row.decoded()
-            let transaction = key.dropLast(row.key.count)
+            let (transaction, group) = Self.split(key, of: row)
+            guard let keyspace = KeyspaceID(nameOrShard: String(decoding: group, as: UTF8.self))
+            else {
+                preconditionFailure("\(group) was added as a keyspace")
+            }
             if transaction != lastTransaction {
                 try await flush()
-                var reader = ByteReader(key.dropFirst(16))
-                let name = String(
-                    decoding: try reader.readLengthPrefixed("keyspace"), as: UTF8.self)
-                guard let keyspace = KeyspaceID(nameOrShard: name) else {
-                    preconditionFailure("\(name) was added as a keyspace")
-                }
                 current = ArchivedTransaction(
                     keyspace: keyspace, revision: row.modRevision,
                     time: Self.time(of: row), actor: after.authorship.author,
@@ -86,7 +101,8 @@ final class TransactionSorter {
             }
             if value.first == 0 { current?.isTrusted = false }
             let before = rows.isEmpty ? nil : try RowView(taking: &rows).decoded()
-            current?.changes.append(.init(before: before, after: after))
+            let other = keyspace == current?.keyspace ? nil : keyspace
+            current?.changes.append(.init(before: before, after: after, group: other))
             bytes += value.count + MemoryLayout<ArchivedTransaction.Change>.stride
             (lastKey, lastTransaction) = (key, transaction)
         }

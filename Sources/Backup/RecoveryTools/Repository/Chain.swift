@@ -20,6 +20,8 @@ package struct Chain: Sendable {
         var covered: UTCTime
         var ancestors: [ChainManifest.Ancestor]?
         var isStalled: Bool
+        /// No row is later; nil for a segment's part without rows.
+        var lastWrite: UTCTime?
     }
 
     package struct Entry: Sendable {
@@ -48,6 +50,8 @@ package struct Chain: Sendable {
         package var uncompressedBytes: Int
         package var isAgreed: Bool
         package var policy: ArchivedPolicy.Summary?
+        /// As in `ChainManifest`.
+        var moments: [String: UTCTime]?
         /// The manifest before it is missing or invalid.
         package var followsBreak = false
         /// The manifests before it were pruned, and older ones were kept.
@@ -233,7 +237,8 @@ package struct Chain: Sendable {
                     name: $0.name, identity: $0.identity, replicas: $0.created?.replicas,
                     revisions: $0.afterRevision...$0.revision, firstWrite: $0.firstWrite,
                     family: $0.shardOf ?? $0.identity, covered: $0.covered ?? manifest.covered,
-                    ancestors: $0.ancestors, isStalled: $0.isStalled == true)
+                    ancestors: $0.ancestors, isStalled: $0.isStalled == true,
+                    lastWrite: manifest.kind == .point || $0.rowCount > 0 ? $0.lastWrite : nil)
             },
             rowCount: manifest.keyspaces.reduce(0) { $0 + $1.rowCount },
             packs: packs.map { MissingPacks.fingerprint(key: $0.key, bytes: $0.bytes) },
@@ -241,7 +246,7 @@ package struct Chain: Sendable {
             uncompressedBytes: packs.reduce(0) { $0 + $1.uncompressedBytes },
             isAgreed: manifest.keyspaces.allSatisfy {
                 $0.isAgreed || $0.afterRevision > 0 && $0.rowCount == 0
-            }, policy: manifest.policy)
+            }, policy: manifest.policy, moments: manifest.moments)
         entry.followsBreak = !checkLink(manifest, key: key, all)
         if entry.followsBreak, entry.kind == .segment,
             entries.last?.sequence == entry.sequence &- 2,

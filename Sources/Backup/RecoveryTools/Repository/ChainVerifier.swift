@@ -89,6 +89,14 @@ package struct ChainVerifier {
         var warnings = chain.entries.filter { !$0.isAgreed }.prefix(10).map {
             "\($0.key): no majority of replicas confirmed its state digest"
         }
+        for point in chain.entries where point.kind == .point && point.moments != nil {
+            let families = Dictionary(grouping: point.parts, by: \.family).filter {
+                $1.count > 1 && point.moments?[$0] == nil
+            }
+            warnings += families.values.map {
+                "\(point.key): without the archive, keyspace \($0[0].keyspaceName) does not show one moment"
+            }.sorted()
+        }
         if let covered = chain.entries.map(\.complete).max(), let end = periods.last?.upperBound,
             end < covered
         {

@@ -63,8 +63,13 @@ package final class ChainSource: RestoreSource {
         let parts = all.filter {
             selection?.includes($0.keyspaceName) != false && share?.contains($0.name) != false
         }
+        let endings = Dictionary(grouping: parts.filter(\.isShard), by: \.family).compactMapValues {
+            plan.ending(of: $0[0].family)
+        }
+        let leftOut = Set(all.map(\.identity)).subtracting(parts.map(\.identity))
+        let checked = all.filter { if case .ragged = endings[$0.family] { true } else { false } }
         // A shard that is none of these has been replaced, perhaps by a wanted one.
-        let unwanted = Set(all.map(\.identity)).subtracting(parts.map(\.identity))
+        let unwanted = leftOut.subtracting(checked.map(\.identity))
         let names = Set(parts.map(\.keyspaceName))
         self.parts = parts
         if !plan.keepsErased {
@@ -81,7 +86,7 @@ package final class ChainSource: RestoreSource {
             last.sequence == plan.point.sequence
             ? point.manifest : try await chain.manifest(of: last)
         var settings = try plan.settings(of: stating, in: chain)
-        settings.leaveOut(all.filter { unwanted.contains($0.identity) }.map(\.name))
+        settings.leaveOut(all.filter { leftOut.contains($0.identity) }.map(\.name))
         self.settings = settings
         id = try selection?.restoreID(of: plan.point.sha256) ?? plan.point.sha256
         cluster = ClusterID(plan.point.cluster)
@@ -128,6 +133,10 @@ package final class ChainSource: RestoreSource {
                         if let rows = segment.prefetched[pack.key] { return rows }
                         return try await pack.rows(from: chain, with: identities)
                     }
+                    guard let former = stated.sealed.metadata.shardMap?.movedFrom else { continue }
+                    for each in families[index].groups {
+                        each.keyspace.metadata.shardMap?.movedFrom = former
+                    }
                 }
             }
             done += 1
@@ -153,14 +162,50 @@ package final class ChainSource: RestoreSource {
                 group.keyspace.metadata.shardMap?.splitBytes = bytes
             }
             groups.append(group)
-            keyspaces.append(group.keyspace)
         }
-        guard !plan.segments.isEmpty else { return }
+        for family in families {
+            if let ending = endings[family.name] {
+                try await end(family, at: ending, of: plan, workspace)
+            }
+        }
+        keyspaces = groups.map(\.keyspace)
+        guard !plan.segments.isEmpty || keyspaces.contains(where: { $0.omission != nil }) else {
+            return
+        }
         let contents = keyspaces.map {
             ($0.id.isPlaced ? "\($0.id) " : "")
                 + "\($0.point.revision) \($0.point.compactRevision) \($0.digest) \(Hex.encode($0.metadata.encoded))"
         }
         id = Hex.encode(try Crypto.sha256(([id] + contents).joined(separator: "\n").utf8))
+    }
+
+    @inline(never) private func end(
+        _ family: Family, at ending: RestorePlan.Ending, of plan: RestorePlan,
+        _ workspace: Workspace
+    ) async throws {
+        let omission: Omission?
+        switch ending {
+        case .moment(let time): omission = Omission(after: time.microseconds)
+        case .ragged(let check):
+            omission = try await check.run(
+                on: family.groups.map(\.keyspace), scratch: workspace.scratch,
+                warn: { if !plan.keepsErased { workspace.warn($0) } },
+                rows: {
+                    try family.groups[$0].rows(after: check.after, keepsErased: true)
+                })
+        }
+        guard let omission else { return }
+        for (part, group) in zip(parts, groups) where part.family == family.name {
+            let rows = try group.rows(after: omission.after, keepsErased: false)
+            group.keyspace = try await omission.applied(to: group.keyspace, rows) ?? group.keyspace
+        }
+        if case .moment(let time) = ending, time < plan.time, !plan.keepsErased,
+            let cut = family.groups.first(where: { $0.keyspace.omission != nil })
+        {
+            workspace.note(
+                "keyspace \(cut.keyspace.id.whole) is as of \(time), the last moment that all its shards have reached"
+            )
+        }
     }
 
     /// A keyspace as of a point.

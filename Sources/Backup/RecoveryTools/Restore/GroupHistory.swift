@@ -69,6 +69,8 @@ final class GroupHistory {
             revision: points.map(\.revision).max() ?? .initial, compactRevision: compacted,
             historyFloor: floor == compacted ? nil : floor)
         keyspace.metadata = first.metadata
+        keyspace.hasLaterTransactions = ancestors.contains(
+            where: \.history.keyspace.hasLaterTransactions)
         keyspace.restoredThrough = ancestors.map(\.history.keyspace.restoredThrough).max() ?? .none
         // Frees the sorters' memory.
         for old in ancestors { _ = try old.history.changes.cursor() }
@@ -160,6 +162,7 @@ final class GroupHistory {
             try changes.add(key: row.key, value: row.encoded)
             keyspace.point.revision = max(keyspace.point.revision, row.modRevision)
             if !plan.keepsErased { expunged.note(row) }
+            if row.transaction != nil { keyspace.hasLaterTransactions = true }
             if row.lease != .none {
                 leased[Bytes(row.key)] =
                     leases[row.lease]
@@ -229,7 +232,22 @@ final class GroupHistory {
 
     /// - Parameter key: the stream may leave out some rows of the keys up to this one.
     func rows(skippingThrough key: Bytes? = nil) throws -> any RowStream {
-        let stream = try rows(in: .everything, skippingThrough: key)
+        keyspace.kept(of: try rows(Reading(skipped: key)))
+    }
+
+    /// At least the rows after a time. The recovery point is read only if it has one.
+    func rows(after time: UInt64, keepsErased: Bool) throws -> any RowStream {
+        try rows(Reading(after: time, keepsErased: keepsErased))
+    }
+
+    private struct Reading {
+        var skipped: Bytes?
+        var after: UInt64?
+        var keepsErased = false
+    }
+
+    private func rows(_ reading: Reading) throws -> any RowStream {
+        let stream = try rows(in: .everything, reading)
         let boundaries = Set(boundaries(within: keys)).sorted { $0.lexicographicallyPrecedes($1) }
         guard !boundaries.isEmpty else { return stream }
         return RenumberedRows(
@@ -249,12 +267,14 @@ final class GroupHistory {
         }
     }
 
-    private func rows(in range: KeyInterval, skippingThrough key: Bytes?) throws -> any RowStream {
+    private func rows(in range: KeyInterval, _ reading: Reading) throws -> any RowStream {
         var earlier: (any RowStream)?
-        if let (part, sealed) = inPoint {
+        if let (part, sealed) = inPoint,
+            reading.after.map({ $0 < part.lastWrite.microseconds }) ?? true
+        {
             let skipped = sealed.lastKeys.prefix { last in
                 last.lexicographicallyPrecedes(range.lower)
-                    || key.map { !$0.lexicographicallyPrecedes(last) } ?? false
+                    || reading.skipped.map { !$0.lexicographicallyPrecedes(last) } ?? false
             }
             let last = sealed.lastKeys.firstIndex { !range.endsAfter($0) } ?? part.packs.count
             earlier = PackRows(
@@ -262,10 +282,12 @@ final class GroupHistory {
                 identities: identities)
         } else if case let sources = sources(of: range), !sources.isEmpty {
             earlier = JoinedRows(Array(sources.indices)) {
-                try sources[$0].history.rows(in: sources[$0].keys, skippingThrough: key)
+                try sources[$0].history.rows(in: sources[$0].keys, reading)
             }
         }
-        return try MergedRows(earlier, changes: try changes.cursor(), without: expunged, in: range)
+        return try MergedRows(
+            earlier, changes: try changes.cursor(),
+            without: reading.keepsErased ? ExpungedKeys() : expunged, in: range)
     }
 
     /// The revision up to which the recovery point may lack replaced versions of these keys; nil if their keyspace was

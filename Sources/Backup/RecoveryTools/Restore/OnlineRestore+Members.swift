@@ -18,7 +18,8 @@ package struct SharedRestore {
             .sorted()
         let end = plan.cutTime.map { "\($0)" } ?? plan.segments.last?.sha256 ?? ""
         let revision = plan.cutRevision.map { "\($0.keyspace)=\($0.revision)" } ?? ""
-        let held: [String] = holds?.fingerprint.map { [$0] } ?? []
+        let held: [String] = [holds?.fingerprint, plan.allowsPartialTransactions ? "partial" : nil]
+            .compactMap(\.self)
         id =
             Hex.encode(
                 try Crypto.sha256(

@@ -63,8 +63,10 @@ private struct ExpungeScan {
                 let row = try RowView(taking: &rest)
                 let time = UTCTime(microseconds: row.microseconds)
                 guard time > target else { continue }
-                // The part's first revision is after the target, so all are.
-                if row.modRevision.rawValue == part.afterRevision + 1, part.ancestors == nil {
+                // The part's first revision is after the target, so all are, except for a transaction's late part.
+                if row.modRevision.rawValue == part.afterRevision + 1, part.ancestors == nil,
+                    part.firstWrite ?? time > target
+                {
                     until = exposed[name]
                 }
                 guard row.isExpunge, let until, time <= until else { continue }

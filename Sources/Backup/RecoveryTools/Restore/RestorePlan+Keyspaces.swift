@@ -59,7 +59,13 @@ extension RestorePlan {
         for segment in segments {
             let found = segment.parts(of: part.family)
             if found.generation > shards.generation {
-                if let cutTime, !shards.isEmpty, cutTime <= covered { break }
+                // A new shard may bring an ancestor's late part of an earlier transaction.
+                let first = found.filter { $0.ancestors != nil }.compactMap(\.firstWrite).min()
+                if let cutTime, !shards.isEmpty, cutTime <= covered,
+                    first.map({ cutTime < $0 }) ?? true
+                {
+                    continue
+                }
                 shards = found
             }
             guard found.generation == shards.generation else { continue }

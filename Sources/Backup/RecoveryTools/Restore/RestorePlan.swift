@@ -31,6 +31,8 @@ package struct RestorePlan: Sendable {
     var warnings: [String] = []
     /// Includes deleted keyspaces and expunged versions. Such a plan can be examined, but not restored.
     var keepsErased = false
+    /// Includes every archived version, also of transactions across groups that are archived only in part.
+    package var allowsPartialTransactions = false
 
     /// Its last manifest, if some groups are archived beyond `time` there, because another group's archive has stalled.
     package var stalledManifest: Chain.Entry? { segments.last.flatMap { $0.lag == nil ? nil : $0 } }
@@ -156,7 +158,7 @@ package struct RestorePlan: Sendable {
         {
             count += 1
         }
-        segments = Array(segments.prefix(count))
+        segments = Array(segments.prefix(countWithLateFinishes(through: target, after: count)))
     }
 
     private static func plan(

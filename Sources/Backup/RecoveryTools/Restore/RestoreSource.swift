@@ -19,6 +19,10 @@ package struct RestoredKeyspace: Sendable {
     var restoredThrough = Revision.none
     /// They are included in `rowCount` and `digest`.
     package var holds = HoldRows()
+    /// Its rows are not in `rowCount` and `digest`.
+    var omission: Omission?
+    /// The archived changes include versions of transactions across groups.
+    var hasLaterTransactions = false
 
     /// It waited for its own restore when it was backed up.
     package var isClosed: Bool { metadata.isClosed }
@@ -141,7 +145,7 @@ package final class DirectorySource: RestoreSource {
     }
 
     private let reader: ArchiveReader
-    package let keyspaces: [RestoredKeyspace]
+    package private(set) var keyspaces: [RestoredKeyspace]
     package let policy: Policy?
     package let settings: ClusterSettings?
 
@@ -165,11 +169,38 @@ package final class DirectorySource: RestoreSource {
         }
     }
 
-    package var id: String { "\(reader.manifestDigest)" }
+    /// Shards with different timestamps were not cut at one moment, as in a point from one member.
+    package func leaveOutPartialTransactions(_ workspace: Workspace) async throws {
+        let families = Dictionary(grouping: keyspaces.indices.filter { keyspaces[$0].id.isShard }) {
+            keyspaces[$0].family
+        }
+        for indices in families.values {
+            let shards = indices.map { keyspaces[$0] }
+            guard
+                shards.count == 1
+                    || Set(indices.map { reader.manifest.keyspaces[$0].timestamp }).count > 1
+            else { continue }
+            let omission = try await TransactionCheck().run(
+                on: shards, scratch: workspace.scratch, warn: workspace.warn
+            ) {
+                Stream(try reader.rows(of: shards[$0].id.name))
+            }
+            for (index, shard) in zip(indices, shards) {
+                keyspaces[index] =
+                    try await omission?.applied(
+                        to: shard, Stream(try reader.rows(of: shard.id.name))) ?? shard
+            }
+        }
+    }
+
+    package var id: String {
+        "\(reader.manifestDigest)" + (keyspaces.contains { $0.omission != nil } ? "-whole" : "")
+    }
     package var cluster: ClusterID? { reader.manifest.clusterID }
 
     package func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
     {
-        Stream(try reader.rows(of: keyspace.name))
+        let rows = Stream(try reader.rows(of: keyspace.name))
+        return keyspaces.first { $0.id == keyspace }?.kept(of: rows) ?? rows
     }
 }

@@ -7,13 +7,15 @@ import RecordModel
 import RecordStore
 import StoreAPI
 
-/// Writes replayed transactions to a key-value keyspace, or to one of its shards.
+/// Writes replayed transactions to a key-value keyspace.
 struct KeyValueReplay: ReplayTarget {
     /// Without access control.
     let store: any Store
     let access: AccessController
     /// Its actor is the operator.
     let context: RequestContext
+    /// nil if all keys are in the context's group.
+    let shards: ReplayedShards?
 
     var holdsResources: Bool { false }
 
@@ -24,10 +26,8 @@ struct KeyValueReplay: ReplayTarget {
     func states(of probes: [KeyProbe], _ attacks: [ReplayOptions.Attack]) async throws -> [KeyProbe
         .State]
     {
-        try await store.scanned(context) { reader throws(RecordReadFailure) in
-            try probes.map { probe throws(RecordReadFailure) in try probe.state(in: reader, attacks)
-            }
-        }
+        if let shards { return try await shards.states(of: probes, attacks) }
+        return try await store.states(of: probes, attacks, context)
     }
 
     func found(_ changes: [Probed]) {}
@@ -49,20 +49,22 @@ struct KeyValueReplay: ReplayTarget {
                 } ?? .delete,
                 conditions: [.modRevision(state.revision)], checksum: record?.checksum)
         }
-        guard store.takesWrites else { throw NodeError.overloaded }
-        var authored = context
-        authored.actor = transaction.authorship.stored
+        func authored(_ part: RecordBatch) -> RequestContext {
+            var (authored, keys) = (context, Set(part.writes.map(\.key)))
+            authored.actor =
+                transaction.authorship(of: missing.map(\.change).filter { keys.contains($0.key) })
+                .stored
+            return authored
+        }
         let answer: BatchAnswer
-        do throws(NodeError) {
-            let outcome = try await store.submit(.write(RecordBatch(writes), nil), authored).get()
-            guard case .write(let given) = try outcome.result.mapError(NodeError.refused).get()
-            else {
-                preconditionFailure("a batch has another command's result")
-            }
-            answer = given
-        } catch {
+        do {
+            let batch = RecordBatch(writes)
+            answer =
+                if let shards { try await shards.write(batch, by: authored) } else {
+                    try await store.write(batch, authored(batch))
+                }
+        } catch let error as NodeError {
             switch error {
-            case .tooLarge: return Self.tooLarge
             case .outcomeUnknown, .zonesMissing:
                 try await audit(writes, of: transaction, outcome: "unknown")
             default: break
@@ -71,14 +73,12 @@ struct KeyValueReplay: ReplayTarget {
         }
         switch answer.outcome {
         case .conflict: return nil
-        case .tooLarge: return Self.tooLarge
+        case .tooLarge: return .setAside("it is too large for one log entry")
         case .written:
             try await audit(writes, of: transaction, outcome: "revision \(answer.revision)")
             return .replayed
         }
     }
-
-    private static let tooLarge = ReplayOutcome.setAside("it is too large for one log entry")
 
     private func isWritable(_ version: RecordVersion, isTrusted: Bool) -> Bool {
         guard !version.isExpunge, !version.key.isEmpty else { return false }
@@ -99,12 +99,38 @@ struct KeyValueReplay: ReplayTarget {
     ) async throws {
         guard context.actor != nil else { return }
         var detail = AuditDetail()
-        detail[.author] = transaction.authorship.author
+        detail[.author] = transaction.author
         var entry = AuditEntry(.write, actor: context.actor, operation: "Reconcile/Replay", context)
         (entry.keys, entry.detail, entry.outcome) = (
             writes.map { .key($0.key) }, detail.text, outcome
         )
         access.audit.append(entry)
         guard await access.audit.mayRespond() else { throw NodeError.outcomeUnknown }
+    }
+}
+
+extension Store {
+    func states(of probes: [KeyProbe], _ attacks: [ReplayOptions.Attack], _ context: RequestContext)
+        async throws -> [KeyProbe.State]
+    {
+        try await scanned(context) { reader throws(RecordReadFailure) in
+            try probes.map { probe throws(RecordReadFailure) in try probe.state(in: reader, attacks)
+            }
+        }
+    }
+
+    func write(_ batch: RecordBatch, _ context: RequestContext) async throws(NodeError)
+        -> BatchAnswer
+    {
+        guard takesWrites else { throw .overloaded }
+        let outcome = await submit(.write(batch, nil), context)
+        if case .failure(.tooLarge(_, let limit)) = outcome {
+            return BatchAnswer(revision: .none, timestamp: .zero, outcome: .tooLarge(limit: limit))
+        }
+        guard case .write(let answer) = try outcome.get().result.mapError(NodeError.refused).get()
+        else {
+            preconditionFailure("a batch has another command's result")
+        }
+        return answer
     }
 }

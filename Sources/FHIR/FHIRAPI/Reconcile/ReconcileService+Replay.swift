@@ -29,7 +29,11 @@ extension ReconcileService {
             options.mayExpunge =
                 (context.ticket as? Admission)?.principal?.privileges.duties.contains(.expunge)
                 ?? true
-            if let last = batch.map(\.origin.time).max() {
+            let (keys, last) = (batch.flatMap(\.changes).map(\.key), batch.map(\.time).max())
+            let shards = shards(of: keys, context)
+            if let last, let shards {
+                options.forgottenThrough = try await shards.begin(through: last, for: keys)
+            } else if let last {
                 let ledger = ReplayLedger(store: store, context: context) {
                     try await withDatabase(context) { try await $0.compactionMark() }
                 }
@@ -39,13 +43,23 @@ extension ReconcileService {
                 try await context.keyspace.isFHIR
                 ? withDatabase(context) { try await $0.replay(batch, options) }
                 : Replayer.run(
-                    batch, on: KeyValueReplay(store: store, access: access, context: context),
+                    batch,
+                    on: KeyValueReplay(
+                        store: store, access: access, context: context, shards: shards),
                     options)
             var rest = outcomes[...]
             return Spine_V1_ReplayResponse.with { response in
                 response.outcomes = decoded.map { Self.wire($0 == nil ? nil : rest.popFirst()) }
             }
         }
+    }
+
+    private func shards(of keys: [Bytes], _ context: RequestContext) -> ReplayedShards? {
+        guard !context.keyspace.isFHIR, let map = store.shards(of: context.keyspace),
+            keys.contains(where: { map.keyspace.shard(map.shard(of: $0).number) != context.located }
+            )
+        else { return nil }
+        return ReplayedShards(map: map, store: store, connections: connections)
     }
 
     private static func transaction(_ wire: Spine_V1_ReplayRequest.Transaction) throws

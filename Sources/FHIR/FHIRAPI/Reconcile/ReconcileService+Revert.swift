@@ -10,17 +10,17 @@ import WireProtocol
 extension ReconcileService {
     var revert: RPCMethod {
         method(Spine_V1_RevertRequest.self, needsKeys: false) { request, context in
-            let versions = try VersionRow.decodeAll(Bytes(request.row))
-            guard versions.count == 1, request.expectedModRevision >= 0 else {
-                throw EtcdError.malformed("the request must hold one version of a record")
+            var (version, step) = try reversion(request.row, request.expectedModRevision, context)
+            var keys: Set = [version.key]
+            for other in request.others {
+                let (next, further) = try reversion(other.row, other.expectedModRevision, context)
+                guard keys.insert(next.key).inserted, keys.count <= RecordLimits.writesMax else {
+                    throw EtcdError.malformed(
+                        "the request must have at most \(RecordLimits.writesMax) records, each once"
+                    )
+                }
+                step.add(further)
             }
-            let key = versions[0].key
-            try SecuredStore(access).requireWritePermission(on: key, context)
-            let earlier: Record? =
-                if case .put(let record) = versions[0].kind { record } else { nil }
-            var step = try Reversion(
-                key, to: earlier,
-                over: request.expectedModRevision > 0 ? Revision(request.expectedModRevision) : nil)
             (step.base, step.vacating) = (request.base, request.vacating.map { Bytes($0) })
             return try await withDatabase(context) { base -> Spine_V1_RevertResponse in
                 let db = base.passingHolds
@@ -30,13 +30,28 @@ extension ReconcileService {
                     (response.written, response.duplicate) = (
                         outcome == .written, outcome == .duplicate
                     )
-                } else if earlier == nil {
-                    response.referrers = try await db.referrers(of: key).map { Data($0) }
+                } else if version.kind == .deletion {
+                    response.referrers = try await db.referrers(of: version.key).map { Data($0) }
                 } else {
                     response.duplicate = try await db.wouldDuplicate(step)
                 }
                 return response
             }
         }
+    }
+
+    private func reversion(_ row: Data, _ expected: Int64, _ context: RequestContext) throws -> (
+        RecordVersion, Reversion
+    ) {
+        let versions = try VersionRow.decodeAll(Bytes(row))
+        guard versions.count == 1, let version = versions.first, expected >= 0 else {
+            throw EtcdError.malformed("the request must hold one version of a record")
+        }
+        try SecuredStore(access).requireWritePermission(on: version.key, context)
+        let earlier: Record? = if case .put(let record) = version.kind { record } else { nil }
+        return (
+            version,
+            try Reversion(version.key, to: earlier, over: expected > 0 ? Revision(expected) : nil)
+        )
     }
 }

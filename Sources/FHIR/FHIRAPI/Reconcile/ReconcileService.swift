@@ -3,6 +3,7 @@ import AccessModel
 import FHIRDatabase
 import FHIRServer
 import NIOCore
+import Primitives
 import RPC
 import RecordModel
 import Routing
@@ -15,6 +16,7 @@ package struct ReconcileService: StoreService {
     /// Without access control.
     package let store: any Store
     let access: AccessController
+    let connections: @Sendable (NodeID) -> RPCClient?
     private let settings: FHIRServerSettings
     private let bases: @Sendable () -> (any FHIRBaseDirectory)?
 
@@ -23,10 +25,15 @@ package struct ReconcileService: StoreService {
     ///   - bases: nil while the FHIR layer is not running.
     package init(
         store: any Store, access: AccessController, settings: FHIRServerSettings,
+        connections: @escaping @Sendable (NodeID) -> RPCClient?,
         bases: @escaping @Sendable () -> (any FHIRBaseDirectory)?
     ) {
         (self.store, self.access, self.settings, self.bases) = (store, access, settings, bases)
+        self.connections = connections
     }
+
+    /// For the peer port.
+    package var trustedMethods: [String: RPCMethod] { ReplayedShards.trustedMethods(store) }
 
     package var methods: [String: RPCMethod] {
         var methods: [String: RPCMethod] = [:]
@@ -93,7 +100,7 @@ package struct ReconcileService: StoreService {
     }
 
     /// Clients repeat a call that ends with UNAVAILABLE.
-    private static func status(of error: any Error) -> EtcdError {
+    static func status(of error: any Error) -> EtcdError {
         switch error {
         case let error as EtcdError: error
         case let error as NodeError: EtcdError(error)

@@ -46,8 +46,8 @@ struct BaseReplay: ReplayTarget {
         -> ReplayOutcome?
     {
         do throws(FHIRFailure) {
-            return try await db.audited(as: "replay", author: transaction.authorship.author) { db in
-                try await db.writing(as: transaction.authorship) { db in
+            return try await db.audited(as: "replay", author: transaction.author) { db in
+                try await db.writing(as: transaction.authorship(of: missing.map(\.change))) { db in
                     try await missing[0].change.after.isExpunge
                         ? erase(missing[0], in: db.passingHolds)
                         : commit(missing, of: transaction, to: db.passingHolds)
@@ -63,9 +63,12 @@ struct BaseReplay: ReplayTarget {
     func found(_ changes: [Probed]) async throws {
         var lifts: [Int: TxnRequest] = [:]
         for (change, state) in changes where ResourceKey(change.key) != nil {
-            lifts[state.partition, default: TxnRequest(success: [])].success +=
-                RecoveryHold.lifting(
-                    change.key, tree: change.after.parsedContent, of: change.after.modRevision)
+            for (held, deletion) in RecoveryHold.lifting(
+                change.key, tree: change.after.parsedContent, of: change.after.modRevision)
+            {
+                let partition = db.layout.partition(holding: held, writtenIn: state.partition)
+                lifts[partition, default: TxnRequest(success: [])].success.append(deletion)
+            }
         }
         try await db.prepare(lifts)
     }
@@ -89,9 +92,11 @@ struct BaseReplay: ReplayTarget {
     {
         var writes = WriteSet(keepsAttachmentURLs: true)
         (writes.liftsHoldsOf, writes.wasValidated) = (
-            transaction.origin.revision, transaction.isTrusted
+            Dictionary(missing.map { ($0.change.key, $0.change.after.modRevision) }) { $1 },
+            transaction.isTrusted
         )
         for (change, state) in missing {
+            writes.authors[change.key] = change.authorship
             let unchanged: Precondition =
                 state.revision == .none ? .absent : .version(state.revision)
             writes.compares += unchanged.compares(change.key)

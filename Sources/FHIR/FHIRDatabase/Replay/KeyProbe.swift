@@ -33,7 +33,7 @@ package struct KeyProbe: Sendable {
         var historyFloor = Revision.none
     }
 
-    var key: Bytes
+    package internal(set) var key: Bytes
     /// Ascending; at least one.
     var origins: [Authorship.Origin]
     /// The version that the first change replaced, and whether a revert made that change.
@@ -66,7 +66,8 @@ package struct KeyProbe: Sendable {
             if undoing == nil {
                 if wanted.contains(own) { state.present.append(own) }
                 switch authorship.kind {
-                case .replay(let origin, _):
+                case .replay(let stated, _):
+                    let origin = resolved(stated)
                     if wanted.contains(origin) { state.replayed.append(origin) }
                     if origin > first { state.hasLaterReplay = true }
                     // A key's changes are replayed in order, so the older versions have nothing to add.
@@ -82,6 +83,14 @@ package struct KeyProbe: Sendable {
         return state
     }
 
+    /// The replay of a transaction across groups may name only its time, which no other version of the key has.
+    private func resolved(_ origin: Authorship.Origin) -> Authorship.Origin {
+        guard origin.revision == .none else { return origin }
+        return (origins + [replaced].compactMap { $0.map(Authorship.Origin.init) }).first {
+            $0.time == origin.time
+        } ?? origin
+    }
+
     private func match(_ newest: RecordVersion?) -> State.Match {
         let origin = replaced.map(Authorship.Origin.init)
         // A record ends with its lease, whose keys are not replayed.
@@ -91,7 +100,8 @@ package struct KeyProbe: Sendable {
         let isKnown: Bool =
             newest.authorship.kind == .revert
             || origin != nil
-                && [Authorship.Origin(newest), newest.authorship.origin].contains(origin)
+                && [Authorship.Origin(newest), newest.authorship.origin.map(resolved)].contains(
+                    origin)
         return isKnown ? .version : .content
     }
 

@@ -106,3 +106,35 @@ extension UTCTime: WireValue {
         self.init(microseconds: UInt64(clamping: try Int(from: &wire)))
     }
 }
+
+/// `KeyProbe`s in one shard of a key-value keyspace (docs/formats/peer-protocol.md).
+package struct ShardProbe: Sendable {
+    package var probes: [KeyProbe] = []
+    package var attacks: [ReplayOptions.Attack] = []
+    /// The shard first records that the transactions up to this time are about to be replayed.
+    package var begins: UTCTime?
+
+    package init() {}
+
+    package init(decoding bytes: Bytes) throws {
+        var wire = ByteReader(bytes)
+        (probes, attacks) = try (wire.take(), wire.take())
+        begins = try wire.takeOptional()
+        try wire.expectEnd()
+    }
+
+    package var encoded: Bytes { probes.wireBytes + attacks.wireBytes + begins.wireBytes }
+
+    package static func encode(_ states: [KeyProbe.State], forgottenThrough: UTCTime?) -> Bytes {
+        states.wireBytes + forgottenThrough.wireBytes
+    }
+
+    package func decode(response: Bytes) throws -> (
+        states: [KeyProbe.State], forgottenThrough: UTCTime?
+    ) {
+        var wire = ByteReader(response)
+        let states: [KeyProbe.State] = try wire.take()
+        guard states.count == probes.count else { throw wire.invalid }
+        return (states, try wire.takeOptional())
+    }
+}

@@ -15,13 +15,20 @@ package struct ReplayedTransaction: Sendable {
 
         package var key: Bytes { after.key }
         package var name: String { String(decoding: key, as: UTF8.self) }
+        var origin: Authorship.Origin { Authorship.Origin(after) }
+
+        /// Of a version that repeats it.
+        var authorship: Authorship {
+            let archived = after.authorship
+            return Authorship(
+                author: archived.author, .replay(origin, first: archived.first ?? origin))
+        }
     }
 
     package internal(set) var changes: [Change]
     package let isTrusted: Bool
-    package let origin: Authorship.Origin
-    /// Of the versions that repeat it.
-    package let authorship: Authorship
+    package let time: UTCTime
+    package let author: String?
     let isRevert: Bool
     /// Their targets may have been left out.
     var doubtfulReferences: Set<ReplayedRecords.Reference>
@@ -30,25 +37,45 @@ package struct ReplayedTransaction: Sendable {
     /// Why it cannot be replayed in any state.
     var fault: String?
 
-    /// nil unless the changes are those of one revision, each of another key.
+    /// nil unless the changes are those of one revision or one transaction across groups, each of another key.
     package init?(
         _ changes: [Change], isTrusted: Bool,
         doubtfulReferences: Set<ReplayedRecords.Reference> = []
     ) {
-        guard let first = changes.first?.after, first.modRevision.rawValue < .max,
-            Set(changes.map(\.key)).count == changes.count,
+        guard let first = changes.first?.after else { return nil }
+        func belongs(_ version: RecordVersion) -> Bool {
+            guard let mark = first.transaction else {
+                return version.modRevision == first.modRevision
+            }
+            return version.transaction?.nonce == mark.nonce && version.timestamp == first.timestamp
+        }
+        // Each partition has its own derived keys.
+        let keys = changes.map(\.key).filter {
+            first.transaction == nil || !ReplayedRecords.isDerived($0)
+        }
+        guard Set(keys).count == keys.count,
             changes.allSatisfy({
-                $0.after.modRevision == first.modRevision && $0.before?.key ?? $0.key == $0.key
+                belongs($0.after) && $0.after.modRevision.rawValue < .max
+                    && $0.before?.key ?? $0.key == $0.key
                     && (!$0.after.isExpunge || changes.count == 1)
             })
         else { return nil }
         let archived = first.authorship
         (self.changes, self.isTrusted) = (changes, isTrusted)
         self.doubtfulReferences = doubtfulReferences
-        origin = Authorship.Origin(first)
+        (time, author) = (Authorship.Origin(first).time, archived.author)
         isRevert = archived.kind == .revert
-        authorship = Authorship(
-            author: archived.author, .replay(origin, first: archived.first ?? origin))
+    }
+
+    /// Of the versions that repeat some of its changes in one log entry. If they had several revisions, it names none.
+    package func authorship(of changes: [Change]) -> Authorship {
+        let own = changes[0].authorship
+        if changes.allSatisfy({ $0.authorship == own }) { return own }
+        return Authorship(
+            author: author,
+            .replay(
+                .init(revision: .none, time: time),
+                first: .init(revision: .none, time: own.first?.time ?? time)))
     }
 }
 

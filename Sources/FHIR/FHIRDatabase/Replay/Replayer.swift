@@ -3,7 +3,7 @@ import FHIRSearch
 import Primitives
 import RecordModel
 
-/// A FHIR base, or one group of a key-value keyspace.
+/// A FHIR base, or a key-value keyspace.
 package protocol ReplayTarget: Sendable {
     typealias Probed = (change: ReplayedTransaction.Change, state: KeyProbe.State)
 
@@ -74,7 +74,7 @@ package struct Replayer: Sendable {
             let transaction = batch[index]
             let (standing, missing) = Self.split(transaction, states)
             guard missing.isEmpty, transaction.fault == nil else { continue }
-            outcomes[index] = Self.outcome(ofFinished: transaction, standing)
+            outcomes[index] = Self.outcome(ofFinished: standing)
             found += standing
         }
         try await target.found(found)
@@ -147,7 +147,7 @@ package struct Replayer: Sendable {
                     key: change.key, origins: [], replaced: change.before,
                     isRevert: transaction.isRevert,
                     ignoresTerms: target.holdsResources && ResourceKey(change.key) != nil)
-                probes[change.key, default: first].origins.append(transaction.origin)
+                probes[change.key, default: first].origins.append(change.origin)
             }
         }
         let states = try await target.states(of: Array(probes.values), options.attacks)
@@ -161,9 +161,7 @@ package struct Replayer: Sendable {
         var (standing, missing) = ([ReplayTarget.Probed](), [ReplayTarget.Probed]())
         for change in transaction.changes {
             let state = states[change.key] ?? KeyProbe.State()
-            if state.present.contains(transaction.origin)
-                || state.replayed.contains(transaction.origin)
-            {
+            if state.present.contains(change.origin) || state.replayed.contains(change.origin) {
                 standing.append((change, state))
             } else {
                 missing.append((change, state))
@@ -173,9 +171,9 @@ package struct Replayer: Sendable {
     }
 
     private static func outcome(
-        ofFinished transaction: ReplayedTransaction, _ standing: [ReplayTarget.Probed]
+        ofFinished standing: [ReplayTarget.Probed]
     ) -> ReplayOutcome {
-        standing.isEmpty || standing.contains { $0.state.replayed.contains(transaction.origin) }
+        standing.isEmpty || standing.contains { $0.state.replayed.contains($0.change.origin) }
             ? .replayed : .present
     }
 
@@ -183,7 +181,7 @@ package struct Replayer: Sendable {
         if let fault = transaction.fault { return .done(.setAside(fault)) }
         let (standing, missing) = Self.split(transaction, states)
         guard !missing.isEmpty else {
-            return .done(Self.outcome(ofFinished: transaction, standing))
+            return .done(Self.outcome(ofFinished: standing))
         }
         for (change, state) in missing {
             if let reason = obstacle(to: change, state, of: transaction) {
@@ -215,7 +213,7 @@ package struct Replayer: Sendable {
         }
         let isForgotten: Bool =
             state.isCompacted
-            || options.forgottenThrough.map { transaction.origin.time <= $0 } == true
+            || options.forgottenThrough.map { transaction.time <= $0 } == true
         if isForgotten, state.match != .version {
             return "the history of \(change.name) is compacted, so it may have been applied already"
         }

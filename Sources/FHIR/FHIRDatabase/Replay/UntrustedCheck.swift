@@ -41,7 +41,7 @@ struct UntrustedCheck {
                         && archived.keepsAll(but: ["status", "error", "meta"]),
                 "A Subscription can only be deleted or switched off")
         case "Patient" where services.contains(.pds):
-            try archived.checkPatient(at: Int64(transaction.origin.time.microseconds))
+            try archived.checkPatient(at: Int64(transaction.time.microseconds))
         case "Task" where services.contains(.eps) && key.id.hasPrefix("eps-"):
             try archived.checkPrescription(zone: db.settings.zone) { id in
                 transaction.changes.first {

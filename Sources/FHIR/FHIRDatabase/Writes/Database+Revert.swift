@@ -48,6 +48,14 @@ package struct Reversion: Sendable {
         if !earlier.terms.isEmpty { resource.terms = earlier.terms.sortedWithoutDuplicates() }
         writes.resources = [resource]
     }
+
+    /// Makes another record's step part of the same transaction.
+    package mutating func add(_ other: Reversion) {
+        writes.compares += other.writes.compares
+        writes.deletions += other.writes.deletions
+        writes.resources += other.writes.resources
+        writes.records += other.writes.records
+    }
 }
 
 extension Database {

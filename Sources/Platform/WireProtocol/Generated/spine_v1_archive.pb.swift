@@ -57,6 +57,9 @@ package nonisolated struct Spine_V1_ArchiveHoldRequest: Sendable {
   /// 0 releases it.
   package var seconds: Int64 = 0
 
+  /// Not 0: the hold of the recovery point with this number, in place of the archive's. Needs cluster level 4.
+  package var point: UInt32 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -88,6 +91,9 @@ package nonisolated struct Spine_V1_ArchivePointRequest: Sendable {
   package var hasOptions: Bool {self._options != nil}
   /// Clears the value of `options`. Subsequent reads from it will return its default value.
   package mutating func clearOptions() {self._options = nil}
+
+  /// Not 0: leave out the versions after this time, which the group has closed. Needs cluster level 4.
+  package var momentUs: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -224,7 +230,7 @@ nonisolated extension Spine_V1_ArchivePosition: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Spine_V1_ArchiveHoldRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ArchiveHoldRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}seconds\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}seconds\0\u{1}point\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -234,6 +240,7 @@ nonisolated extension Spine_V1_ArchiveHoldRequest: SwiftProtobuf.Message, SwiftP
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
       case 2: try { try decoder.decodeSingularInt64Field(value: &self.seconds) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.point) }()
       default: break
       }
     }
@@ -246,12 +253,16 @@ nonisolated extension Spine_V1_ArchiveHoldRequest: SwiftProtobuf.Message, SwiftP
     if self.seconds != 0 {
       try visitor.visitSingularInt64Field(value: self.seconds, fieldNumber: 2)
     }
+    if self.point != 0 {
+      try visitor.visitSingularUInt32Field(value: self.point, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_ArchiveHoldRequest, rhs: Spine_V1_ArchiveHoldRequest) -> Bool {
     if lhs.revision != rhs.revision {return false}
     if lhs.seconds != rhs.seconds {return false}
+    if lhs.point != rhs.point {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -278,7 +289,7 @@ nonisolated extension Spine_V1_ArchiveHoldResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_ArchivePointRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ArchivePointRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}incarnation\0\u{1}options\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}incarnation\0\u{1}options\0\u{3}moment_us\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -288,6 +299,7 @@ nonisolated extension Spine_V1_ArchivePointRequest: SwiftProtobuf.Message, Swift
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
       case 2: try { try decoder.decodeSingularMessageField(value: &self._options) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.momentUs) }()
       default: break
       }
     }
@@ -304,12 +316,16 @@ nonisolated extension Spine_V1_ArchivePointRequest: SwiftProtobuf.Message, Swift
     try { if let v = self._options {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
     } }()
+    if self.momentUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.momentUs, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_ArchivePointRequest, rhs: Spine_V1_ArchivePointRequest) -> Bool {
     if lhs.incarnation != rhs.incarnation {return false}
     if lhs._options != rhs._options {return false}
+    if lhs.momentUs != rhs.momentUs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -272,7 +272,24 @@ package nonisolated struct Spine_V1_RevertRequest: Sendable {
   /// Write nothing: look for a duplicate of a put, or for the referrers of a deletion.
   package var checkOnly: Bool = false
 
+  /// Further resources. All are written in one transaction, or none is.
+  package var others: [Spine_V1_RevertRequest.Other] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated struct Other: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var row: Data = Data()
+
+    package var expectedModRevision: Int64 = 0
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
 
   package init() {}
 }
@@ -689,7 +706,7 @@ nonisolated extension Spine_V1_ChangeHoldsResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_RevertRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RevertRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}row\0\u{3}expected_mod_revision\0\u{1}base\0\u{1}vacating\0\u{3}check_only\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}row\0\u{3}expected_mod_revision\0\u{1}base\0\u{1}vacating\0\u{3}check_only\0\u{1}others\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -702,6 +719,7 @@ nonisolated extension Spine_V1_RevertRequest: SwiftProtobuf.Message, SwiftProtob
       case 3: try { try decoder.decodeSingularStringField(value: &self.base) }()
       case 4: try { try decoder.decodeRepeatedBytesField(value: &self.vacating) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.checkOnly) }()
+      case 6: try { try decoder.decodeRepeatedMessageField(value: &self.others) }()
       default: break
       }
     }
@@ -723,6 +741,9 @@ nonisolated extension Spine_V1_RevertRequest: SwiftProtobuf.Message, SwiftProtob
     if self.checkOnly != false {
       try visitor.visitSingularBoolField(value: self.checkOnly, fieldNumber: 5)
     }
+    if !self.others.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.others, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -732,6 +753,42 @@ nonisolated extension Spine_V1_RevertRequest: SwiftProtobuf.Message, SwiftProtob
     if lhs.base != rhs.base {return false}
     if lhs.vacating != rhs.vacating {return false}
     if lhs.checkOnly != rhs.checkOnly {return false}
+    if lhs.others != rhs.others {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_RevertRequest.Other: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Spine_V1_RevertRequest.protoMessageName + ".Other"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}row\0\u{3}expected_mod_revision\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.row) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.expectedModRevision) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.row.isEmpty {
+      try visitor.visitSingularBytesField(value: self.row, fieldNumber: 1)
+    }
+    if self.expectedModRevision != 0 {
+      try visitor.visitSingularInt64Field(value: self.expectedModRevision, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_RevertRequest.Other, rhs: Spine_V1_RevertRequest.Other) -> Bool {
+    if lhs.row != rhs.row {return false}
+    if lhs.expectedModRevision != rhs.expectedModRevision {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

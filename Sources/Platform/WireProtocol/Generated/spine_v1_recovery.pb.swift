@@ -214,6 +214,10 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     /// The cluster's settings (docs/formats/system-records.md). Set with `with_metadata`.
     package var settings: Data = Data()
 
+    /// From cluster level 4, without `stale`: by `NAME#INCARNATION`, the moment that each sharded keyspace shows, or 0 if a
+    /// transfer kept it from having one. With `confirm`, its rows include later ones, which a restore leaves out.
+    package var momentsUs: Dictionary<String,UInt64> = [:]
+
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
@@ -735,7 +739,7 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceEnd: SwiftProtobuf.Message,
 
 nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".End"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0\u{3}missing_keyspaces\0\u{1}settings\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0\u{3}missing_keyspaces\0\u{1}settings\0\u{3}moments_us\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -746,6 +750,7 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
       case 1: try { try decoder.decodeSingularBytesField(value: &self.policy) }()
       case 2: try { try decoder.decodeRepeatedStringField(value: &self.missingKeyspaces) }()
       case 3: try { try decoder.decodeSingularBytesField(value: &self.settings) }()
+      case 4: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufUInt64>.self, value: &self.momentsUs) }()
       default: break
       }
     }
@@ -761,6 +766,9 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
     if !self.settings.isEmpty {
       try visitor.visitSingularBytesField(value: self.settings, fieldNumber: 3)
     }
+    if !self.momentsUs.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufUInt64>.self, value: self.momentsUs, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -768,6 +776,7 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
     if lhs.policy != rhs.policy {return false}
     if lhs.missingKeyspaces != rhs.missingKeyspaces {return false}
     if lhs.settings != rhs.settings {return false}
+    if lhs.momentsUs != rhs.momentsUs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

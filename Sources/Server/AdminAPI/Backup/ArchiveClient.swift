@@ -49,7 +49,7 @@ package struct ArchiveClient: Sendable {
 
     /// Without access control.
     let store: any Store
-    private let connections: @Sendable (NodeID) -> RPCClient?
+    let connections: @Sendable (NodeID) -> RPCClient?
     /// The settings that a backup states.
     package var settings: @Sendable () -> ClusterSettings = { ClusterSettings() }
 
@@ -134,11 +134,14 @@ package struct ArchiveClient: Sendable {
         try await call(MethodPath.Archive.position, Spine_V1_ArchivePositionRequest(), keyspace)
     }
 
-    /// - Parameter seconds: 0 releases the hold.
-    func hold(_ keyspace: ArchiveGroup, at revision: Revision, seconds: Int64) async throws(Failure)
+    /// - Parameters:
+    ///   - seconds: 0 releases the hold.
+    ///   - point: the number of a recovery point's hold; 0 for the archive's.
+    func hold(_ keyspace: ArchiveGroup, at revision: Revision, seconds: Int64, point: UInt32 = 0)
+        async throws(Failure)
     {
         var request = Spine_V1_ArchiveHoldRequest()
-        (request.revision, request.seconds) = (revision.rawValue, seconds)
+        (request.revision, request.seconds, request.point) = (revision.rawValue, seconds, point)
         // Not cancelled with the caller. The replica would set the hold anyway, perhaps after the release that follows.
         let _: Spine_V1_ArchiveHoldResponse = try await Task { [request] in
             do throws(Failure) {
@@ -150,11 +153,15 @@ package struct ArchiveClient: Sendable {
         }.value.get()
     }
 
-    func point(of keyspace: ArchiveGroup, _ options: Spine_V1_CreateSnapshotRequest)
+    func point(
+        of keyspace: ArchiveGroup, _ options: Spine_V1_CreateSnapshotRequest,
+        at moment: UTCTime? = nil
+    )
         async throws(Failure)
         -> Stream<Spine_V1_SnapshotChunk>
     {
         var request = Spine_V1_ArchivePointRequest()
+        request.momentUs = moment?.microseconds ?? 0
         (request.incarnation, request.options) = (keyspace.created?.incarnation ?? 0, options)
         return try await open(MethodPath.Archive.point, request, keyspace)
     }

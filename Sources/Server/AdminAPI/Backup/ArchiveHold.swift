@@ -103,15 +103,18 @@ enum ArchiveHold {
     /// In a keyspace of which this member has a replica. A refusal is no error: the keyspace is closed, or the history
     /// is gone, and the archiver detects both.
     ///
-    /// - Parameter seconds: 0 releases the hold.
+    /// The parameters are those of `ArchiveClient.hold`.
     static func set(
-        _ revision: Revision, seconds: Int64, _ store: any Store, _ context: RequestContext
+        _ revision: Revision, seconds: Int64, point: UInt32 = 0, _ store: any Store,
+        _ context: RequestContext
     ) async throws {
+        let name =
+            point == 0 ? name : Bytes((RetentionHold.backupPrefix + String(point, radix: 16)).utf8)
         if seconds > 0 {
             _ = try await store.submit(
                 .retention(.hold(name: name, revision: revision, seconds: seconds)), context
             ).get()
-        } else if try await covered(store, context) != nil {
+        } else if try await covered(store, context) != nil || point != 0 {
             _ = try await store.submit(.retention(.release(name: name)), context).get()
         }
     }

@@ -91,15 +91,23 @@ struct ArchiveSource: Sendable {
 
     /// - Parameter base: of a differential point: the groups' positions in its full point.
     func uploadPoint(
-        of group: ArchiveGroup, on base: SegmentPlanner<ManifestPart>?, among groups: [ArchiveGroup]
+        of group: ArchiveGroup, on base: SegmentPlanner<ManifestPart>?,
+        among groups: [ArchiveGroup], _ moments: PointMoments
     )
         async throws -> GroupUpload.Result
     {
+        let moment = try await moments.moment(of: group)
         let own = groups.filter { $0.id.whole == group.id.whole }
         let replaced = try await keys(of: base?.replacedShards(by: own) ?? [], replacedBy: own)
         let origin = base?.origin(of: group, among: own, replaced: replaced)
         return try await upload(
-            group, isPoint: true, after: origin?.after, archived: origin?.archived ?? [])
+            group, isPoint: true, after: origin?.after, archived: origin?.archived ?? []
+        ).reaching { part in
+            guard let moment, let floor = part.keyspace.point?.floor(in: group.id) else {
+                return nil
+            }
+            return moment.isKept(by: group, floor: floor) ? moment.time : nil
+        }
     }
 
     /// - Parameter after: nil for all rows.

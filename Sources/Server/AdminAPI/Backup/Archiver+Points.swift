@@ -16,6 +16,7 @@ extension Archiver {
         let policy: ArchivedPolicy?
         /// Of a differential point: its full point, and the groups' positions in it.
         let base: (link: ChainManifest.Link, positions: Segments)?
+        let moments: PointMoments
         let uploads = Uploads<Points.Upload>()
     }
 
@@ -56,7 +57,8 @@ extension Archiver {
         point = PendingPoint(
             planner: Points(groups, retryDelay: interval), covered: covered, head: chain.head?.link,
             policy: try await store.archivedPolicy(.linearizable, context),
-            base: base.map { ($0.link, Segments(after: $0.manifest)) })
+            base: base.map { ($0.link, Segments(after: $0.manifest)) },
+            moments: PointMoments(source.archive, holdsHistory: false))
     }
 
     mutating func advancePoint() async throws {
@@ -84,12 +86,20 @@ extension Archiver {
                 point = nil
                 return
             }
-            let stalled = Set(segments?.stalls.map(\.id) ?? [])
+            var stalled = Set(segments?.stalls.map(\.id) ?? [])
+            // A keyspace's moment needs all its shards.
+            let waiting = Set(stalled.map(\.whole))
+            for group in groups
+            where waiting.contains(group.id.whole) && source.archive.mapForMoment(of: group) != nil
+                && !pending.moments.hasBegun(group)
+            {
+                stalled.insert(group.id)
+            }
             for upload in pending.planner.nextUploads(at: now, stalled: stalled) {
                 pending.uploads.start(upload, number: upload.number) {
-                    [source, base = pending.base] in
+                    [source, base = pending.base, moments = pending.moments] in
                     try await source.uploadPoint(
-                        of: upload.group, on: base?.positions, among: groups)
+                        of: upload.group, on: base?.positions, among: groups, moments)
                 }
             }
             pending.uploads.cancel(except: pending.planner.running)

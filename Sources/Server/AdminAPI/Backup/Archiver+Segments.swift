@@ -44,14 +44,31 @@ extension Archiver {
             logger.notice("a keyspace has new shards; starting a new recovery point")
             try await startOver()
         case .upload(let uploads):
+            let moments = startMoments(for: uploads)
             for upload in uploads {
                 segmentUploads.start(upload, number: upload.number) { [source] in
-                    try await source.upload(
+                    let moment = try await moments[upload.group.id.whole]?.value
+                    return try await source.upload(
                         upload.group, isPoint: false, after: upload.after,
-                        archived: upload.ancestors?.map(\.archived) ?? [])
+                        archived: upload.ancestors?.map(\.archived) ?? []
+                    ).reaching { _ in moment }
                 }
             }
             segmentUploads.cancel(except: segments?.running ?? [])
+        }
+    }
+
+    /// A keyspace with a stalled shard gets none, so that the others lose no time.
+    private func startMoments(for uploads: [Segments.Upload]) -> [KeyspaceID: Task<
+        UTCTime?, any Error
+    >] {
+        let (stalled, limit) = (Set(segments?.stalls.map(\.id) ?? []), interval / 2)
+        let healthy = uploads.map(\.group).filter { !stalled.contains($0.id) }
+        return Dictionary(grouping: healthy, by: \.id.whole).compactMapValues {
+            [archive = source.archive] shards in
+            guard let map = archive.mapForMoment(of: shards[0]), map.shards.count == shards.count
+            else { return nil }
+            return TaskScope.spawn { await archive.moment(of: map, within: limit) }
         }
     }
 
@@ -147,6 +164,15 @@ extension Archiver {
             }
             guard position != nil || released.contains(group.id) else { continue }
             if let position, group.id.isPlaced { holds[group.identity] = (position.revision, .now) }
+            if let point, point.moments.hasBegun(group), !point.planner.hasPart(of: group),
+                !isShortOfSpace
+            {
+                // The point still needs the shard's state at its moment.
+                _ = TaskScope.spawn { [archive = source.archive, logger] in
+                    await ArchiveHold.keepAll(in: group, archive, logger)
+                }
+                continue
+            }
             // The other members tell the age of the whole archive from the hold of `fhir`.
             let age = store.now.seconds(
                 since: group.id == .fhir ? covered : position?.covered ?? covered)

@@ -84,3 +84,12 @@ extension GroupUpload.Result {
         try reader.expectEnd()
     }
 }
+
+extension GroupUpload.Result {
+    /// States the moment that a part has reached. One that leaves changes for the next segment reaches none.
+    func reaching(_ moment: (ManifestPart) -> UTCTime?) -> Self {
+        guard case .uploaded(var part, nextWrite: nil) = self else { return self }
+        part.moment = moment(part)
+        return .uploaded(part, nextWrite: nil)
+    }
+}

@@ -93,6 +93,7 @@ package final class StoppedNode {
         } catch {
             warnings.append("the log cannot be replayed, so recent writes are missing: \(error)")
         }
+        try RecordStore.finishDecidedTransactions(among: stores)
         return try stores.map { try $0.makeReader(once: true) }
     }
 

@@ -15,18 +15,15 @@ extension ShardedCall {
             }
         }
         return try await retrying { map in
-            // One shard is always asked, because it checks the caller.
-            var parts: [UInt32: [Int]] = [map.shard(of: keys.first?.first ?? []).number: []]
-            for (index, own) in keys.enumerated() {
-                let shards = Set(own.map { map.shard(of: $0).number })
-                if shards.count == 1, let number = shards.first {
-                    parts[number, default: []].append(index)
-                }
+            let first = map.shard(of: keys.first?.first ?? [])
+            let owners = keys.map { Set($0.map { map.shard(of: $0).number }) }
+            // One member must keep the order around a transaction across shards. It also checks the caller of an empty batch.
+            guard !keys.isEmpty, owners.allSatisfy({ $0.count == 1 }) else {
+                return try await send(MethodPath.Reconcile.replay, request, to: first)
             }
+            let parts = Dictionary(grouping: keys.indices) { owners[$0].first }
             var response = Spine_V1_ReplayResponse()
-            response.outcomes = keys.map { _ in
-                .with { $0.reason = "its keys are now in several shards" }
-            }
+            response.outcomes = keys.map { _ in .init() }
             try await withThrowingTaskGroup(of: ([Int], Spine_V1_ReplayResponse).self) { group in
                 for shard in map.shards {
                     guard let indices = parts[shard.number] else { continue }

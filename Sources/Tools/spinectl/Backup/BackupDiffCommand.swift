@@ -91,7 +91,9 @@ struct BackupDiffCommand: AsyncParsableCommand {
             var shared: Chain?
             for (text, moment) in moments {
                 if moment == nil, FileManager.default.fileExists(atPath: "\(text)/manifest.json") {
-                    sources.append(try DirectorySource(try ArchiveReader(opening: text)))
+                    let point = try DirectorySource(try ArchiveReader(opening: text))
+                    try await point.leaveOutPartialTransactions(trust.workspace)
+                    sources.append(point)
                     continue
                 }
                 if moment != nil, shared == nil {

@@ -44,6 +44,9 @@ struct BackupImpactCommand: AsyncParsableCommand {
 
     @Flag(help: "Print every change as CSV for a spreadsheet.") var csv = false
 
+    @Flag(help: "For a restore or revert with the same option.") var allowPartialTransactions =
+        false
+
     @Option(help: "The most changes to print as a table or JSON. (default: 1000)")
     var limit: UInt?
 
@@ -83,6 +86,7 @@ struct BackupImpactCommand: AsyncParsableCommand {
     func report() async throws -> ImpactReport {
         var scope = try selection.selection(repository.connection)
         scope.actors = actors.filter
+        scope.allowsPartialTransactions = allowPartialTransactions
         let (identities, workspace) = (try trust.identities(), trust.workspace)
         let keyspaces = scope.keyspace.map { [$0] }
         let start = from ?? (target.point == nil ? target.toTime : nil)
@@ -106,8 +110,9 @@ struct BackupImpactCommand: AsyncParsableCommand {
         {
             throw BackupProblem(.missing, "the backup holds no keyspace \(name)")
         }
-        let plan = try await RestorePlan(
+        var plan = try await RestorePlan(
             target.target, in: chain, base: target.point, identities: identities)
+        plan.allowsPartialTransactions = allowPartialTransactions
         let later = try await LaterTransactions(
             after: plan, in: chain, only: keyspaces, identities: identities, workspace: workspace)
         for keyspace in later.deleted + later.recreated {

@@ -49,6 +49,9 @@ struct BackupRevertCommand: AsyncParsableCommand {
     @Flag(help: "The cluster is not the backups' source, but was restored from them.")
     var restoredCluster = false
 
+    @Flag(help: "Revert a record even if another of its transaction across groups is kept.")
+    var allowPartialTransactions = false
+
     @Option(help: "The most records of each kind to list.")
     var limit: UInt = 1_000
 
@@ -95,6 +98,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
         try await reportingFailures {
             var scope = try selection.selection(repository.connection)
             scope.actors = actors.filter
+            scope.allowsPartialTransactions = allowPartialTransactions
             let selected = scope
             let identities = try trust.identities()
             let chain = try await trust.chain(
@@ -195,11 +199,17 @@ struct BackupRevertCommand: AsyncParsableCommand {
         }
         let result = Result(
             dryRun: dryRun, plan: plan.hash, restored: count(.restore), deleted: count(.delete),
-            kept: count(.keepChangedLater, .keepLeased, .keepExpunged, .keepDuplicate),
+            kept: count(
+                .keepChangedLater, .keepLeased, .keepExpunged, .keepDuplicate, .keepTransaction),
             unchanged: count(.none), holds: holds,
             records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] },
             amended: count(.switchOff, .uncancel, .restrict), receipts: plan.revertedReceipts,
             orphaned: orphaned, orphans: orphans, heldSubscriptions: subscriptions)
+        if count(.keepTransaction) > 0 {
+            trust.workspace.warn(
+                "the revert leaves \(count(.keepTransaction).counting("record")), because others of the same transactions are kept or outside --prefix; `backup revert --allow-partial-transactions` undoes them too"
+            )
+        }
         let rows: [[String]] =
             result.records.map { [$0.action, $0.keyspace, $0.key] }
             + orphans.map { ["orphan of \($0.refersTo)", $0.keyspace, $0.key] }
@@ -231,6 +241,7 @@ extension RevertPlan.Action {
         case .keepLeased: "keep: leased"
         case .keepExpunged: "keep: expunged"
         case .keepDuplicate: "keep: duplicate"
+        case .keepTransaction: "keep: transaction"
         case .switchOff: "switch off"
         case .restrict: "restore restriction"
         case .uncancel: "remove cancellation"

@@ -79,6 +79,9 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             valueName: "time"), transform: UTCTime.argument)
     var holdsUntil: UTCTime?
 
+    @Flag(help: "After the loss of a shard: keep transactions that the backup has only in part.")
+    var allowPartialTransactions = false
+
     @OptionGroup var holding: HoldOptions
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
@@ -302,6 +305,9 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             }
             guard case .etcdSnapshot = kind else {
                 let (selection, whole) = (try selection(), try clearTextSource())
+                if !allowPartialTransactions {
+                    try await whole.leaveOutPartialTransactions(workspace)
+                }
                 return (
                     try selection.map { try SelectedSource(whole, $0, workspace: workspace) }
                         ?? whole, nil, nil
@@ -330,6 +336,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 fixedTarget(of: plan, workspace), in: focused, base: target.point,
                 identities: identities)
         }
+        plan.allowsPartialTransactions = allowPartialTransactions
         for entry in ([plan.point] + plan.segments).filter({ !$0.isAgreed }).prefix(3) {
             workspace.warn(
                 "\(entry.key): no majority of replicas confirmed its state digest, and later writes may be missing"
@@ -438,7 +445,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
     }
 
     /// The whole point is checked before the cluster is told anything.
-    private func clearTextSource() throws -> any RestoreSource {
+    private func clearTextSource() throws -> DirectorySource {
         guard FileManager.default.fileExists(atPath: point.path) else {
             throw BackupProblem(.missing, "cannot open \(point.path): No such file or directory")
         }
