@@ -20,12 +20,14 @@ extension RecordReader {
                     throw .refused(.locked(by: prepared.id))
                 }
             }
-            return .revisions(
-                try reading { () throws(RecordStoreError) in
-                    try keys.map { key throws(RecordStoreError) in
-                        try shard.revision(of: key, committedAt: time)
-                    }
-                })
+            let found = try reading { () throws(RecordStoreError) in
+                try keys.map { key throws(RecordStoreError) in
+                    try shard.revision(of: key, committedAt: time)
+                }
+            }
+            // The version may be in a shard that has replaced this one.
+            if found.contains(.none), !transactionStatus.isServing { throw .refused(.closed) }
+            return .revisions(found)
         }
     }
 
