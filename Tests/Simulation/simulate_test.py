@@ -132,6 +132,7 @@ def test_crash_or_hang_is_a_failure(simulator):
 @pytest.mark.full
 def test_bad_arguments_are_refused(simulator):
     for arguments in (["--seeds", "x"], ["--faults", "gremlins"], ["--nonsense"], ["--minutes", "-1"],
+                      ["--part", "x"], ["--part", "transactions", "--committed"],
                       ["--trace-text", "--seeds", "2"], ["--committed", "--seed", "4"]):
         run = simulate(simulator, *arguments)
         with check(f"{' '.join(arguments)} is refused"):

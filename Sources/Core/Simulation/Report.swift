@@ -20,6 +20,8 @@ package struct SimulationOptions: Hashable, Sendable {
     package var sabotage: Sabotage?
     /// The run keeps to what etcd-io/raft's specification models, and `Report.groupTraces` says it.
     package var isTraced: Bool
+    /// nil runs the whole seed.
+    package var part: Simulation.Part?
 
     package init(
         seed: UInt64, faults: FaultSet = .all, cycles: Int = 3, eventsMax: Int = 2_000_000,
@@ -224,4 +226,15 @@ package enum RarePath: String, CaseIterable, Hashable, Sendable {
     case servedBesideStalledLog
     case servedBesideStalledApply
     case servedBesideWrongClock
+    // Transactions across groups.
+    case transactionCommitted
+    /// A token got the response of its commit again.
+    case transactionRepeated
+    case readMetLock
+    case momentRead
+    case pastMomentRead
+    /// A transaction committed while a lost group had others in doubt.
+    case servedBesideDoubt
+    case splitBesideTransactions
+    case mergeBesideTransactions
 }

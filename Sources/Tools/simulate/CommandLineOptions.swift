@@ -34,7 +34,7 @@ struct CommandLineOptions {
     static let usage = """
         usage: simulate [--seeds N] [--seed S] [--faults LIST] [--minutes M] [--jobs J]
                         [--cycles N] [--steps N] [--trace-text] [--trace DIR] [--committed]
-                        [--effort N] [--run-seconds N] [--commit TEXT]
+                        [--effort N] [--run-seconds N] [--commit TEXT] [--part NAME]
                simulate --matrix [--seeds N] [--only TEXT] [--jobs J] [--trace-text]
 
           --matrix        the recovery matrix (--seeds: N of its cells; --only: cells that contain TEXT);
@@ -42,6 +42,8 @@ struct CommandLineOptions {
           --seeds N       how many seeds, counted from the first; default 16
           --seed S        the first seed; alone, that seed only; default: random
           --faults LIST   `all` (the default), `none`, a list of classes, or `all-CLASS-CLASS`
+          --part NAME     run only this part of each seed: `transactions` (over reliable logs,
+                          with splits and merges) or `raftTransactions` (over Raft groups)
           --minutes M     run new seeds for M minutes; may be a fraction
           --jobs J        child processes at once; default: the number of cores
           --cycles N      fault and recovery cycles in each run; default 3
@@ -101,6 +103,7 @@ struct CommandLineOptions {
     /// Times the usual search for an order of a history.
     var effort: UInt32 = 1
     var commit = "unknown"
+    var part: Simulation.Part?
     var sabotage: Sabotage?
     var stumble: Stumble?
     var silentSecondsMax = Child.silentSecondsMax
@@ -133,6 +136,10 @@ struct CommandLineOptions {
                 deedsLeftOut = numbers
             case "--trace": traceDirectory = try Self.value(&rest, option)
             case "--commit": commit = try Self.value(&rest, option)
+            case "--part":
+                let text = try Self.value(&rest, option)
+                part = Simulation.Part(rawValue: text)
+                if part == nil { throw Mistake(description: "\(option) \(text) is not known") }
             case "--minutes":
                 let text = try Self.value(&rest, option)
                 guard let value = Double(text), value > 0 else {
@@ -181,6 +188,10 @@ struct CommandLineOptions {
             }
             mode = .one
         }
+        if part != nil, isCommitted || mode == .matrix || traceDirectory != nil || sabotage != nil {
+            throw Mistake(
+                description: "--part excludes --committed, --matrix, --trace and --sabotage")
+        }
         if isCommitted, mode == .batch, seed != nil || seeds != nil || minutes != nil {
             throw Mistake(description: "--committed has its own list of seeds")
         }
@@ -212,6 +223,7 @@ struct CommandLineOptions {
         var options = SimulationOptions(
             seed: seed, faults: faults, cycles: cycles, sabotage: sabotage,
             isTraced: traceDirectory != nil)
+        options.part = part
         options.deedsLeftOut = deedsLeftOut
         options.historyEffort = Int(effort)
         if let steps {
@@ -228,6 +240,7 @@ struct CommandLineOptions {
         var words = ["--seed", "\(seed)"]
         let faults = faults ?? self.faults
         if faults != .all { words += ["--faults", faults == .none ? "none" : "\(faults)"] }
+        if let part { words += ["--part", part.rawValue] }
         if cycles != 3 { words += ["--cycles", "\(cycles)"] }
         if let steps = steps ?? self.steps { words += ["--steps", "\(steps)"] }
         let without = without ?? deedsLeftOut

@@ -26,6 +26,7 @@
         static let byInvariants = "invariants of a replica"
 
         private static let checkers: [([String], String)] = [
+            (["a transaction broke"], "transactions"),
             (["a transfer broke"], "transfers"),
             (["does not end"], "progress"),
             (["the process ended"], "a precondition of the code itself"),

@@ -158,8 +158,9 @@
             var failed: (seed: UInt64, what: String)?
             var isUnderWay = false
             var lastWords = LastWords()
+            let part = command.part.map { ["--part", $0.rawValue] } ?? []
             let ending = Child.run(
-                ["--worker", "--effort", "\(effort)"] + words,
+                ["--worker", "--effort", "\(effort)"] + part + words,
                 silentSecondsMax: command.silentSecondsMax * Double(max(1, effort))
             ) { line in
                 if line.hasPrefix("begin\t"), let seed = UInt64(line.dropFirst(6)) {

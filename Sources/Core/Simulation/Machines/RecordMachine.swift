@@ -14,6 +14,7 @@ final class RecordMachine: StateMachine {
     }
 
     let makesSnapshots: Bool
+    private let isShard: Bool
     private let group: GroupID
     private(set) var engine: MemoryEngine
     private(set) var store: RecordStore?
@@ -25,8 +26,9 @@ final class RecordMachine: StateMachine {
     /// Somebody wants to be told of events.
     var isWatched = false
 
-    init(group: GroupID, makesSnapshots: Bool) {
+    init(group: GroupID, makesSnapshots: Bool, isShard: Bool = false) {
         self.group = group
+        self.isShard = isShard
         self.makesSnapshots = makesSnapshots
         engine = MemoryEngine()
     }
@@ -60,7 +62,10 @@ final class RecordMachine: StateMachine {
         return news.applied.compactMap { entry in
             guard let proposal = entry.proposalID, let outcome = entry.outcome else { return nil }
             return MachineAnswer(
-                index: entry.index, proposal: proposal, answer: WorkloadAnswer(outcome))
+                index: entry.index, proposal: proposal,
+                answer: isShard
+                    ? .shard(TransactionResponse(applied: outcome.result)) : WorkloadAnswer(outcome)
+            )
         }
     }
 

@@ -60,6 +60,8 @@ enum WorkloadAnswer: Hashable, Sendable {
     case store(StoreReply)
     /// Of a batch of records.
     case batch(BatchAnswer)
+    /// Of any command in a shard.
+    case shard(TransactionResponse)
     /// A command with nothing to tell but that it was done.
     case done
     /// The command was refused, for good.

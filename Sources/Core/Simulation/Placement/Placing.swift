@@ -38,7 +38,7 @@ struct Placing {
 
     /// nil for most runs. The choice takes no random draw, so it leaves the other seeds as they are.
     init?(_ options: SimulationOptions) {
-        hasSickMembers = options.seed % 16 == 12
+        hasSickMembers = options.seed % 16 == 12 && options.part == nil
         guard options.seed % 16 == 9 || hasSickMembers, options.faults.contains(.membership),
             !options.isTraced
         else {

@@ -52,7 +52,9 @@ extension World {
     }
 
     func beginLeases(_ seat: Seat, _ node: Node) {
-        guard let records = seat.machine as? RecordMachine, !isStaged, !options.isTraced else {
+        guard let records = seat.machine as? RecordMachine, keepsRecords(seat), !isStaged,
+            !options.isTraced
+        else {
             return
         }
         node.leases = LeaseKeeping()
@@ -188,7 +190,8 @@ extension World {
 
     /// Proposes a command of the record store on a node.
     func propose(
-        _ body: Command.Body, at node: Node, _ place: Int, for asker: Asker, serial: Int = 0,
+        _ body: Command.Body, actor: String? = nil, at node: Node, _ place: Int, for asker: Asker,
+        serial: Int = 0,
         patience: UInt64
     ) {
         let sequence = node.nextSequence
@@ -200,7 +203,7 @@ extension World {
             .propose(
                 NodeProposal(
                     sequence: sequence, group: specs[node.seats[place].group].id,
-                    command: Command(id: id, body: body).encode(),
+                    command: Command(id: id, body: body, actor: actor).encode(),
                     deadline: MonotonicTime(
                         nanoseconds: monotonic(node).nanoseconds + patience * 1_000))), to: node)
     }

@@ -153,6 +153,7 @@ struct RecordTruth {
             preconditionFailure("no workload restores")
         case .derived: preconditionFailure("no workload uses the derived index")
         case .transfer: preconditionFailure("transfers have a world of their own")
+        case .transaction: preconditionFailure("transactions have a checker of their own")
         case .expunge: preconditionFailure("no workload expunges")
         }
     }

@@ -7,7 +7,8 @@ import RecordStore
 extension World {
     /// - Returns: false when the node has stopped.
     func audit(_ node: Node, _ seat: Seat) -> Bool {
-        guard let records = seat.machine as? RecordMachine, !isStaged, !options.isTraced,
+        guard let records = seat.machine as? RecordMachine, keepsRecords(seat), !isStaged,
+            !options.isTraced,
             !records.isDistrusted
         else { return true }
         do throws(RecordReadFailure) {

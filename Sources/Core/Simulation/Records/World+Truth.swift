@@ -6,7 +6,9 @@ import RecordStore
 extension World {
     /// - Parameter entries: as they were handed out, whatever a lying world made of them.
     func checkTruth(_ entries: [LogEntry], _ node: Node, _ seat: Seat) {
-        guard let records = seat.machine as? RecordMachine, !isStaged, !options.isTraced else {
+        guard let records = seat.machine as? RecordMachine, keepsRecords(seat), !isStaged,
+            !options.isTraced
+        else {
             return
         }
         let news = records.news

@@ -5,24 +5,35 @@ import StorageEngine
 
 /// A Raft group as the transfers see it: one log, which two replicas apply. Only the second collects garbage.
 final class TransferGroup {
-    let replicas: [RecordStore]
+    private let engines = [MemoryEngine(), MemoryEngine()]
+    private let keyspace: KeyspaceID
+    private(set) var replicas: [RecordStore]
     /// Groups' clocks differ.
-    private var clock: UInt64
+    var clock: UInt64
 
     init(_ keyspace: KeyspaceID, clock: UInt64) throws {
-        self.clock = clock
-        replicas = try (0..<2).map { _ in
-            try RecordStore(engine: MemoryEngine(), group: keyspace.group, keyspace: keyspace)
+        (self.keyspace, self.clock) = (keyspace, clock)
+        replicas = try engines.map {
+            try RecordStore(engine: $0, group: keyspace.group, keyspace: keyspace)
         }
     }
 
     var isServing: Bool { replicas[0].transferPhase == .serving }
 
-    func submit(_ body: Command.Body) throws -> Result<CommandResult, CommandRefusal> {
+    /// The replica loses everything but its rows.
+    func restart(_ replica: Int) throws {
+        replicas[replica] = try RecordStore(
+            engine: engines[replica], group: keyspace.group, keyspace: keyspace)
+    }
+
+    func submit(_ body: Command.Body, actor: String? = nil) throws -> Result<
+        CommandResult, CommandRefusal
+    > {
         clock += 1_000
         let index = replicas[0].appliedIndex.next
         let command = Command(
-            id: ProposalID(node: NodeID(1), incarnation: 1, sequence: index.rawValue), body: body)
+            id: ProposalID(node: NodeID(1), incarnation: 1, sequence: index.rawValue), body: body,
+            actor: actor)
         let entry = LogEntry(
             term: Term(1), index: index,
             timestamp: replicas[0].newestTimestamp.next(wallClock: clock),

@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import RecordStore
+import Transactions
 import Transfers
 
 /// Runs splits and merges, or mirrors and cutovers, on real record stores, from one seed (docs/internals/simulator.md).
@@ -38,6 +39,8 @@ package final class TransferWorld {
     let erasesHistory: Bool
     var late: [(group: TransferGroup, request: TransferRequest)] = []
     var faultRate = 0
+    /// The next calls that take no random draw.
+    private var quietCalls = 0
     private var depth = 0
     private var mirrors = 0
     private var abortedMirrors: Set<String> = []
@@ -86,7 +89,11 @@ package final class TransferWorld {
         let number: UInt32
 
         func call(_ request: TransferRequest) throws -> TransferPage {
-            try world.faulty {
+            if world.quietCalls > 0, let group = world.groups[number] {
+                world.quietCalls -= 1
+                return try group.serve(request, at: 0)
+            }
+            return try world.faulty {
                 guard let group = world.groups[number] else { throw Lost() }
                 if case .apply(let command) = request,
                     world.chance.happens((command.step == .fence ? 20 : 2) * world.faultRate)
@@ -194,7 +201,10 @@ package final class TransferWorld {
             }
             return
         }
+        let sources = shardMap.sources.count
         try change.prepare()
+        // A commit first looks for transactions, of which this world has none. The named seeds depend on the draws.
+        quietCalls = sources
         _ = try change.commit()
     }
 
@@ -246,6 +256,10 @@ package final class TransferWorld {
 extension TransferWorld: ShardCluster {
     package func map() throws -> ShardMap? { try faulty { shardMap } }
     package func shard(_ number: UInt32) -> any TransferParty { Party(world: self, number: number) }
+
+    package func send(_ call: GroupCall) throws -> TransactionResponse {
+        try noting { throw Violation("a shard without transactions is settled") }
+    }
 
     package func replace(_ old: ShardMap, with new: ShardMap) throws -> Bool {
         try faulty {

@@ -102,7 +102,7 @@ extension World {
     }
 
     /// Often one that takes itself for the leader.
-    private func findNode(_ group: Int) -> (Node, Int)? {
+    func findNode(_ group: Int) -> (Node, Int)? {
         var candidates: [(Node, Int)] = []
         for node in nodes where node.pausedUntil <= now {
             if let place = servingPlace(node, group) { candidates.append((node, place)) }
@@ -200,6 +200,7 @@ extension World {
         case .holder(let number): holderTold(number, serial, outcome)
         case .clock(let number, let command): clockTold(nodes[number], command, outcome)
         case .probe(let number): probeWriteEnded(number, outcome)
+        case .caller(let respond): respond(outcome)
         case .steward: break
         }
     }
@@ -217,7 +218,8 @@ extension World {
         case .answer(.store(let reply)):
             storeHistory.complete(id, .answered(reply), at: now)
             report.operations.answered += 1
-        case .answer(.refused), .answer(.declined), .answer(.batch), .answer(.done), .refused:
+        case .answer(.refused), .answer(.declined), .answer(.batch), .answer(.done),
+            .answer(.shard), .refused:
             if isKey {
                 keyHistory.complete(id, .refused, at: now)
             } else {
@@ -242,7 +244,7 @@ extension World {
     private func makeRequest(_ seat: Seat, _ client: Client) -> WorkRequest {
         switch spec(seat).machine {
         case .registers: .key(makeKeyRequest(seat, client))
-        case .records: .store(makeStoreRequest(client))
+        case .records, .shard: .store(makeStoreRequest(client))
         }
     }
 
@@ -323,6 +325,7 @@ extension WorkOutcome: CustomStringConvertible {
         case .answer(.key(let answer)): "\(answer)"
         case .answer(.store(let reply)): "revision \(reply.revision)"
         case .answer(.batch(let answer)): "revision \(answer.revision)"
+        case .answer(.shard(let response)): "\(response)"
         case .answer(.done): "done"
         case .answer(.refused), .answer(.declined), .refused: "refused"
         case .unknown: "unknown"

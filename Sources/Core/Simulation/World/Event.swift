@@ -40,6 +40,8 @@ indirect enum Event {
     /// Events are read from disk, and what was found arrives.
     case watchRead(node: Int, life: Int, epoch: Int, WatchRead)
     case watchFound(node: Int, life: Int, epoch: Int, WatchReadResult)
+    /// A step of the `TransactionWorkload`.
+    case action(() -> Void)
     /// Something bad is done to the cluster.
     case deed
     case operatorActs

@@ -2,6 +2,7 @@ import Consensus
 import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 import ReplicatedLog
 import StorageEngine
 
@@ -93,6 +94,7 @@ final class Node {
     var isApplyBusy = false
     var proposals: [UInt64: ProposalUnderWay] = [:]
     var reads: [UInt64: ReadUnderWay] = [:]
+    var shardReads: [UInt64: (RecordReader?) throws -> Void] = [:]
     /// How the groups stood when the reconciler asked for a read, by its token.
     var looks: [UInt64: [GroupView]] = [:]
     /// Reads that the core was asked for in the turn under way.
@@ -150,6 +152,7 @@ final class Node {
         isApplyBusy = false
         proposals = [:]
         reads = [:]
+        shardReads = [:]
         looks = [:]
         readsAsked = []
         sleepers = []
@@ -282,6 +285,7 @@ enum Asker {
     case clock(node: Int, LeaseCommand)
     /// A `MinorityProbe`.
     case probe(Int)
+    case caller((WorkOutcome) -> Void)
 }
 
 struct ProposalUnderWay {

@@ -67,6 +67,7 @@ extension World {
         let entries = handed.filter { $0.index > seat.machine.appliedIndex }
         guard let last = entries.last else { return true }
         checkApplying(entries, seat)
+        noteCommitted(entries, of: seat)
         let answers: [MachineAnswer]
         do throws(MachineFailure) {
             answers = try seat.machine.apply(sabotaged(entries))

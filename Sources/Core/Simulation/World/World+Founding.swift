@@ -73,9 +73,10 @@ extension World {
         let machine: any StateMachine =
             switch specs[group].machine {
             case .registers: RegisterMachine()
-            case .records:
+            case .records, .shard:
                 RecordMachine(
-                    group: specs[group].id, makesSnapshots: !specs[group].keepsLog)
+                    group: specs[group].id, makesSnapshots: !specs[group].keepsLog,
+                    isShard: specs[group].machine == .shard)
             }
         machine.stop(seed: 0)
         return Seat(

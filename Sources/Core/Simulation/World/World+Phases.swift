@@ -83,7 +83,7 @@ extension World {
         progress.waits = []
         repairAsOperator()
         for group in specs.indices { demand(group) }
-        if let lack = membersLack() ?? placementsLack() { wait(lack) }
+        if let lack = membersLack() ?? placementsLack() ?? transactions?.lack() { wait(lack) }
         if progress.waits.isEmpty && clients.allSatisfy({ $0.current == nil }) {
             trace.note(now, "healed after \(now - healedAt) µs")
             if !beginDrill() { endCycle() }

@@ -170,6 +170,8 @@ extension World {
                 }
                 if placementReadEnded(token, node, isServed: true) { continue }
                 if probeReadServed(token, node) { continue }
+                shardReadEnded(token, node, node.seats[place])
+                if !node.isUp { return }
                 guard let read = node.reads.removeValue(forKey: token) else { continue }
                 noteLeaseRead(token, node.seats[place], node)
                 answerRead(node, node.seats[place], read)
@@ -180,6 +182,7 @@ extension World {
             if confirmed(failed.id, node, nil) || looked(failed.id, node, nil) { continue }
             if placementReadEnded(failed.id, node, isServed: false) { continue }
             reach(.readRefused)
+            shardReadEnded(failed.id, node, nil)
             if failed.failure == .overloaded { probeReadRefused(failed.id, node) }
             guard let read = node.reads.removeValue(forKey: failed.id) else { continue }
             told(.client(read.client), read.serial, .refused)

@@ -10,6 +10,8 @@ struct GroupSpec {
     enum Machine {
         case registers
         case records
+        /// A record store for the `TransactionWorkload`.
+        case shard
     }
 
     var id: GroupID
@@ -111,6 +113,11 @@ final class World {
     var removals: [Int: Checks.EntryName] = [:]
     /// nil unless the planner moves groups between the nodes.
     var placing: Placing?
+    /// nil unless the groups are shards.
+    var transactions: TransactionWorkload?
+    var shardMap = TransactionSchema.map(shards: 1)
+    /// By group.
+    var committedShards: [Int: RecordStore] = [:]
     /// Clients of an earlier part of the same history.
     var clientsBefore = 0
 
@@ -161,7 +168,12 @@ final class World {
                 GroupSpec(id: GroupID(3), machine: .registers, share: 2),
             ]
         if reconciles { groups.append(GroupSpec(id: .system, machine: .registers, share: 0)) }
-        specs = placing?.specs ?? groups
+        groups = placing?.specs ?? groups
+        for index in groups.indices
+        where options.part == .raftTransactions && groups[index].id != .system {
+            groups[index].machine = .shard
+        }
+        specs = groups
         var shellChance = Chance(seed: options.seed, stream: 14)
         hasDaemonsShell = shellChance.below(6) == 0 && stage == nil && !options.isTraced
         var drawn = Self.settings(&shape)
@@ -186,7 +198,7 @@ final class World {
         }
         found()
         if placing != nil { foundStorageMembers() }
-        let clientCount = isStaged ? 0 : 3 + shape.below(6)
+        let clientCount = isStaged || options.part == .raftTransactions ? 0 : 3 + shape.below(6)
         for number in 0..<clientCount { clients.append(Client(number: number)) }
     }
 
@@ -226,6 +238,7 @@ final class World {
         }
         beginSessions()
         beginRecords()
+        if options.part == .raftTransactions { beginTransactions() }
         beginReconciling()
         if placing != nil { beginPlacing() }
         beginHurting()
@@ -245,6 +258,7 @@ final class World {
             fail("no end after \(report.events) events, with \(cyclesLeft) cycles to go")
         }
         if report.failures.isEmpty { checkHistories() }
+        if report.failures.isEmpty, cyclesLeft == 0 { transactions?.check() }
         report.virtualTime = now
         report.digest = trace.digest
         report.trace = trace.text
@@ -319,6 +333,7 @@ final class World {
             if let node = living(number, life, event) { readForWatchers(node, epoch, read) }
         case .watchFound(let number, let life, let epoch, let result):
             if let node = living(number, life, event) { foundForWatchers(node, epoch, result) }
+        case .action(let action): action()
         case .deed: doDeed()
         case .operatorActs: operatorActs()
         case .reconcile: reconcile()
@@ -332,18 +347,5 @@ final class World {
         case .minority: continueMinority()
         case .probeRetry(let node, let token): retryProbeRead(token, nodes[node])
         }
-    }
-}
-
-/// Runs one simulation.
-package enum Simulation {
-    /// A seed also runs one `TransferWorld`.
-    package static func run(_ options: SimulationOptions) -> Report {
-        var report = World(options).run()
-        guard report.failures.isEmpty else { return report }
-        do { _ = try TransferWorld.run(seed: options.seed) } catch {
-            report.failures.append("\(error)")
-        }
-        return report
     }
 }
