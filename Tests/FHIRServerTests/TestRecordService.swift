@@ -27,6 +27,8 @@ final class TestRecordService: RecordService {
         var journal: [[Operation]] = []
         var entries: [LogEntry] = []
         var ticketless = 0
+        /// The journal lacks their writes.
+        var hasTransactions = false
         var level = ClusterLevel.latest
     }
 
@@ -37,8 +39,16 @@ final class TestRecordService: RecordService {
     /// Gives each command its second, for stores that share a clock.
     private let tick: (@Sendable () -> UInt64)?
 
-    init(tick: (@Sendable () -> UInt64)? = nil) throws {
-        self.tick = tick
+    private let beforeWrite: @Sendable (Command.Body) async -> Void
+    /// Each runs once: before the next `read`, and when a call next waits for a lock.
+    let beforeRead = Mutex<(@Sendable () async -> Void)?>(nil)
+    let whenLocked = Mutex<(@Sendable () async -> Void)?>(nil)
+
+    init(
+        tick: (@Sendable () -> UInt64)? = nil,
+        beforeWrite: @escaping @Sendable (Command.Body) async -> Void = { _ in }
+    ) throws {
+        (self.tick, self.beforeWrite) = (tick, beforeWrite)
         current = Mutex(try Self.emptyStore())
     }
 
@@ -53,6 +63,10 @@ final class TestRecordService: RecordService {
     /// the change log has no trace of the erasure. The search index is dropped. Not safe beside other calls.
     func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
         let count = try await history(of: key, limit: .max, before: nil).count
+        if state.withLock(\.hasTransactions) {
+            try apply(.expunge(key: key), nil)
+            return count
+        }
         guard let empty = try? Self.emptyStore() else { throw .unavailable(reason: "no store") }
         current.withLock { $0 = empty }
         let journal = state.withLock { state in
@@ -127,7 +141,41 @@ final class TestRecordService: RecordService {
             $0.interference.isEmpty ? nil : $0.interference.removeFirst()
         }
         interference?(self)
-        return try apply(txn)
+        await beforeWrite(.operation(.txn(txn)))
+        return try await waitingForLocks { () throws(RecordServiceError) in try apply(txn) }
+    }
+
+    /// As a member does, until its deadline.
+    private func waitingForLocks<Value>(_ attempt: () throws(RecordServiceError) -> Value)
+        async throws(RecordServiceError) -> Value
+    {
+        for _ in 0..<2_000 {
+            do { return try attempt() } catch {
+                guard case .refused(.locked) = error else { throw error }
+            }
+            await whenLocked.withLock { $0.take() }?()
+            try? await Task.sleep(for: .milliseconds(5))
+        }
+        return try attempt()
+    }
+
+    func respond(to request: TransactionRequest) async -> TransactionResponse {
+        do throws(RecordServiceError) {
+            switch request {
+            case .read(let asked):
+                return try read { reader throws(RecordReadFailure) in try reader.respond(to: asked)
+                }
+            case .apply(let command):
+                await beforeWrite(.transaction(command))
+                if command.part != nil { state.withLock { $0.hasTransactions = true } }
+                let result = try outcome(of: .transaction(command), nil).result.mapError(
+                    RecordServiceError.refused
+                ).get()
+                return if case .transaction(let response) = result { response } else { .unknown }
+            }
+        } catch {
+            return if case .refused(let refusal) = error { .refused(refusal) } else { .unserved }
+        }
     }
 
     /// Applies without faults.
@@ -159,18 +207,29 @@ final class TestRecordService: RecordService {
         }
         try checkFailure()
         state.withLock { $0.interference.isEmpty ? nil : $0.interference.removeFirst() }?(self)
-        return try apply(.derived(command), txn)
+        await beforeWrite(.operation(.txn(txn)))
+        return try await waitingForLocks { () throws(RecordServiceError) in
+            try apply(.derived(command), txn)
+        }
     }
 
     func read<Value: Sendable>(
         linearizable: Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
-        try read(isRound: linearizable, body).0
+        await beforeRead.withLock { $0.take() }?()
+        return try await waitingForLocks { () throws(RecordServiceError) in
+            try read(isRound: linearizable) { plain throws(RecordReadFailure) in
+                var reader = plain
+                reader.meetsPreparedWrites = linearizable && tick != nil
+                return try body(reader).0
+            }
+        }
     }
 
-    @discardableResult
-    func apply(_ body: Command.Body, _ txn: TxnRequest?) throws(RecordServiceError) -> AppliedTxn? {
+    private func outcome(of body: Command.Body, _ txn: TxnRequest?) throws(RecordServiceError)
+        -> CommandOutcome
+    {
         let outcome: CommandOutcome? = state.withLock { state in
             state.index = state.index.next
             state.executed += 1
@@ -194,6 +253,12 @@ final class TestRecordService: RecordService {
             return applied.first?.outcome
         }
         guard let outcome else { throw .unavailable(reason: "the store failed") }
+        return outcome
+    }
+
+    @discardableResult
+    func apply(_ body: Command.Body, _ txn: TxnRequest?) throws(RecordServiceError) -> AppliedTxn? {
+        let outcome = try outcome(of: body, txn)
         switch outcome.result {
         case .success(.operation(.txn(let result))):
             return AppliedTxn(

@@ -2,6 +2,7 @@
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery, wait_for_status
@@ -12,6 +13,7 @@ from Keyspaces.fhir_bases_test import PROFILE, at, expect, patient, profile, sea
 from Keyspaces.fhir_rules_test import UNIQUE, numbered
 from Keyspaces.support import DOCTOR_SKIPS, placements, wait_placed
 from lib import auth, backups, reindexing
+from NHS import events, people
 from NHS.clients import PDS
 
 NAMES = [f"p{number:02}" for number in range(12)]
@@ -73,6 +75,13 @@ def test_a_base_serves_through_every_member(sites, receiver):
         site.ctl(environment=users.ctl("stranger").environment).fails("get", "Patient/p01", "--keyspace", f"{BASE}.1", saying="denied")
         found = eventually("the entries", lambda: len(entries := root.json("audit", "search", "--patient", "p05")) >= 6 and entries)
         assert {(entry["keyspace"], entry["actor"]) for entry in found} == {(BASE, "clerk")} and len(found) == 6, found
+    with check("a transaction spans the members"):
+        entries = [{"resource": allergy(name), "request": {"method": "PUT", "url": f"AllergyIntolerance/a-{name}"}} for name in NAMES]
+        with ThreadPoolExecutor() as pool:
+            bundles = list(pool.map(lambda server: expect(200, served(lambda: server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries}))), servers))
+        for bundle in bundles:
+            versions = [expect(200, servers[0].get(entry["response"]["location"].rpartition(f"{BASE}/")[2])) for entry in bundle["entry"]]
+            assert len({version["meta"]["lastUpdated"] for version in versions}) == 1
     with check("definitions apply at every member once they are acknowledged"):
         expect(201, servers[0].put("StructureDefinition/born", profile("birthDate")))
         for server in servers:
@@ -127,6 +136,65 @@ def test_bundles_that_share_a_practitioner_are_imported(clusters, spinectl, fold
     assert result.returncode == 1 and "all.ndjson:13" in result.stdout + result.stderr, result
     assert_whole(at(node, BASE))
     assert len(search(at(node, BASE), "Patient?general-practitioner.active=true")) == 8
+
+
+@pytest.mark.parametrize("way", ["created by the move", *(pytest.param(way, marks=pytest.mark.full) for way in ("created before", "level 3"))])
+def test_a_base_serves_during_its_move_and_keeps_its_letters(clusters, spinectl, folder, receiver, way):
+    flags = ["--fhir-base-url", "https://spine.example/fhir", "--fhir-subscription-hosts", receiver.address]
+    site = clusters.serving(nodes=1, flags=flags + ["--max-cluster-level", "3"] * (way == "level 3"))
+    node, identity = site.nodes[0], folder / "identity.txt"
+    old, new, subject = at(node, "fhir-old"), at(node, BASE), {"reference": "Patient/p"}
+    move = ["keyspace", "partition", "fhir-old", "--into", BASE, "--partitions", 4, "--replicas", 1]
+
+    def store(server, *resources):
+        entries = [{"resource": one, "request": {"method": "PUT", "url": f"{one['resourceType']}/{one['id']}"}} for one in resources]
+        expect(200, server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries}))
+
+    def medicines(status):
+        for name in "abcd":
+            yield {"resourceType": "Medication", "id": name, "code": {"text": status}}
+            yield {"resourceType": "MedicationStatement", "id": name, "status": status, "subject": subject,
+                   "medicationReference": {"reference": f"Medication/{name}"}}
+
+    def has_letter(server):
+        return "letter" in [entry["resource"]["id"] for entry in expect(200, served(lambda: server.get("Patient/p/$everything")))["entry"]]
+
+    site.ok("keyspace", "create", "fhir-old", "--replicas", 1)
+    expect(201, served(lambda: subscribe(old, "s", receiver, "ash")))
+    write(old, "p", "Ash")
+    store(old, *medicines("active"), {"resourceType": "Binary", "id": "letter", "contentType": "text/plain"},
+          {"resourceType": "DocumentReference", "id": "d", "status": "current", "subject": subject,
+           "content": [{"attachment": {"url": "https://spine.example/fhir-old/Binary/letter"}}]})
+    eventually("a saved position", lambda: "subRevision" in site.ok("get", "$subscription/s", "--keyspace", "fhir-old"))
+    if way == "created before":
+        site.ok("keyspace", "create", *move[4:])
+    site.ok("backup", "enable", "--repository", folder / "repository", "--recipient", backups.make_identity(identity), "--archive-interval", "1s")
+    backups.wait_archived(spinectl, site)
+    with check("every acknowledged write arrives"), ThreadPoolExecutor() as pool:
+        moving, written = pool.submit(site.run, *move), 0
+        while not moving.done() and written < sized(150, 3000) and old.post("Patient", patient("x", "Oak")).status == 201:
+            written += 1
+        result = moving.result()
+        assert result.returncode == 0 and ("LEAVE THEIR" in result.stderr) == (way == "level 3"), result.stderr
+        assert expect(200, new.get("Patient?family=oak&_summary=count"))["total"] == written
+    if way == "level 3":
+        site.extra[node.name] = ["--max-cluster-level", "4"]
+        site.restart(node)
+        site.ok(*move)
+        site.ok("backup", "now")
+        new = at(node, BASE)
+    with check("the record is whole, and can be changed"):
+        assert has_letter(new)
+        store(new, *medicines("stopped"))
+        write(new, "later", "Ash")
+        wait_for_delivery(receiver, "later")
+    with check("the old name is not used again"):
+        site.ok("keyspace", "delete", "fhir-old", "--confirm", "fhir-old")
+        site.refuses("keyspace", "create", "fhir-old", "--replicas", 1, saying="choose another name")
+    with check("a restore keeps the letter"):
+        backups.wait_archived(spinectl, site)
+        site.ok("snapshot", "restore", folder / "repository", "--identity", identity, "--latest", "--keyspace", BASE, "--as", "fhir-past")
+        assert has_letter(at(node, "fhir-past"))
 
 
 @pytest.mark.full
@@ -185,14 +253,54 @@ def test_a_base_is_moved_and_recovered(clusters, spinectl, folder):
         assert_whole(at(site.nodes[0], "fhir-past"))
 
 
-def test_pds_needs_its_base_in_one_group(clusters):
-    site = clusters.serving(nodes=1, flags=["--pds-base", BASE])
-    pds = PDS(site.nodes[0])
+def test_pds_serves_from_a_partitioned_base(clusters, spinectl, receiver):
+    site = clusters.serving(nodes=1, flags=["--pds-base", BASE, "--fhir-subscription-hosts", receiver.address])
+    node, pds = site.nodes[0], PDS(site.nodes[0])
     assert pds.read("9990000018").status == 408
     site.use_base(BASE)
-    assert pds.read("9990000018").status == 408
-    site.ok("keyspace", "delete", BASE, "--confirm", BASE)
-    site.ok("keyspace", "create", BASE, "--replicas", 1)
-    write(at(site.nodes[0], "fhir"), "9990000026", "Ash")
-    write(at(site.nodes[0], BASE), "9990000018", "Ash")
+    write(at(node, "fhir"), "9990000026", "Ash")
+    write(at(node, BASE), "9990000018", "Ash")
     assert [pds.read(number).status for number in ("9990000018", "9990000026")] == [200, 404]
+    spinectl.ok("pds", "block", "add", "9992000000-9992099999", "--url", node.fhir)
+    events.Subscriber(node).subscribe(f"http://{receiver.address}/in")
+    bodies = [people.registration() for _ in range(4)]
+    numbers = {pds.create(body).ok(201).json["id"] for body in bodies}
+    assert len(numbers) == 4 and all("SINGLE_MATCH" in json.dumps(pds.create(body).json) for body in bodies)
+    eventually("their events", lambda: {event["subject"] for event in events.received(receiver)} == numbers)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("size", [1, 3])
+def test_pollers_beside_writers_miss_nothing(clusters, size):
+    servers = [at(node, BASE) for node in clusters.serving(nodes=3).use_base(BASE).nodes * 3]
+    queries = ["Flag?_sort=_lastUpdated&_count=20&_lastUpdated=ge", "Flag?_sort=_lastUpdated&_count=20&_lastUpdated=gt", "Flag/_history?_count=20&_since="]
+    rounds = 60 // size
+
+    def create(writer):
+        for number in range(rounds):
+            flags = [{"resourceType": "Flag", "status": "active", "code": {"text": f"{writer}-{number}"},
+                      "subject": {"reference": f"Patient/p{writer}-{number}-{part}"}} for part in range(size)]
+            entries = [{"resource": flag, "request": {"method": "POST", "url": "Flag"}} for flag in flags]
+            expect(200, served(lambda entries=entries: servers[3 + writer].post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries})))
+
+    def poll(server, query):
+        seen, newest, is_last = set(), "2000-01-01T00:00:00Z", False
+        while not is_last:
+            is_last, path, flags = all(writer.done() for writer in writers), query + newest, []
+            while path:
+                page = expect(200, served(lambda path=path: server.get(path)))
+                flags += [entry["resource"] for entry in page.get("entry", [])]
+                path = next((link["url"].partition(f"{BASE}/")[2] for link in page["link"] if link["relation"] == "next"), None)
+            times, texts = [flag["meta"]["lastUpdated"] for flag in flags], [flag["code"]["text"] for flag in flags]
+            assert times == sorted(times, reverse="_history" in query)
+            assert all(texts.count(text) == size for text in texts)
+            seen.update(texts)
+            newest = max([newest, *times])
+        return len(seen)
+
+    with ThreadPoolExecutor(9) as pool:
+        writers = [pool.submit(create, writer) for writer in range(6)]
+        counts = list(pool.map(poll, servers, queries))
+        for writer in writers:
+            writer.result()
+    assert counts == [6 * rounds] * 3

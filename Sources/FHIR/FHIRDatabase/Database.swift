@@ -97,6 +97,11 @@ package struct Database: Sendable {
     package func transact<Value>(retries: Int? = nil, _ attempt: () async throws -> Value?)
         async throws(FHIRFailure) -> Value
     {
+        if let queue = settings.partitioned?.criteria, CriteriaQueue.Ticket.current == nil {
+            do {
+                return try await queue.withTicket { try await transact(retries: retries, attempt) }
+            } catch { throw FHIRFailure(wrapping: error) }
+        }
         let retries = retries ?? limits.conflictRetriesMax
         for number in 0...retries {
             let pauseMax = min(200, (1 << min(number - 1, 8)) - 1)
@@ -104,7 +109,7 @@ package struct Database: Sendable {
                 try? await Task.sleep(for: .milliseconds(Int.random(in: 0...pauseMax)))
             }
             do {
-                if let value = try await attempt() { return value }
+                if let value = try await rechecking(attempt) { return value }
             } catch {
                 throw FHIRFailure(wrapping: error)
             }
@@ -112,13 +117,15 @@ package struct Database: Sendable {
         throw .contended(attempts: retries + 1)
     }
 
-    /// Checks the writes, and applies them with their index terms in one log entry if their conditions hold.
+    /// Checks the writes, and applies them with their index terms atomically if their conditions hold.
     package func commit(
         _ writes: WriteSet, base: String, wantsWarnings: Bool = false,
         subscriptions: SubscriptionRules
     ) async throws(FHIRFailure) -> Committed {
-        try await Commit(
-            db: self, base: base, wantsWarnings: wantsWarnings, subscriptions: subscriptions
-        ).run(writes)
+        try await rechecking {
+            try await Commit(
+                db: self, base: base, wantsWarnings: wantsWarnings, subscriptions: subscriptions
+            ).run(writes)
+        }
     }
 }

@@ -122,6 +122,11 @@ extension SearchView {
         }
     }
 
+    /// The content that a deletion has removed; nil if it is missing or hidden.
+    package func resource(deletedBy version: RecordVersion) throws -> Resource? {
+        try content(of: version).flatMap { try shows($0, isLatest: false) ? screened($0) : nil }
+    }
+
     func content(of version: RecordVersion) throws -> Resource? {
         try charge(SearchLimits.resourceWork)
         var put: RecordVersion? = version
@@ -170,10 +175,16 @@ extension SearchView {
         case .term(let term): criteria.append(Criterion(matches: { $0.terms.contains(term) }))
         }
         for filter in rule.filters {
-            guard let parsed = try? criterion(filter.name, filter.value, of: type) else {
+            do {
+                guard let parsed = try criterion(filter.name, filter.value, of: type) else {
+                    return nil
+                }
+                criteria.append(parsed)
+            } catch let failure as RecordReadFailure {
+                return Criterion(matches: { _ in throw failure }, locate: { throw failure })
+            } catch {
                 return nil
             }
-            criteria.append(parsed)
         }
         return .joining(criteria, by: Criterion.all(of:))
     }

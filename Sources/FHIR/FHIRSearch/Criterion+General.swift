@@ -21,7 +21,8 @@ extension SearchView {
             return criterion
         case ("_id", "not"): return try general(code, nil, escaped, of: type).negated
         case ("_lastUpdated", nil):
-            let parser = ValueParser(name: code, id: [], base: base, now: now, zone: zone)
+            let parser = ValueParser(
+                name: code, id: [], bases: localBases(base), now: now, zone: zone)
             return try lastUpdated(escaped.map { try parser.date($0) })
         case ("_list", nil):
             return .keys(Set(try values.flatMap { try members(ofList: $0, type: type) }))
@@ -57,19 +58,30 @@ extension SearchView {
             return tests.contains { $0.matches(TimeSpan(lower: lower, upper: lower + precision)) }
         }
         let starts = tests.map { $0.starts(lengthMax: precision) }
-        var (lower, upper) = (positions.lowerBound, positions.upperBound)
+        var (lower, upper) = (positions.lowerBound, allPositions.upperBound)
         if let reader = ownReader, let earliest = starts.map(\.lowerBound).min(), earliest > 0 {
             let first = try reader.firstRevision(notBefore: UInt64(earliest))
             // The change log says nothing about the times of versions below the history floor.
             if first > reader.historyFloor.next { lower = .first(of: first) }
         }
-        if let reader = ownReader, let latest = starts.map(\.upperBound).max(), latest < .max {
-            upper = .first(
-                of: try reader.firstRevision(notBefore: UInt64(max(0, latest + precision))))
+        if ownReader != nil, let latest = starts.map(\.upperBound).max(), latest < .max {
+            upper = .first(of: try endOfRevisions(before: UInt64(max(0, latest + precision))))
         }
         return Criterion(
-            matches: { $0.microseconds.map(matches) ?? false }, time: matches,
+            matches: {
+                if $0.microseconds == PartitionState.unknownTime {
+                    throw PartitionState.UnknownTime()
+                }
+                return $0.microseconds.map(matches) ?? false
+            }, time: matches,
             positions: min(lower, upper)..<upper)
+    }
+
+    /// Neither this revision nor a higher one has an earlier timestamp.
+    package func endOfRevisions(before time: UInt64) throws -> Revision {
+        try state == nil
+            ? reader.firstRevision(notBefore: time)
+            : reader.latest.cut(at: max(1, time) - 1).lastRevision.next
     }
 
     private func members(ofList id: String, type: String) throws -> [Bytes] {
@@ -88,7 +100,7 @@ extension SearchView {
 
     /// The target, if the text refers to this server.
     func localReference(_ text: String) -> LocalReference? {
-        let relative = text.hasPrefix(base + "/") ? String(text.dropFirst(base.count + 1)) : text
+        let relative = localBases(base).path(of: text) ?? text
         guard case .relative(let type, let id, let version) = ReferenceTarget(relative) else {
             return nil
         }
@@ -173,6 +185,7 @@ extension SearchView {
     /// Calls `body` with one of the view's own resources for each distinct term, and with those that are not indexed.
     func forEachLabelled(_ code: String, of type: String, _ body: (Resource) -> Void) throws {
         guard let parameter = Parameter.standard(code, of: type) else { return }
+        try state?.watch(prefix: Bytes("\(type)/".utf8)) { !parameter.values(in: $0.node).isEmpty }
         for hit in try unindexed(prefix: Bytes("\(type)/".utf8)) {
             body(try hit.resource(in: self))
         }

@@ -24,6 +24,7 @@ extension SearchView {
         }
         var inner: [String: Criterion] = [:]
         var failure: SearchError?
+        let outer = joins?.seen
         for target in targets {
             try charge(SearchLimits.resourceWork)
             do {
@@ -47,15 +48,30 @@ extension SearchView {
         }
 
         for (target, criterion) in inner { depend(on: target + "/", criterion) }
-        func notePatients(_ hits: [Hit]) {
-            let ids = Set(hits.compactMap { ResourceKey($0.key)?.id })
+        func notePatients(_ keys: [Bytes]) {
+            let ids = Set(keys.compactMap { ResourceKey($0)?.id })
             let name = "\(parameter.type).\(parameter.code)"
             chainedPatients[name] = chainedPatients[name]?.intersection(ids) ?? ids
         }
         var filters: [TermFilter]? = [.exact(Term.make(parameter.id, .embedded), isExact: false)]
         // A patient's identifier finds their whole record, even if the Patient is merged or withheld.
         var identified: [ValueTest] = []
-        for (target, criterion) in inner.sorted(by: { $0.key < $1.key }) where filters != nil {
+        var searched = inner
+        if let joins {
+            let identifies = Screen.identifyingCodes.contains(rest)
+            let name = [
+                parameter.type, parameter.code, type ?? "", rest, value, comparing?.rawValue ?? "",
+            ]
+            let plan = try joins.plan(name, after: outer?.unplanned) {
+                try planChain(parameter, inner, identifies: identifies, limit: $0)
+            }
+            if !plan.isCut, inner["Patient"] != nil { notePatients(plan.keys) }
+            if plan.isCut || !isIndexed(parameter) { filters = nil }
+            filters? += try self.filters(of: plan, parameter)
+            searched =
+                identifies && inner["Patient"] != nil ? ["Patient": .keys(Set(plan.keys))] : [:]
+        }
+        for (target, criterion) in searched.sorted(by: { $0.key < $1.key }) where filters != nil {
             let identifies = target == "Patient" && Screen.identifyingCodes.contains(rest)
             guard isIndexed(parameter),
                 let hits = try identifies
@@ -65,7 +81,7 @@ extension SearchView {
                 filters = nil
                 break
             }
-            if target == "Patient" { notePatients(hits) }
+            if target == "Patient" { notePatients(hits.map(\.key)) }
             for hit in hits {
                 let found = try unscreened { try hit.resource(in: self) }
                 let tests =
@@ -76,14 +92,14 @@ extension SearchView {
             }
         }
         // Lookups cannot narrow every criterion. Each partition then reports its own patients.
-        if partitions != nil, filters == nil, let patient = inner["Patient"],
+        if partitions != nil, joins == nil, filters == nil, let patient = inner["Patient"],
             let hits = try findFew("Patient", patient, .inOwnPartition)
         {
-            notePatients(hits)
+            notePatients(hits.map(\.key))
         }
         // An embedded target that has an NHS number gives its container that name.
         var names: Set<String>?
-        if partitions != nil, rest == "identifier", let filters {
+        if partitions != nil, joins == nil, rest == "identifier", let filters {
             let parts: [Set<String>?] =
                 inner.map { $1.routingNames(on: $0) } + [
                     RoutingNames.implied(by: Array(filters.dropFirst()), on: parameter.type)
@@ -104,7 +120,7 @@ extension SearchView {
                     if let entry = entries?.target(of: value) {
                         if try matches(embedded: entry.node) { return true }
                         // A stored resource with the same id is another one, unless the entry says so.
-                        guard entry.fullURL?.hasPrefix(base + "/") == true else { return false }
+                        if entry.fullURL.flatMap(localBases(base).path) == nil { return false }
                     }
                     if identified.contains(where: { $0.matches(value) }) { return true }
                     return try resolve(value, among: Array(inner.keys), versioned: false).contains {
@@ -136,21 +152,25 @@ extension SearchView {
         guard let link = try parameter(parts[2], of: source), link.kind == .reference else {
             throw SearchError.invalid(name, "\(source) has no reference parameter '\(parts[2])'")
         }
+        let outer = joins?.seen
         guard
-            let inner = try criterion(
+            var inner = try criterion(
                 parts[3], value, of: source, depth: depth + 1, comparing: comparing)
         else {
             throw SearchError.invalid(name, "\(source) has no parameter '\(parts[3])'")
         }
         depend(on: source + "/", inner)
-        if let hits = try findFew(source, inner) {
-            var keys: Set<Bytes> = []
-            for hit in hits {
-                for value in link.values(in: try hit.resource(in: self).node) {
-                    keys.formUnion(
-                        try resolve(value, among: [type], versioned: false).map(\.record.key))
-                }
-            }
+        let isNested = joins?.seen.all != outer?.all
+        let plan = try joins?.plan(
+            [type, name, value, comparing?.rawValue ?? ""], after: outer?.unplanned
+        ) {
+            try planReverseChain(link, inner, to: type, limit: $0)
+        }
+        if let plan, !plan.isCut { return .keys(Set(plan.keys)) }
+        // A planned chain's filters do not hold in other partitions.
+        if isNested { inner.filters = nil }
+        if plan == nil, let hits = try findFew(source, inner) {
+            var keys = try targets(of: hits, link, type)
             if type == "Patient", link.followsMerges {
                 let ids = try patientRecords.linked(
                     to: Set(keys.compactMap { ResourceKey($0)?.id }))
@@ -160,9 +180,26 @@ extension SearchView {
         }
         return Criterion(matches: { [self] subject in
             guard let target = try subject.key.flatMap({ try resource($0) }) else { return false }
+            if let plan, type == "Patient",
+                let known = try hasMatch(link, inner, forPatient: target.key.id, plan)
+            {
+                return known
+            }
             return try hasMatch(
                 source, [criterion(link, referenceTest(link, toRecordsOf: target)), inner])
         })
+    }
+
+    /// The keys of the resources of a type that the hits refer to.
+    func targets(of hits: [Hit], _ link: Parameter, _ type: String) throws -> Set<Bytes> {
+        var keys: Set<Bytes> = []
+        for hit in hits {
+            for value in link.values(in: try hit.resource(in: self).node) {
+                keys.formUnion(
+                    try resolve(value, among: [type], versioned: false).map(\.record.key))
+            }
+        }
+        return keys
     }
 
     /// The further references that a search value matches: the relative form of another member's URL, and a Patient's
@@ -170,8 +207,7 @@ extension SearchView {
     func otherForms(of text: String, _ parser: ValueParser, of parameter: Parameter) throws
         -> [ValueTest]
     {
-        let elsewhere = otherBases.first { text.hasPrefix($0 + "/") }
-            .flatMap { localReference(String(text.dropFirst($0.count + 1))) }
+        let elsewhere = otherBases.path(of: text).flatMap(localReference)
         var tests = elsewhere.map { [parser.local($0)] } ?? []
         let target =
             ResourceID.isValid(text)
@@ -330,6 +366,7 @@ extension SearchView {
 
     /// Up to `limit` resources of any type that have a relative reference to a key.
     package func referrers(of key: Bytes, limit: Int) throws -> [Hit] {
+        try watch(linksTo: key)
         var found = try unindexed(prefix: []).filter {
             let resource = try $0.resource(in: self)
             return try IndexDefinition.referencedKeys(in: resource.node.json).contains(key)

@@ -20,13 +20,13 @@ package struct Search {
         package var next: Cursor?
     }
 
-    private let view: SearchView
-    private var criteria: [(type: String, criteria: [Criterion])]
+    let view: SearchView
+    var criteria: [(type: String, criteria: [Criterion])]
     private var sort: [SortKey] = []
     private var includes: [Include] = []
     private var parameterCount = 0
     private var valueCount = 0
-    private var isPartitionBound = false
+    private(set) var isPartitionBound = false
 
     package init(_ view: SearchView, types: [String]) {
         self.view = view
@@ -194,9 +194,17 @@ package struct Search {
                 "_offset may be at most \(view.limits.offsetMax). Follow the next links instead")
         }
         let limit = offset + count + 1
-        var found =
-            try isByPosition
-            ? first(limit, after: after) : Found(hits: firstSorted(limit, after: after))
+        var found: Found
+        if !isByPosition {
+            found = Found(hits: try firstSorted(limit, after: after))
+        } else if view.state?.ordersByTime == true, !sort.isEmpty || !isPartitionBound,
+            let own = view.partitions?.own
+        {
+            found = try firstByTime(
+                limit, after: after, descending: sort.first?.descending == true, in: own)
+        } else {
+            found = try first(limit, after: after)
+        }
         found.hits.removeFirst(min(offset, found.hits.count))
         if after == nil, !isPartitionBound, found.hits.isEmpty, found.stoppedAt != nil {
             throw SearchError.tooCostly(
@@ -220,16 +228,18 @@ package struct Search {
     }
 
     private func firstSorted(_ limit: Int, after: VersionPosition?) throws -> [Hit] {
+        // Positions would put the other partitions' matches first among ties.
+        let ties =
+            view.state?.ordersByTime == true && !isPartitionBound ? [SortKey("_lastUpdated")] : []
         let ranking = try Ranking(
-            view, of: criteria, by: sort, after: after.map(anchor(at:)), limit: limit)
+            view, of: criteria, by: sort + ties, after: after.map(anchor(at:)), limit: limit)
         for (type, criteria) in criteria { try view.rank(type, criteria, into: ranking) }
         return ranking.hits
     }
 
     /// A page token names the last match by its position, so that no sort value appears in a URL.
-    private func anchor(at position: VersionPosition) throws -> Hit {
-        let only = Criterion(
-            matches: { _ in true }, time: { _ in true }, positions: position..<position.successor)
+    func anchor(at position: VersionPosition) throws -> Hit {
+        let only = Criterion.within(position..<position.successor)
         for (type, criteria) in criteria {
             // Without the index, only keys make a large type searchable.
             let keyed = criteria.filter { $0.keys != nil }
@@ -242,7 +252,7 @@ package struct Search {
             "The last match of the previous page is no longer available: repeat the search")
     }
 
-    private func first(_ limit: Int, after: VersionPosition?) throws -> Found {
+    func first(_ limit: Int, after: VersionPosition?) throws -> Found {
         let descending = sort.first?.descending ?? false
         func precedes(_ a: VersionPosition, _ b: VersionPosition) -> Bool {
             descending ? a > b : a < b

@@ -31,9 +31,15 @@ package final class SearchView {
     }
     /// nil in a plain base.
     package var partitions: PartitionReads?
+    /// Of the view's own partition; nil in a plain base.
+    package var state: PartitionState?
+    /// nil unless every partition runs the search.
+    package var joins: Joins?
     /// Lookups disregard the revisions of earlier pages.
     var readsNewest = false
     package let revision: Revision
+    /// `revision`, with the late revisions above it that the view shows.
+    package let cut: RevisionCut
     package let limits: SearchLimits
     package let indexState: DerivedIndexState?
     package let definition: IndexDefinition?
@@ -41,6 +47,7 @@ package final class SearchView {
     package var base = ""
     /// The base's URLs at the cluster's other members.
     package var otherBases: [String] = []
+    package var formerBase: FormerBase?
     /// For the prefix `ap`, in microseconds since 1970.
     package var now: Int64 = 0
     package var codes: (CodeSet) throws -> [(system: String, code: String)] = { _ in
@@ -94,7 +101,9 @@ package final class SearchView {
         definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
     ) throws {
         ownReader = reader
-        self.revision = revision ?? reader.revision
+        let own = revision ?? reader.cut?.revision ?? reader.revision
+        self.revision = own
+        cut = reader.cut.flatMap { $0.revision == own ? $0 : nil } ?? RevisionCut(revision: own)
         self.limits = limits
         try reader.checkReadable(self.revision)
         let state = try reader.derivedState()
@@ -120,6 +129,7 @@ package final class SearchView {
     package init(_ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone) {
         (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
         (ownReader, revision, indexState, definition) = (nil, .none, nil, nil)
+        cut = RevisionCut(revision: .none)
         (hasLocalDateTerms, hasWordTerms, findsWords) = (true, true, true)
     }
 
@@ -142,7 +152,12 @@ package final class SearchView {
     /// Makes a sort walk an index whatever it costs, to check that plan on a small base.
     package func preferIndexOrder() { prefersIndexOrder = true }
 
+    /// Of the versions that the index may supply.
     var positions: Range<VersionPosition> { .first(of: .none) ..< .first(of: revision.next) }
+    /// The same with the late revisions.
+    var allPositions: Range<VersionPosition> {
+        .first(of: .none) ..< .first(of: cut.lastRevision.next)
+    }
 
     /// Notes that a result depends on the resources under a prefix that match a criterion.
     func depend(on prefix: String, _ criterion: Criterion? = nil) {
@@ -197,17 +212,30 @@ package final class SearchView {
     }
 
     /// Disregards the confinement.
-    func storedResource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
+    ///
+    /// - Parameter isCandidate: a search in the view's own partition has found it, and judges prepared writes itself.
+    func storedResource(_ key: Bytes, at past: Revision? = nil, isCandidate: Bool = false) throws
+        -> Resource?
+    {
         try charge(SearchLimits.resourceWork)
         plan.resources += 1
-        guard let found = try positionedRecord(key, at: past) else { return nil }
+        guard let found = try positionedRecord(key, at: past, isCandidate: isCandidate) else {
+            return nil
+        }
         try charge(found.record.value.count / 256)
         return try parse(found.record, at: found.position)
     }
 
     /// Disregards the confinement.
     func hit(key: Bytes, inOwnPartition: Bool) throws -> Hit? {
-        try storedResource(key, at: inOwnPartition ? revision : nil).map { Hit($0, in: self) }
+        if inOwnPartition, let home = partitions?.layout.directory(of: key), home.isFixed,
+            home.partition != partitions?.own
+        {
+            return nil
+        }
+        return try storedResource(key, at: inOwnPartition ? revision : nil).map {
+            Hit($0, in: self)
+        }
     }
 
     /// The resource, if it may stay in memory to be used again; otherwise it is read again then.
@@ -220,7 +248,7 @@ package final class SearchView {
     /// The resources under a key prefix that the index does not describe at this revision, hidden ones included.
     func unindexed(prefix: Bytes) throws -> [Hit] {
         if let known = unindexedByPrefix[prefix] { return known }
-        guard let reader = ownReader else { return [] }
+        guard let reader = ownReader?.latest else { return [] }
         let limit = limits.unindexedMax
         let live =
             isIndexed
@@ -228,7 +256,9 @@ package final class SearchView {
             : try reader.keys(in: prefix.isEmpty ? .everything : .prefix(prefix), limit: limit + 1)
         guard live.count <= limit else { throw indexing }
         let keys = Set(live).union(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
-        let hits = try keys.compactMap { try hit(key: $0, inOwnPartition: true) }
+        let hits = try keys.compactMap {
+            try storedResource($0, at: revision, isCandidate: true).map { Hit($0, in: self) }
+        }
         unindexedByPrefix[prefix] = hits
         return hits
     }
@@ -246,10 +276,10 @@ package final class SearchView {
                 + "GET $reindex shows the progress")
     }
 
-    /// The keys that existed at this revision and have changed since.
+    /// The keys that existed at this revision and have changed since, and those of the late revisions.
     private func replacedKeys() throws -> [Bytes] {
         if let replaced { return replaced }
-        var keys: [Bytes] = []
+        var keys = Array(cut.late.keys)
         let log = try reader.changeLog(
             in: positions.upperBound ..< .first(of: reader.revision.next), descending: false)
         var count = 0

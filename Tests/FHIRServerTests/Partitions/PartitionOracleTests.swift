@@ -55,7 +55,6 @@ import Transfers
         switch chance.below(10) {
         case 0: return "DELETE Observation/o\(chance.below(30))"
         case 1: return "DELETE Observation?" + criteria(&chance, "Observation")
-        case 2: return "POST / " + bundleText("transaction", put, BasePair.put(chance.resource()))
         case 3:
             return
                 "PATCH Observation/o\(chance.below(30)) [{'op':'replace','path':'/status','value':'amended'}]"
@@ -87,14 +86,61 @@ import Transfers
                 try await pair.read(
                     "GET Observation/$lastn?patient=p1,p2,p3&_count=2", isOrdered: false)
             }
-            #expect(written > 60 && found > 200)
+            #expect(written > 45 && found > 200)
+        }
+    }
+
+    private func entry(_ chance: inout Chance) -> String {
+        let (id, patient, doctor) = (
+            "o\(chance.below(30))", "p\(chance.below(8))", "Practitioner/d\(chance.below(3))"
+        )
+        let observation = observationText(
+            id, of: patient,
+            ",'identifier':[{'value':'\(id)'}],'performer':[{'reference':'\(chance.pick(doctor, doctor.replacing("/", with: "?_id=")))'}]"
+        )
+        switch chance.below(12) {
+        case 0: return "DELETE " + chance.pick("Observation/\(id)", "Patient/\(patient)")
+        case 1: return "DELETE Observation?identifier=\(id)"
+        case 2: return "PUT Observation?\(chance.pick("identifier", "_id"))=\(id) \(observation)"
+        case 3: return "PUT Observation?patient=\(patient)&identifier=\(id) \(observation)"
+        case 4: return BasePair.put("\(doctor) 'active':\(chance.pick("true", "false"))")
+        case 5, 6:
+            return BasePair.put("Patient/\(patient) 'identifier':[{'value':'\(chance.below(12))'}]")
+        default: return "PUT Observation/\(id) \(observation)"
+        }
+    }
+
+    /// The versions of one transaction have no order across partitions, so results are sorted.
+    @Test(arguments: 1...2 as ClosedRange<UInt64>) func generatedTransactions(seed: UInt64)
+        async throws
+    {
+        try await BasePair.with(partitions: 2 + Int(seed), { $0.checksReferences = seed == 1 }) {
+            pair in
+            var (chance, written) = (Chance(generator: SeededGenerator(seed: seed)), 0)
+            try await pair.write(BasePair.put(PartitionRuleTests.unique))
+            for client in [pair.plain, pair.split] { try await client.index() }
+            for number in 0..<8 {
+                try await pair.write(BasePair.put("Patient/p\(number) 'active':true"))
+                try await pair.write(BasePair.put("Practitioner/d\(number % 3) 'active':true"))
+            }
+            for round in 0..<40 {
+                let bundle = bundleText(
+                    "transaction", entry(&chance), entry(&chance), entry(&chance), entry(&chance))
+                if try await pair.write("POST / " + bundle) { written += 1 }
+                try await pair.read("GET Observation?patient=p\(round % 8)&_sort=_id&_include=*")
+            }
+            for path in ["_history?_count=500", "Patient/$export", "Patient/p1/$everything"] {
+                try await pair.read("GET " + path, isOrdered: false)
+            }
+            try await pair.asPatient("p2").read("GET Observation?_sort=_id")
+            #expect((12..<40).contains(written))
         }
     }
 
     private func compareRecords(_ pair: BasePair, _ population: Population) async throws {
         for id in Population.patients {
             #expect(
-                try await pair.read("GET Patient/\(id)/$everything?_count=8", isOrdered: false) > 1)
+                try await pair.read("GET Patient/\(id)/$everything?_count=8") > 1)
             for path in [
                 "Patient/\(id)/*", "Observation?performer=Patient/\(id)",
                 "Patient?_id=\(id)&_revinclude=*",
@@ -106,7 +152,7 @@ import Transfers
         for path in ["Patient/$export", "Group/g/$export", "$meta"] {
             try await pair.read("GET " + path)
         }
-        try await pair.read("GET Group/g/$everything?_count=50", isOrdered: false)
+        try await pair.read("GET Group/g/$everything?_count=50")
         let ada = pair.asPatient("ada")
         for key in population.keys { try await ada.read("GET " + key) }
         for path in ["?_sort=-_lastUpdated&_count=9", "Observation/_history"] {
@@ -129,25 +175,6 @@ import Transfers
         }
     }
 
-    /// Fault model: the response to every seventh command is lost.
-    private final class Party: TransferParty {
-        struct Lost: Error {}
-        let store: TestRecordService
-        var commands = 0
-
-        init(_ store: TestRecordService) { self.store = store }
-
-        func call(_ request: TransferRequest) throws -> TransferPage {
-            var limits = RecordReader.TransferLimits()
-            limits.rows = 5
-            if case .read(let read) = request { return try store.reader().page(read, limits) }
-            if case .apply(let command) = request { try store.apply(.transfer(command), nil) }
-            commands += 1
-            if commands % 7 == 0 { throw Lost() }
-            return try store.reader().page(.status)
-        }
-    }
-
     @Test func anInterruptedMoveKeepsIDsAndHistory() async throws {
         try await BasePair.with(partitions: 3) { pair in
             let (population, partitions) = (
@@ -159,18 +186,12 @@ import Transfers
             for _ in 0..<pair.plain.service.executed {
                 try partitions.stores[0].apply(TxnRequest(success: []))
             }
-            let (source, targets) = (Party(pair.plain.service), partitions.stores.map(Party.init))
-            var (runs, moved): (Int, UInt64?) = (0, nil)
-            while moved == nil {
-                runs += 1
-                var move = PartitionMove(
-                    source, named: "fhir", into: "fhir-new", targets, batchBytes: 500,
-                    place: partitions.layout.destinations)
-                do { moved = try move.run { _ in } } catch is Party.Lost {}
-            }
-            #expect(runs > 2 && moved == UInt64(population.script.count + 1))
+            let world = MoveWorld(pair.plain.service, partitions.stores)
+            world.faultOneIn = 60
+            #expect(try world.move(observe: world.index) == UInt64(population.script.count + 1))
+            world.faultOneIn = .max
             try await pair.plain.expect("503 DELETE Patient/ada")
-            try PartitionMove.undo(source, into: "fhir-new")
+            try PartitionMove.undo(world.party(world.source), into: "fhir")
             #expect(
                 try await pair.split.get("_history?_count=500").entries
                     == pair.plain.get("_history?_count=500").entries)

@@ -73,14 +73,20 @@ final class ExportChunk {
         // A change without a previous version is a creation or an expunge marker.
         guard change.previousRevision > .none || isSelectedWithoutContent(key) else { return }
         rows += SearchLimits.resourceWork
-        let last = try view.reader.history(of: change.key, limit: 1, before: view.revision.next)
-            .first
-        guard let last, last.kind == .deletion, last.position == change.position else { return }
+        let last = try view.reader.history(
+            of: change.key, limit: 1, before: view.cut.revision(of: change.key).next
+        )
+        .first
+        guard let last, last.kind == .deletion, last.position == change.position,
+            selection.isRecent(last.timestamp)
+        else { return }
         if last.isExpunge {
             note(change.key, nil)
         } else {
             let before = Revision(change.position.revision.rawValue - 1)
-            guard let deleted = try view.resource(change.key, at: before),
+            guard
+                let deleted = try view.cut.late[change.key] == nil
+                    ? view.resource(change.key, at: before) : view.resource(deletedBy: last),
                 try isMember(deleted)
             else { return }
             note(change.key, deleted.tree)

@@ -108,7 +108,7 @@ struct ExportCursor: Sendable {
     private func readChanges(from start: VersionPosition, _ view: SearchView, _ chunk: ExportChunk)
         throws -> Source
     {
-        let end = VersionPosition.first(of: view.revision.next)
+        let end = VersionPosition.first(of: view.cut.lastRevision.next)
         let log = try view.reader.changeLog(in: min(start, end)..<end, descending: false)
         let prefix = prefix
         while let change = try log.next() {
@@ -116,7 +116,7 @@ struct ExportCursor: Sendable {
                 try chunk.addIfDeleted(change)
             } else if change.key.starts(with: prefix),
                 let resource = try view.resource(change.key, at: view.revision),
-                resource.position == change.position
+                resource.position == change.position, selection.isRecent(resource.record.timestamp)
             {
                 try chunk.add(resource)
             }
@@ -140,8 +140,7 @@ struct ExportCursor: Sendable {
                 let isChanged: Bool =
                     view.partitions == nil
                     ? resource.record.modRevision >= selection.job.firstRevision ?? .none
-                    : Int64(clamping: resource.record.timestamp.microseconds) >= selection
-                        .parameters.since ?? 0
+                    : selection.isRecent(resource.record.timestamp)
                 if isChanged,
                     try records.isLinked(resource, to: id, among: all)
                 {
@@ -198,9 +197,11 @@ struct ExportCursor: Sendable {
     private func readKeys(_ start: Scan, _ view: SearchView, _ chunk: ExportChunk) throws -> Source
     {
         var scan = start
-        let (reader, prefix) = (try view.reader, prefix)
+        let (reader, prefix) = (try view.reader.latest, prefix)
         func add(_ resource: Resource?) throws {
-            guard let resource, resource.record.modRevision <= view.revision else { return }
+            guard let resource,
+                resource.record.modRevision <= view.cut.revision(of: resource.record.key)
+            else { return }
             if let supplied = start.suppliedThrough, resource.position <= supplied { return }
             try chunk.add(resource)
         }
@@ -209,7 +210,9 @@ struct ExportCursor: Sendable {
         let log = try reader.changeLog(in: min(scan.nextChange, end)..<end, descending: false)
         while let change = try log.next() {
             scan.nextChange = change.position.successor
-            if change.previousRevision > .none, change.previousRevision <= view.revision,
+            let shown = view.cut.revision(of: change.key)
+            if change.previousRevision > .none, change.previousRevision <= shown,
+                change.position.revision > shown,
                 change.key.starts(with: prefix), !change.key.lexicographicallyPrecedes(scan.nextKey)
             {
                 try add(view.resource(change.key, at: view.revision))
@@ -222,7 +225,12 @@ struct ExportCursor: Sendable {
             for key in keys {
                 scan.nextKey = key + [0]
                 let length = chunk.bytes.count
-                try add(view.resource(key, at: reader.revision))
+                // At a moment, the view gives the old version of a resource that has changed since.
+                if try !selection.job.isAtMoment
+                    || reader.record(key)?.modRevision ?? .none <= view.cut.revision(of: key)
+                {
+                    try add(view.resource(key, at: reader.revision))
+                }
                 scan.followsOmitted = chunk.bytes.count == length
                 if chunk.isFullAfterRow() { return .scan(scan) }
             }

@@ -29,6 +29,8 @@ package struct ExportJob: Sendable {
     var revisions: [Revision] = []
     /// The Patients that merges linked to the exported ones at kick-off. It needs cluster level 4.
     var linked: [String] = []
+    /// It also has the late revisions of `time` above each revision. It needs cluster level 4.
+    var isAtMoment = false
 
     package var key: Bytes { Self.keyPrefix + id.utf8 }
 
@@ -41,6 +43,7 @@ package struct ExportJob: Sendable {
         object["files"] = .array(files.map { .string($0) })
         if !revisions.isEmpty { object["revisions"] = .array(revisions.map { .string("\($0)") }) }
         if !linked.isEmpty { object["linked"] = .array(linked.map { .string($0) }) }
+        if isAtMoment { object["moment"] = true }
         if let owner { object["owner"] = .string(owner) }
         if let group { object["group"] = .string(group) }
         if let firstRevision { object["firstRevision"] = .string("\(firstRevision.rawValue)") }
@@ -89,6 +92,7 @@ extension ExportJob {
             files: files.compactMap(\.string), owner: json["owner"]?.string,
             revisions: (json["revisions"]?.array ?? []).compactMap {
                 EntityTag.version($0.string ?? "")
-            }, linked: (json["linked"]?.array ?? []).compactMap(\.string))
+            }, linked: (json["linked"]?.array ?? []).compactMap(\.string),
+            isAtMoment: json["moment"] == true)
     }
 }

@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRSearch
+import Primitives
 
 /// The resources that an export contains.
 package struct ExportSelection: Sendable {
@@ -31,6 +32,9 @@ package struct ExportSelection: Sendable {
         }.sorted()
         confinedTypes = Set(parameters.types.filter(view.isConfined))
     }
+
+    /// Whether a version passes `_since`. A late revision may not, although it follows the job's `firstRevision`.
+    func isRecent(_ time: HybridTimestamp) -> Bool { time.microseconds >= parameters.since ?? 0 }
 
     /// Checks the listed patients and the queries of `_typeFilter`.
     package func validate(in view: SearchView) throws {

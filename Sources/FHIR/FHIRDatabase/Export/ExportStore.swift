@@ -40,7 +40,7 @@ struct ExportStore: Sendable {
                     populated.contains($0)
                         || view.partitions != nil && selection.walksRecords(for: $0)
                 },
-                try expiredExports(at: job.time, view.reader)
+                try expiredExports(at: job.time, view.reader.latest)
             )
         }
         var job = selection.job
@@ -87,7 +87,7 @@ struct ExportStore: Sendable {
 
     /// Drops the types that certainly have no resources at the view's revision.
     private static func populated(_ types: [String], in view: SearchView) throws -> [String] {
-        let reader = try view.reader
+        let reader = try view.reader.latest
         var changed: Set<String> = []
         let log = try reader.changeLog(
             in: .first(of: view.revision.next) ..< .first(of: reader.revision.next),

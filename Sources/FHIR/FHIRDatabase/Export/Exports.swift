@@ -24,20 +24,16 @@ package struct Exports: Sendable {
         var rest = items
         _ = try db.access.searchableTypes(try Searcher.takeTypes(from: &rest))
         try await db.refuseUndoneTimes(in: items)
-        // This entry changes nothing. Its timestamp separates the writes that the export contains
-        // from all later ones, whatever the clock of this node says.
         let (id, all) = (randomResourceID(), db.layout.all)
-        let barrier = TxnRequest(success: [ExportStore.deletion(ExportJob.keyPrefix + id.utf8)])
-        let cuts = try await db.call(WriteCall(txn: barrier), inEach: all).sorted {
-            $0.key < $1.key
-        }.map(\.value)
-        // The earliest time, so that an export since then misses nothing.
+        let (revisions, time, isAtMoment) = try await cut(for: id)
         var job = ExportJob(
             id: id, request: request, base: base, isSystemLevel: isSystemLevel, group: group,
             items: items,
-            revision: cuts[0].revision, time: cuts.map(\.timestamp.microseconds).min() ?? 0,
+            revision: revisions[0], time: time,
             owner: db.access.grant.isUnrestricted ? nil : db.access.owner)
-        if db.settings.partitioned != nil { job.revisions = cuts.map(\.revision) }
+        if db.settings.partitioned != nil {
+            (job.revisions, job.isAtMoment) = (revisions, isAtMoment)
+        }
         var merged: String?
         if db.clusterLevel >= .four, listed != nil || group != nil {
             (job.linked, merged) = try await db.withView(base: base) { view in
@@ -67,6 +63,32 @@ package struct Exports: Sendable {
             if all.count > 1 { _ = try? await cancel(id) }
             throw error
         }
+    }
+
+    /// The revision of each partition, and a time since which a later export misses nothing.
+    private func cut(for id: String) async throws -> ([Revision], time: UInt64, isAtMoment: Bool) {
+        // This entry changes nothing. Its timestamp separates the writes that the export contains
+        // from all later ones, whatever the clock of this node says.
+        let barrier = TxnRequest(success: [ExportStore.deletion(ExportJob.keyPrefix + id.utf8)])
+        guard db.readsAtMoments else {
+            let cuts = try await db.call(WriteCall(txn: barrier), inEach: db.layout.all).sorted {
+                $0.key < $1.key
+            }.map(\.value)
+            return (cuts.map(\.revision), cuts.map(\.timestamp.microseconds).min() ?? 0, false)
+        }
+        let now = try await db.execute(barrier).timestamp.microseconds
+        let calls = Dictionary(
+            uniqueKeysWithValues: db.layout.all.map { ($0, LookupCall(lookups: [])) })
+        let (replies, snapshot) = try await db.atOneMoment(
+            needsAll: true, notBefore: now, endsMillisecond: true
+        ) { snapshot in
+            let replies = try await db.call(calls, at: snapshot)
+            return (replies, snapshot)
+        }
+        return (
+            replies.sorted { $0.key < $1.key }.map(\.value.revision),
+            snapshot.moments?[PartitionLayout.first] ?? now, true
+        )
     }
 
     /// A job and when it expires. Another caller's job is unknown.

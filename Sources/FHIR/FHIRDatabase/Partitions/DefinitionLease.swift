@@ -125,6 +125,7 @@ final class DefinitionLease: Sendable {
                 wanted.append(.record(key))
             }
         }
+        if listing.uniqueSince != nil { wanted.append(.record(UniqueParameters.markerKey)) }
         while !wanted.isEmpty {
             let replies = try await db.call(
                 LookupCall(lookups: wanted, revision: listing.revision), in: PartitionLayout.first
@@ -151,7 +152,9 @@ struct DefinitionsCall: PartitionCall {
     var since: Revision
 
     func run(on partition: Partition) async throws -> Reply {
-        try await partition.withReader { reader in
+        try await partition.withReader(whileClosed: true) { given in
+            // A write of a definition outlasts the leases from when it is applied.
+            let reader = given.latest
             var reply = Reply(revision: reader.revision)
             if try reader.isUnchanged(
                 Self.prefixes + [DefinitionLease.changeKey], after: since, through: reader.revision)

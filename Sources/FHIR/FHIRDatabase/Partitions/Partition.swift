@@ -32,14 +32,18 @@ package struct Partition: Sendable {
     }
 
     /// `RecordService.read` with the errors as failures of the request.
+    ///
+    /// - Parameter whileClosed: also reads a partition that follows the source of a move, and so may be behind.
     package func withReader<Value: Sendable>(
-        linearizable: Bool = true,
+        linearizable: Bool = true, whileClosed: Bool = false,
         _ body: @escaping @Sendable (RecordReader) throws -> (Value, bytes: Int)
     ) async throws(FHIRFailure) -> Value {
+        let mustServe = linearizable && !whileClosed && db.settings.partitioned != nil
         let result: Result<Value, FHIRFailure>
         do {
             result = try await records.read(linearizable: linearizable) {
                 reader throws(RecordReadFailure) in
+                if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
                 do {
                     let (value, bytes) = try body(reader)
                     return (.success(value), bytes)
@@ -50,6 +54,8 @@ package struct Partition: Sendable {
                 }
             }
         } catch {
+            // Only a linearizable read waits for a lock.
+            if case .refused(.locked) = error, !linearizable { return try await withReader(body) }
             throw FHIRFailure(error)
         }
         return try result.get()
@@ -69,25 +75,38 @@ package struct Partition: Sendable {
         do { return try await records.execute(txn) } catch { throw FHIRFailure(error) }
     }
 
-    /// Applies the transaction with the index terms of its puts.
+    func execute(part: TransactionPart) async throws(FHIRFailure) -> AppliedTxn {
+        if case .txn(let txn) = part { return try await execute(txn) }
+        guard case .derived(let command) = part.body, let applied = try await submit(command)
+        else { preconditionFailure("a transaction has another command's result") }
+        return applied
+    }
+
+    /// Sends the transaction with the index terms of its puts.
     ///
     /// - Parameter trees: the resources that need not be parsed.
-    func executeIndexed(_ txn: TxnRequest, guards: [DerivedGuard], trees: [Bytes: JSONObject])
-        async throws(FHIRFailure) -> AppliedTxn
-    {
+    func withTerms<Result>(
+        _ txn: TxnRequest, guards given: [DerivedGuard], trees: [Bytes: JSONObject],
+        _ submit: (TransactionPart) async throws(FHIRFailure) -> Result
+    ) async throws(FHIRFailure) -> Result {
+        var guards = given
+        if !guards.isEmpty, db.settings.partitioned != nil {
+            guards = try await withReader(linearizable: false) {
+                let view = try caches.makeView(
+                    $0, at: nil, limits: db.limits.search, zone: db.settings.zone)
+                return (given.map(view.widened), 0)
+            }
+        }
         guard let definition = caches.definition, records.status.supportsDerivedIndex
         else {
             guard guards.isEmpty else {
                 throw FHIRFailure(.unavailable(reason: "the search index is being replaced"))
             }
-            return try await execute(txn)
+            return try await submit(.txn(txn))
         }
-        func send(_ terms: [DerivedTerms]) async throws(FHIRFailure) -> AppliedTxn {
-            guard
-                let applied = try await submit(
-                    .txn(txn, generation: definition.generation, terms: terms, guards: guards))
-            else { preconditionFailure("a transaction has another command's result") }
-            return applied
+        func send(_ terms: [DerivedTerms]) async throws(FHIRFailure) -> Result {
+            try await submit(
+                .indexed(txn, generation: definition.generation, terms: terms, guards: guards))
         }
         func terms(_ operation: Operation) -> [DerivedTerms] {
             if case .txn(let nested) = operation { return nested.success.flatMap(terms) }

@@ -1,3 +1,4 @@
+import Coordination
 import FHIRSearch
 import Primitives
 import RPC
@@ -27,18 +28,25 @@ package final class PartitionedBase: Sendable {
     package let incarnation: UInt64
     package let layout: PartitionLayout
     package let locate: Locator
+    private let transport: @Sendable () -> any GroupTransport
+    /// The name in `ShardMap.movedFrom`.
+    package let movedFrom = Mutex<String?>(nil)
     let definitions: DefinitionLease
+    package let criteria = CriteriaQueue()
     private let markers = Mutex<Set<Bytes>>([])
 
     /// - Parameter definitionLease: how long a member uses its copy of the definitions without asking for changes.
     package init(
         partitions: Int, incarnation: UInt64, definitionLease: Duration = .milliseconds(250),
-        locate: @escaping Locator
+        groups: @escaping @Sendable () -> any GroupTransport, locate: @escaping Locator
     ) {
-        (self.incarnation, self.locate) = (incarnation, locate)
+        (self.incarnation, self.locate, transport) = (incarnation, locate, groups)
         layout = PartitionLayout(count: partitions)
         definitions = DefinitionLease(lease: definitionLease)
     }
+
+    /// The partitions by number, with the current `FHIRCaller` as the author of writes. Needs cluster level 4.
+    package var groups: any GroupTransport { transport() }
 
     /// Whether this member has seen the marker stored.
     package func knows(marker: Bytes) -> Bool { markers.withLock { $0.contains(marker) } }
@@ -48,24 +56,5 @@ package final class PartitionedBase: Sendable {
             if known.count > Self.knownMarkersMax { known = [] }
             known.formUnion(keys)
         }
-    }
-}
-
-/// The revisions at which a request reads the partitions. One that is not listed is read as it is now.
-struct PartitionSnapshot: WireValue {
-    var revisions: [Int: Revision] = [:]
-    /// They come from an earlier request.
-    var isPast = false
-
-    mutating func add(_ other: PartitionSnapshot) {
-        revisions.merge(other.revisions) { first, _ in first }
-    }
-}
-
-extension PartitionSnapshot {
-    func write(to wire: inout ByteWriter) { wire.put(revisions, isPast) }
-
-    init(from wire: inout ByteReader) throws {
-        self.init(revisions: try wire.take(), isPast: try wire.take())
     }
 }

@@ -98,15 +98,29 @@ package struct History: Sendable {
     private func partitionedHistory(_ asked: HistoryCall, _ path: String, token: String?)
         async throws(FHIRFailure) -> HistoryPage
     {
-        let base = try db.partitioned
-        let identity = "\(base.incarnation) \(path)/_history"
-        var wanted: [Int: Search.Cursor] = Dictionary(
-            uniqueKeysWithValues: base.layout.all.map { ($0, .offset(0)) })
+        let identity = "\(try db.partitioned.incarnation) \(path)/_history"
         if let token {
-            wanted = try PartitionedPageToken.open(token, for: identity, base.layout).cursors
-        } else if let type = asked.type, let id = asked.id {
-            wanted = [try await db.partition(of: KeptResource.key(type, id)): .offset(0)]
+            let opened = try PartitionedPageToken.open(token, for: identity, db)
+            return try await mergedPage(asked, identity, from: opened.cursors, at: opened.snapshot)
         }
+        if let type = asked.type, let id = asked.id {
+            let own = try await db.partition(of: KeptResource.key(type, id))
+            return try await mergedPage(
+                asked, identity, from: [own: .offset(0)], at: PartitionSnapshot())
+        }
+        let all: [Int: Search.Cursor] = Dictionary(
+            uniqueKeysWithValues: db.layout.all.map { ($0, .offset(0)) })
+        return try await db.atOneMoment(needsAll: true) { snapshot in
+            let page = try await mergedPage(asked, identity, from: all, at: snapshot)
+            return (page, snapshot)
+        }.value
+    }
+
+    private func mergedPage(
+        _ asked: HistoryCall, _ identity: String, from cursors: [Int: Search.Cursor],
+        at start: PartitionSnapshot
+    ) async throws(FHIRFailure) -> HistoryPage {
+        var (wanted, snapshot) = (cursors, start)
         var (merged, total, end) = (
             MergedPage<RecordVersion>(skipping: 0, count: asked.count, bytesMax: asked.bytesMax), 0,
             db.searchEnd
@@ -119,16 +133,21 @@ package struct History: Sendable {
                 (one.count, one.bytesMax) = merged.share(among: wanted.count)
                 return one
             }
-            for (partition, reply) in try await db.call(calls) {
-                merged.add(
-                    reply.page, of: partition,
-                    from: .after(calls[partition]?.before ?? .first(of: reply.revision.next)))
+            for (partition, reply) in try await db.call(calls, at: snapshot) {
+                var cursor = wanted[partition] ?? .offset(0)
+                if snapshot.moments != nil {
+                    snapshot.revisions[partition] = reply.revision
+                } else if cursor == .offset(0) {
+                    cursor = .after(.first(of: reply.revision.next))
+                }
+                merged.add(reply.page, of: partition, from: cursor)
                 total += reply.total
                 hasWithheld = hasWithheld || reply.hasWithheld
             }
             wanted = merged.advance()
         } while !wanted.isEmpty && ContinuousClock.now < end
-        let next = PartitionedPageToken(cursors: merged.cursors)
+        let next = PartitionedPageToken(
+            revisions: snapshot.revisions, cursors: merged.cursors, moments: snapshot.moments)
         return (
             merged.values, total, next.cursors.isEmpty ? nil : next.text(for: identity), hasWithheld
         )
@@ -146,15 +165,24 @@ package struct History: Sendable {
         func firstRevision(_ time: Int64) throws -> Revision {
             try reader.firstRevision(notBefore: UInt64(max(0, time)))
         }
-        let boundary = try filter.currentFrom.map(firstRevision)
+        let boundary = try filter.currentFrom.map {
+            try view.endOfRevisions(before: UInt64(max(0, $0)))
+        }
         func passes(_ version: RecordVersion) throws -> Bool {
             guard filter.written.contains(Int64(version.timestamp.microseconds)) else {
                 return false
             }
             guard try view.confinement == nil || view.shows(version) else { return false }
-            guard let boundary, version.modRevision < boundary else { return true }
-            return try reader.history(of: version.key, limit: 1, before: boundary).first?
-                .modRevision == version.modRevision
+            guard var below = boundary, let time = filter.currentFrom,
+                version.timestamp.microseconds < time, version.modRevision < below
+            else { return true }
+            // Below a late revision there may be versions from after the time.
+            while let last = try reader.history(of: version.key, limit: 1, before: below).first {
+                if last.modRevision == version.modRevision { return true }
+                if last.timestamp.microseconds < time { break }
+                below = last.modRevision
+            }
+            return false
         }
         // Only a confined or screened view does work for a version: it parses each one.
         var steps = 0
@@ -182,28 +210,57 @@ package struct History: Sendable {
             return nil
         }
 
-        var upper = before ?? .first(of: view.revision.next)
+        let prefix = type.map { Bytes("\($0)/".utf8) } ?? []
+        var (earlier, upper) = (reader, before ?? .first(of: view.cut.lastRevision.next))
+        earlier.meetsPreparedWrites = reader.pendingTransactions.contains {
+            $0.time < filter.written.upperBound
+        }
+        try earlier.checkPrepared { change, _ in
+            change.write.key.starts(with: prefix) && ResourceKey(change.write.key) != nil
+        }
+        let isByTime = view.state?.ordersByTime == true
+        let last = try isByTime ? before.flatMap(reader.version(at:)) : nil
+        if let last,
+            let late = try reader.latest.cut(at: last.timestamp.microseconds).lateRevisions.last,
+            late > last.modRevision
+        {
+            upper = .first(of: late.next)
+        }
         if filter.written.upperBound < .max {
-            upper = min(upper, .first(of: try firstRevision(filter.written.upperBound)))
+            upper = min(
+                upper,
+                .first(
+                    of: try view.endOfRevisions(before: UInt64(max(0, filter.written.upperBound)))))
         }
         var lower = VersionPosition.first(of: .none)
         if filter.written.lowerBound > 0 {
             lower = .first(of: Revision(try firstRevision(filter.written.lowerBound).rawValue - 1))
         }
         let log = try reader.changeLog(in: min(lower, upper)..<upper, descending: true)
-        let prefix = type.map { Bytes("\($0)/".utf8) } ?? []
+        var order = ChangesByTime(reader, after: last)
+        func show(_ version: RecordVersion) throws -> Bool {
+            try !passes(version) || view.screened(version).map(body) != false
+        }
         while let change = try log.next(), reader.isAwaited?() != false {
             steps += 1
-            if change.key.starts(with: prefix), ResourceKey(change.key) != nil,
-                let version = try reader.version(of: change)
-            {
-                steps += SearchLimits.entryWork
-                if try passes(version), let shown = try view.screened(version), try !body(shown) {
-                    return nil
-                }
+            let isSelected = change.key.starts(with: prefix) && ResourceKey(change.key) != nil
+            guard isSelected || examined >= db.limits.historyChangesMax,
+                change.position.revision <= view.revision
+                    || view.cut.late[change.key] == change.position,
+                let version = try reader.version(of: change), order.isNew(version)
+            else { continue }
+            steps += SearchLimits.entryWork
+            while let held = try order.release(through: version.appliedAt.microseconds) {
+                if try !show(held) { return nil }
             }
+            if isByTime, version.transaction?.delay ?? 0 > 0 {
+                if isSelected { order.hold(version) }
+                continue
+            }
+            if isSelected, try !show(version) { return nil }
             if examined >= db.limits.historyChangesMax { return change.position }
         }
+        while let held = try order.release(through: 0), try show(held) {}
         return nil
     }
 

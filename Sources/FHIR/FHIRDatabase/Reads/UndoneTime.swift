@@ -39,18 +39,22 @@ extension RecordReader {
         guard historyFloor <= gap.point else { return nil }
         let log = try changeLog(
             in: .first(of: .none) ..< .first(of: gap.point.next), descending: true)
+        var newest: UInt64?
         while let change = try log.next() {
-            if !RecoveryHold.isOwn(change.key), let version = try version(of: change) {
-                return version.timestamp.microseconds
+            guard !RecoveryHold.isOwn(change.key), let version = try version(of: change) else {
+                continue
             }
+            newest = max(newest ?? 0, version.timestamp.microseconds)
+            // A late revision may follow a newer one.
+            if version.appliedAt.microseconds <= newest ?? 0 { break }
         }
-        return nil
+        return newest
     }
 }
 
 extension QueryItem {
     /// A `_filter` as ordinary parameters with prefixes, apart from its negated comparisons.
-    fileprivate var comparisons: [QueryItem] {
+    var comparisons: [QueryItem] {
         func items(_ filter: FilterExpression) -> [QueryItem] {
             switch filter {
             case .comparison(let path, let relation, let value):

@@ -12,6 +12,8 @@ struct ViewOptions: Sendable {
     var isLinearizable = true
     var permissions: SMARTPermissions = .search
     var hints = ReadHints()
+    /// A commit checks what the view has read, so the partitions need not agree on a moment.
+    var isRechecked = false
 }
 
 /// Reads that a view is known to need, so that they take no round of their own. They do not change its result.
@@ -36,6 +38,7 @@ struct ViewRunner: Sendable {
     private struct Run<Value: Sendable>: Sendable {
         var result: Result<Value, FHIRFailure>
         var revision: Revision
+        var reading: PartitionReading?
         var missing: Set<PartitionReads.Request>
         var missingNumbers: Set<String>
         var lacksDefinitions: Bool
@@ -58,6 +61,27 @@ struct ViewRunner: Sendable {
     func run<Value: Sendable>(
         _ options: ViewOptions, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> (value: Value, snapshot: PartitionSnapshot) {
+        let done: (value: Result<Value, FHIRFailure>, snapshot: PartitionSnapshot)
+        if own == nil, options.isLinearizable, start.moments == nil, start.revisions.isEmpty {
+            let isRechecked = options.isRechecked || Database.isRechecking
+            done = try await db.atOneMoment { _, read in
+                isRechecked
+                    ? read.contentReadings.values.allSatisfy {
+                        $0.newestChange != PartitionReading.conflict
+                    } : read.isConsistent
+            } _: {
+                try await run(options, from: $0, body)
+            }
+        } else {
+            done = try await run(options, from: start, body)
+        }
+        return (try done.value.get(), done.snapshot)
+    }
+
+    private func run<Value: Sendable>(
+        _ options: ViewOptions, from start: PartitionSnapshot,
+        _ body: @escaping @Sendable (SearchView) throws -> Value
+    ) async throws(FHIRFailure) -> (Result<Value, FHIRFailure>, PartitionSnapshot) {
         let (base, registry) = (db.settings.partitioned, RemoteRegistry(db))
         var (snapshot, options, known) = (start, options, PartitionReads.Known())
         options.revision = options.revision ?? own.flatMap { snapshot.revisions[$0.number] }
@@ -69,22 +93,25 @@ struct ViewRunner: Sendable {
         let parsed =
             ParsedResources.current ?? (base == nil && registry == nil ? nil : ParsedResources())
         bytes += try await fetchByLocalClaim(options.hints, into: &known, &snapshot)
-        for _ in 0..<db.limits.lookupRoundsMax {
+        for round in 0..<db.limits.lookupRoundsMax {
             let run: Run<Value>
             // Without a partition of its own, the first run reads nothing.
             if let registry, own != nil, let number = options.hints.patient {
                 async let found = registry.identities(of: [number])
-                run = try await runOnce(options, known, identities, parsed, body)
+                run = try await runOnce(
+                    options, isFirst: round == 0, snapshot, known, identities, parsed, body)
                 do { identities = try await found } catch { throw FHIRFailure(wrapping: error) }
             } else {
-                run = try await runOnce(options, known, identities, parsed, body)
+                run = try await runOnce(
+                    options, isFirst: round == 0, snapshot, known, identities, parsed, body)
             }
-            (options.isLinearizable, options.hints.patient) = (false, nil)
+            options.hints.patient = nil
             if let own, base != nil {
                 (snapshot.revisions[own.number], options.revision) = (run.revision, run.revision)
+                snapshot.add(run.revision, run.reading, of: own.number)
             }
             guard run.lacksDefinitions || !run.missing.isEmpty || !run.missingNumbers.isEmpty else {
-                return (try run.result.get(), snapshot)
+                return (run.result, snapshot)
             }
             work += run.work
             guard work <= 4 * db.limits.search.workMax, bytes <= db.limits.lookupBytesMax,
@@ -110,7 +137,8 @@ struct ViewRunner: Sendable {
     }
 
     private func runOnce<Value: Sendable>(
-        _ options: ViewOptions, _ known: PartitionReads.Known, _ identities: RegistryReads.Known?,
+        _ options: ViewOptions, isFirst: Bool, _ snapshot: PartitionSnapshot,
+        _ known: PartitionReads.Known, _ identities: RegistryReads.Known?,
         _ parsed: ParsedResources?, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Run<Value> {
         @Sendable func run(_ view: SearchView, now: UInt64) throws -> Run<Value> {
@@ -123,7 +151,8 @@ struct ViewRunner: Sendable {
                 result = .failure(FHIRFailure(wrapping: error))
             }
             return Run(
-                result: result, revision: view.revision, missing: view.partitions?.missing ?? [],
+                result: result, revision: view.revision, reading: view.state?.reading,
+                missing: view.partitions?.missing ?? [],
                 missingNumbers: view.registry?.missing ?? [],
                 lacksDefinitions: view.partitions?.lacksDefinitions == true, work: view.work)
         }
@@ -134,9 +163,17 @@ struct ViewRunner: Sendable {
                 throw FHIRFailure(wrapping: error)
             }
         }
-        return try await own.withReader(linearizable: options.isLinearizable) { reader in
+        return try await own.withReader(linearizable: options.isLinearizable && isFirst) { reader in
+            let state = try db.settings.partitioned.map { _ in
+                try snapshot.state(
+                    of: own.number, at: options.revision, reader,
+                    waitsForLocks: options.isLinearizable)
+            }
+            state?.reading?.hasContent = true
             let view = try own.caches.makeView(
-                reader, at: options.revision, limits: db.limits.search, zone: db.settings.zone)
+                state?.reader ?? reader, at: options.revision, limits: db.limits.search,
+                zone: db.settings.zone)
+            view.state = state
             view.partitions = db.settings.partitioned.map {
                 PartitionReads($0.layout, own: own.number, known)
             }
@@ -149,6 +186,7 @@ struct ViewRunner: Sendable {
     private func configure(_ view: SearchView, _ options: ViewOptions, now: UInt64) {
         view.base = options.base
         view.otherBases = db.settings.memberBases
+        view.formerBase = db.settings.formerBase
         view.confinement = db.access.confinement(options.permissions, base: db.settings.baseURL)
         db.screen(view, with: db.policy?.screen)
         view.now = Int64(clamping: now)
@@ -202,8 +240,10 @@ struct ViewRunner: Sendable {
                     lookups: $0.map { widened($0.lookup) },
                     revision: isNewest ? nil : snapshot.revisions[$0[0].partition])
             }
-            for (partition, result) in try await db.call(calls) {
-                if !isNewest { snapshot.revisions[partition] = result.revision }
+            for (partition, result) in try await db.call(
+                calls, at: isNewest ? PartitionSnapshot() : snapshot)
+            {
+                if !isNewest { snapshot.add(result.revision, result.reading, of: partition) }
                 for (request, reply) in zip(requests[partition] ?? [], result.replies) {
                     known.add(reply, to: request)
                     bytes += reply.bytes

@@ -13,7 +13,7 @@ package final class HoldReads {
     private var known: [Bytes: [RecoveryHold]] = [:]
 
     package init?(of view: SearchView) throws {
-        hasOwn = try view.ownReader?.hasHolds() == true
+        hasOwn = try (view.state?.newest ?? view.ownReader)?.hasHolds() == true
         guard hasOwn || view.partitions?.known.holding.isEmpty == false else { return nil }
     }
 
@@ -21,7 +21,7 @@ package final class HoldReads {
         -> [RecoveryHold]
     {
         if let found = known[key] { return found }
-        var records = try hasOwn ? view.reader.holdRecords(on: key) : []
+        var records = try hasOwn ? (view.state?.newest ?? view.reader).holdRecords(on: key) : []
         for other in (view.partitions?.known.holding ?? []).sorted()
         where partition ?? other == other {
             records += try view.ask(other, .holds(key))?.versions.compactMap(\.content) ?? []

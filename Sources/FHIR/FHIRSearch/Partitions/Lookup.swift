@@ -16,6 +16,8 @@ package enum Lookup: Hashable, Sendable {
     case markers(name: String)
     /// The present recovery holds on a key. Needs cluster level 4.
     case holds(Bytes)
+    /// `ServerRecords`. Needs cluster level 4.
+    case serverRecords(prefix: Bytes?, limit: Int)
     /// At least the resources that have a term in one range of each clause.
     case candidates(type: String, clauses: [[TermRange]], limit: Int)
     /// At least the resources that link to a key. With types, only the keys of those types.
@@ -43,32 +45,38 @@ package enum Lookup: Hashable, Sendable {
     static let replyBytesMax = 32 << 20
     static let sampleCount = 2
 
-    /// - Parameter view: gives a view of this partition alone, at `revision`.
+    /// - Parameter view: gives a view of this partition alone, in that state.
     package func reply(
-        from reader: RecordReader, at revision: Revision, _ layout: PartitionLayout,
+        from state: PartitionState, _ layout: PartitionLayout,
         view: () throws -> SearchView
     ) throws -> Reply {
         var reply = Reply()
+        let reader = state.newest
+        defer { if !isOfDirectory(reply) { state.reading?.hasContent = true } }
         switch self {
         case .record(let key):
-            let found = try reader.positionedRecord(key, at: revision)
+            let found = try state.record(key)
             reply.versions =
                 found.map { [RecordVersion($0.record, subRevision: $0.position.subRevision)] } ?? []
             if found == nil { reply.elsewhere[""] = try Self.holders(of: key, reader, layout) }
             reply.restoreTime = reader.restoreTime
+        case .serverRecords(let prefix, let limit):
+            return try ServerRecords(prefix, limit: limit, state.reader, at: state.revision).reply
         case .holds(let key):
             reply.versions = try reader.holdRecords(on: key).map {
                 RecordVersion($0, subRevision: 0)
             }
         case .recordAndBundle(let key):
-            reply = try Lookup.record(key).reply(from: reader, at: revision, layout, view: view)
+            reply = try Lookup.record(key).reply(from: state, layout, view: view)
             if let bundle = reply.versions.first?.content.flatMap(Self.firstBundle) {
                 reply.versions += try Lookup.record(bundle).reply(
-                    from: reader, at: revision, layout, view: view
+                    from: state, layout, view: view
                 ).versions
             }
         case .version(let key, let before):
-            reply.versions = try reader.lastVersion(of: key, before: before).map { [$0] } ?? []
+            reply.versions =
+                try state.present.lastVersion(of: key, before: before).map { [$0] } ?? []
+            state.depend(on: reply.versions.first?.timestamp.microseconds ?? 0)
             if reply.versions.isEmpty {
                 reply.elsewhere[""] = try Self.holders(of: key, reader, layout)
             }
@@ -106,6 +114,13 @@ package enum Lookup: Hashable, Sendable {
         return reply
     }
 
+    private func isOfDirectory(_ reply: Reply) -> Bool {
+        switch self {
+        case .markers, .holds: true
+        default: reply.elsewhere[""]?.isEmpty == false
+        }
+    }
+
     /// Searches the text without parsing it. A wrong guess only costs the caller another lookup.
     private static func firstBundle(in record: Record) -> Bytes? {
         record.value.firstRange(of: Bytes(#""reference":"Bundle/"#.utf8)).map { found in
@@ -141,6 +156,11 @@ extension PartitionLayout {
 
 extension Resource {
     package var version: RecordVersion { RecordVersion(record, subRevision: position.subRevision) }
+
+    func links(to key: Bytes) -> Bool {
+        IndexDefinition.referencedKeys(in: node.json).contains(key)
+            || ResourceLink.terms(of: node.json).contains(ResourceLink.term(key))
+    }
 }
 
 extension SearchView {
@@ -171,10 +191,18 @@ extension SearchView {
     /// Of a resource that the index lacks; nil if they cannot be computed.
     private func terms(of subject: Subject) -> [Bytes]? {
         guard let key = subject.key else { return nil }
+        let version = key + Term.bytes(subject.microseconds ?? 0)
         let computed =
-            computedTerms[key] ?? definition?.terms(of: subject.node.json.object, key: key)
-        computedTerms[key] = computed
+            computedTerms[version] ?? definition?.terms(of: subject.node.json.object, key: key)
+        computedTerms[version] = computed
         return computed?.terms
+    }
+
+    /// Another view's guard, without the clauses that this partition's index cannot test.
+    package func widened(_ given: DerivedGuard) -> DerivedGuard {
+        DerivedGuard(
+            keyPrefix: given.keyPrefix, clauses: given.clauses.filter { $0.allSatisfy(hasTerms) },
+            since: given.since)
     }
 
     /// Each partition builds its index by itself, so it may lack the terms that another view expects.
@@ -203,9 +231,7 @@ extension SearchView {
         let prefixes: [Bytes] = types.isEmpty ? [[]] : types.map { Bytes("\($0)/".utf8) }
         return try hits
             + prefixes.flatMap { try unindexed(prefix: $0) }.filter {
-                let json = try $0.resource(in: self).node.json
-                return IndexDefinition.referencedKeys(in: json).contains(key)
-                    || ResourceLink.terms(of: json).contains(ResourceLink.term(key))
+                try $0.resource(in: self).links(to: key)
             }
     }
 

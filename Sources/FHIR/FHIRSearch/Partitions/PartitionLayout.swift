@@ -98,17 +98,25 @@ extension RecordVersion {
     ///
     /// It packs 53 bits of time, the revision's last 19, the partition's 8 and the sub-revision's last 15.
     package func position(from partition: Int) -> VersionPosition {
-        let time = Int64(min(timestamp.microseconds, (1 << 53) - 1))
-        let revision: Int64 = modRevision.rawValue & 0x7FFFF
+        position.foreign(at: timestamp.microseconds, in: partition)
+    }
+}
+
+extension VersionPosition {
+    /// `RecordVersion.position(from:)`.
+    func foreign(at microseconds: UInt64, in partition: Int) -> VersionPosition {
+        let time = Int64(min(microseconds, (1 << 53) - 1))
+        let revision: Int64 = revision.rawValue & 0x7FFFF
         let low: Int64 =
             ((revision & 0x1FF) << 23) | (Int64(partition - 1) << 15) | Int64(subRevision & 0x7FFF)
         return VersionPosition(
             revision: Revision(Int64.min + ((time << 10) | (revision >> 9))),
             subRevision: UInt32(low))
     }
-}
 
-extension VersionPosition {
+    /// The timestamp in a foreign position.
+    var microseconds: UInt64 { UInt64((revision.rawValue & .max) >> 10) }
+
     /// Whether it stands for a version in another partition.
     var isForeign: Bool { revision < .none }
 

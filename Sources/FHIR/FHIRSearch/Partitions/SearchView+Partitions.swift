@@ -14,7 +14,7 @@ extension SearchView {
 
     /// The key's newest version, or its newest before a revision. It may be a deletion.
     package func lastVersion(of key: Bytes, before: Revision? = nil) throws -> RecordVersion? {
-        if let own = try ownReader?.lastVersion(of: key, before: before) { return own }
+        if let own = try presentReader?.lastVersion(of: key, before: before) { return own }
         return try locate(key, .version(key, before: before))?.version
     }
 
@@ -34,10 +34,19 @@ extension SearchView {
     }
 
     /// - Parameter past: an earlier revision of the view's own partition.
-    func positionedRecord(_ key: Bytes, at past: Revision?) throws -> (
+    func positionedRecord(_ key: Bytes, at past: Revision?, isCandidate: Bool = false) throws -> (
         record: Record, position: VersionPosition
     )? {
-        if let own = try ownReader?.positionedRecord(key, at: past ?? revision) {
+        let own: PositionedRecord?
+        if let state, past ?? revision == revision {
+            own =
+                try isCandidate
+                ? state.reader.latest.positionedRecord(key, at: cut.revision(of: key))
+                : state.record(key)
+        } else {
+            own = try ownReader?.positionedRecord(key, at: past ?? revision)
+        }
+        if let own {
             return (own.record, own.position)
         }
         guard past == nil, let (partition, found) = try locate(key, .record(key)), let found else {
@@ -53,14 +62,15 @@ extension SearchView {
             guard let record = replayed.content, try shows(replayed) else { return nil }
             return try parse(record, at: replayed.position).flatMap { try screened($0) }
         }
-        if let ownReader, version <= revision, !ownReader.hasSkipped(version),
+        let isLate = cut.late[key] != nil
+        if let ownReader, !isLate, version <= revision, !ownReader.hasSkipped(version),
             let found = try resource(key, at: max(version, ownReader.historyFloor))
         {
             return found.record.modRevision == version ? found : nil
         }
         guard let (partition, found) = try locate(key, .version(key, before: version.next)),
             let found,
-            partition != partitions?.own, found.modRevision == version, try shows(found)
+            isLate || partition != partitions?.own, found.modRevision == version, try shows(found)
         else { return nil }
         return try resource(found, from: partition).flatMap { try screened($0) }
     }
@@ -75,6 +85,7 @@ extension SearchView {
             return (directory.partition, first.versions.first)
         }
         let holders = first.elsewhere[""] ?? []
+        if holders.isEmpty { partitions?.directoryReads?.insert(PartitionLayout.claimKey(key)) }
         for partition in holders {
             if let found = try ask(partition, lookup)?.versions.first { return (partition, found) }
         }
@@ -94,6 +105,8 @@ extension SearchView {
         guard let names else { return Set(layout.all) }
         var found = Set(names.map(layout.home(of:)))
         for name in names where found.count < layout.count {
+            partitions?.directoryReads?.insert(
+                PartitionLayout.markerPrefix(name) + (types.count == 1 ? "\(types[0])/" : "").utf8)
             for (type, others) in try ask(layout.home(of: name), .markers(name: name))?.elsewhere
                 ?? [:]
             where types.isEmpty || type.isEmpty || types.contains(type) {
@@ -196,8 +209,8 @@ extension SearchView {
     func ask(_ partition: Int, _ lookup: Lookup) throws -> Lookup.Reply? {
         guard let partitions else { return nil }
         try charge(SearchLimits.resourceWork)
-        guard partition != partitions.own else {
-            return try lookup.reply(from: reader, at: revision, partitions.layout) {
+        if partition == partitions.own, let state {
+            return try lookup.reply(from: state, partitions.layout) {
                 preconditionFailure("a view searches its own partition without lookups")
             }
         }

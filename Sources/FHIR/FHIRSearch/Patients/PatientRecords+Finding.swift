@@ -67,7 +67,7 @@ extension PatientRecords {
     private func filters(of type: String, for ids: Set<String>) throws -> [TermFilter] {
         func filters(_ parameter: Parameter, isSubject: Bool) throws -> [TermFilter] {
             var parser = view.parser(parameter)
-            parser.base = base
+            parser.bases = bases
             let literal = ValueTest.any(
                 of: ids.map {
                     let patient = LocalReference(type: "Patient", id: $0)
@@ -277,7 +277,7 @@ extension PatientRecords {
             func visit(_ hit: Hit) throws -> Bool {
                 let resource = try hit.resource(in: view)
                 let links = ResourceLink.all(in: resource.node.json).contains {
-                    $0.target.key == key && (anyBase || $0.isLocal(to: base))
+                    $0.target.key == key && (anyBase || $0.isLocal(to: bases))
                 }
                 return try !links || body(resource)
             }
@@ -315,6 +315,7 @@ extension SearchView {
 
     /// The indexed resources that may link to a key, up to `limit` for each kind of link.
     func positions(linkingTo key: Bytes, limit: Int) throws -> Set<VersionPosition> {
+        try watch(linksTo: key)
         guard isIndexed else { return [] }
         var terms = [Term.referring(to: key), ResourceLink.term(key)]
         // Until the index has all links, a letter is found by its DocumentReference's `location`.

@@ -165,7 +165,7 @@ extension PatientRecords {
         }
     }
 
-    private static let link = Parameter.standard("link", of: "Patient")!
+    static let link = Parameter.standard("link", of: "Patient")!
 
     /// - Parameter id: nil for any.
     private static func superseded(by id: String?) -> Criterion {

@@ -83,8 +83,13 @@ extension PatientRecords {
             let clause = try? SearchClause.parse(type: "Patient", name: "identifier", value: token),
             clause.selectivity <= .token
         else { return [] }
-        let own =
-            try view.ownReader?.query(RecordQuery([clause], limit: Self.claimantsMax)).records ?? []
+        let query = RecordQuery([clause], limit: Self.claimantsMax)
+        try view.state?.watch(prefix: Bytes("Patient/".utf8)) { patient in
+            query.clauses[0].alternatives.contains {
+                patient.record.terms.contains(where: $0.matches)
+            }
+        }
+        let own = try view.presentReader?.query(query).records ?? []
         let found = try own.compactMap { try current($0.key) }.filter { $0.key.type == "Patient" }
         guard view.partitions != nil else { return found }
         let number = String(token.trimmingPrefix(NHSNumber.system + "|"))

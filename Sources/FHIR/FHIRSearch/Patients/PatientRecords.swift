@@ -17,6 +17,8 @@ package final class PatientRecords {
     unowned let view: SearchView
     /// Absolute references under it are local.
     let base: String
+    /// `base`, and the former base's URL beside it.
+    let bases: [String]
 
     var patientsByID: [String: Resource?] = [:]
     var identitiesByPatient: [String: PatientIdentity] = [:]
@@ -30,11 +32,12 @@ package final class PatientRecords {
     init(_ view: SearchView, base: String) {
         self.view = view
         self.base = base
+        bases = view.localBases(base)
     }
 
     /// Runs `body` on the newest state, without confinement. The work counts towards the view's limit.
     func newest<Value>(_ body: (SearchView) throws -> Value) throws -> Value {
-        guard !view.isCurrent || view.partitions?.known.isPast == true else {
+        guard view.state?.isPast ?? !view.isCurrent || view.partitions?.known.isPast == true else {
             return try view.confined(to: nil) { try body(view) }
         }
         if let active = activeView { return try body(active) }
@@ -161,7 +164,7 @@ package final class PatientRecords {
     }
 
     func localTargets(in json: JSONValue) -> [LocalReference] {
-        ResourceLink.all(in: json).filter { $0.isLocal(to: base) }.map(\.target)
+        ResourceLink.all(in: json).filter { $0.isLocal(to: bases) }.map(\.target)
     }
 
     /// Whether the value is a reference to one of the patients.
@@ -170,9 +173,10 @@ package final class PatientRecords {
         case .reference(let target):
             return target.type == "Patient" && ids?.contains(target.id) != false
         case .url(let url, _):
-            let prefix = base + "/Patient/"
-            guard !base.isEmpty, url.hasPrefix(prefix) else { return false }
-            return ids?.contains(String(url.dropFirst(prefix.count))) != false
+            guard !base.isEmpty, let id = bases.map({ $0 + "/Patient" }).path(of: url) else {
+                return false
+            }
+            return ids?.contains(id) != false
         default: return try logicalNumber(value).map { try isHeld($0, by: ids) } ?? false
         }
     }
@@ -180,7 +184,7 @@ package final class PatientRecords {
     /// The NHS number of a reference that has no local target.
     func logicalNumber(_ value: ElementValue) -> String? {
         guard case .nhsNumber(let number, let url) = value,
-            base.isEmpty || url?.hasPrefix(base + "/") != true
+            base.isEmpty || url.flatMap(bases.path) == nil
         else { return nil }
         return number
     }
@@ -192,11 +196,16 @@ extension SearchView {
         if ownReader == nil, let partitions {
             newest = SearchView(partitions, limits: limits, zone: zone)
         } else {
-            newest = try SearchView(reader, limits: limits, zone: zone) { [definition] _ in
+            newest = try SearchView(presentReader ?? reader, limits: limits, zone: zone) {
+                [definition] _ in
                 definition
             }
         }
         (newest.partitions, newest.readsNewest) = (partitions, partitions?.known.isPast == true)
+        newest.formerBase = formerBase
+        newest.state = try state.map {
+            try PartitionState($0.present, at: nil, moment: nil, isPast: false)
+        }
         return newest
     }
 

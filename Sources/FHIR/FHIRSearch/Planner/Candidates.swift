@@ -30,6 +30,7 @@ struct Candidates {
     ) throws {
         self.view = view
         self.type = type
+        let window = window.clamped(to: view.positions)
         self.window = window
         self.descending = descending
         self.streams = streams

@@ -37,8 +37,9 @@ package struct Hit {
         return try view.screened(stored, isLatest: entry != nil || view.isCurrent) ?? stored
     }
 
-    fileprivate func stored(in view: SearchView) throws -> Resource {
-        guard let resource = try loaded ?? view.storedResource(key), resource.position == position
+    func stored(in view: SearchView) throws -> Resource {
+        guard let resource = try loaded ?? view.storedResource(key, isCandidate: true),
+            resource.position == position
         else {
             // Every replica has the same index, so reporting this as corruption would only make them all rebuild.
             throw SearchError(
@@ -167,7 +168,7 @@ extension SearchView {
         let criteria = try (confining + criteria.filter { !$0.isPartitionBound }).map {
             try $0.located()
         }
-        let window = criteria.compactMap(\.positions).reduce(positions) { $0.clamped(to: $1) }
+        let window = criteria.compactMap(\.positions).reduce(allPositions) { $0.clamped(to: $1) }
         return Selection(
             type: type, criteria: criteria, confining: confining, window: window,
             foreignWindow: isOwnOnly ? nil : .first(of: Revision(.min)) ..< .first(of: .none))
@@ -188,6 +189,7 @@ extension SearchView {
         let prefix = Bytes("\(type)/".utf8)
         let keys = selection.keys
         if keys != nil || !isIndexed { plan.note(keys != nil ? "keys" : "unindexed", on: type) }
+        if keys == nil { try watch(selection) }
         let foreignWindow = selection.foreignWindow
         var examined =
             try keys?.filter { $0.starts(with: prefix) }.compactMap {
@@ -220,7 +222,7 @@ extension SearchView {
             return true
         }
 
-        if keys == nil, isIndexed, selection.readsIndex {
+        if keys == nil, isIndexed, selection.readsIndex, state == nil || !window.isEmpty {
             let isExact =
                 screen?.affects(type) != true
                 && criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }

@@ -107,7 +107,8 @@ private struct SortedWalk {
         (postings, passedInTerm) = (nil, 0)
         if let term = tied.popLast() {
             try view.chargeSeek()
-            postings = try view.reader.postings(of: term, in: window, descending: false)
+            postings = try view.reader.postings(
+                of: term, in: window.clamped(to: view.positions), descending: false)
             return false
         }
         if passed.count >= ranking.limit { return true }

@@ -6,7 +6,8 @@ extension Partition {
     fileprivate func reading(asOf job: ExportJob) -> Partition {
         var replica = self
         replica.snapshot = PartitionSnapshot(
-            revisions: Dictionary(uniqueKeysWithValues: zip(1..., job.revisions)), isPast: true)
+            revisions: Dictionary(uniqueKeysWithValues: zip(1..., job.revisions)), isPast: true,
+            moments: job.isAtMoment ? .init(ofOthers: Int(clamping: job.time)) : nil)
         return replica
     }
 }

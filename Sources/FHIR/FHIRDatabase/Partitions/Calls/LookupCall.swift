@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -8,6 +9,8 @@ struct LookupCall: PartitionCall {
         var revision: Revision
         /// For the first lookups. The rest did not fit.
         var replies: [Lookup.Reply] = []
+        /// Only if the snapshot asks for it, which needs cluster level 4.
+        var reading: PartitionReading?
     }
 
     static let kind = PartitionCallKind.lookups
@@ -16,21 +19,37 @@ struct LookupCall: PartitionCall {
     var lookups: [Lookup]
     var revision: Revision?
 
+    /// It is `DefinitionLease`'s, which the indexer needs before a moved base opens.
+    private var loadsDefinitions: Bool {
+        revision != nil && !lookups.isEmpty
+            && lookups.allSatisfy {
+                guard case .record(let key) = $0 else { return false }
+                return SharedDefinitions.types.contains(ResourceKey(key)?.type ?? "")
+            }
+    }
+
     func run(on partition: Partition) async throws -> Reply {
         let layout = try partition.db.partitioned.layout
         let parsed = ParsedResources.current
-        var result: Reply = try await partition.withReader { reader in
-            var (result, bytes) = (Reply(revision: revision ?? reader.revision), 0)
+        var result: Reply = try await partition.withReader(whileClosed: loadsDefinitions) {
+            reader in
+            let state = try partition.snapshot.state(
+                of: partition.number, at: revision, reader, waitsForLocks: true)
+            // Without lookups, it asks for a revision whose late ones are all applied.
+            if lookups.isEmpty, partition.snapshot.moments != nil {
+                try state.reader.checkNoPreparedWrites()
+            }
+            var (result, bytes) = (Reply(revision: state.revision), 0)
             var view: SearchView?
             let hasHolds = try reader.hasHolds()
             for lookup in lookups where bytes < Self.bytesMax {
-                var reply = try lookup.reply(from: reader, at: result.revision, layout) {
+                var reply = try lookup.reply(from: state, layout) {
                     let made =
                         try view
                         ?? partition.caches.makeView(
-                            reader, at: revision, limits: partition.db.limits.search,
+                            state.reader, at: state.revision, limits: partition.db.limits.search,
                             zone: partition.db.settings.zone)
-                    made.parsed = parsed
+                    (made.parsed, made.state) = (parsed, state)
                     view = made
                     return made
                 }
@@ -38,6 +57,7 @@ struct LookupCall: PartitionCall {
                 result.replies.append(reply)
                 bytes += reply.bytes
             }
+            result.reading = state.reading
             return (result, bytes)
         }
         var walks: [String: [(index: Int, type: String?, base: String)]] = [:]
@@ -45,10 +65,14 @@ struct LookupCall: PartitionCall {
             result.replies.indices, lookups)
         { walks[patient, default: []].append((index, type, base)) }
         for (patient, asked) in walks {
-            // A record is walked in its newest state, and without confinement.
+            // A record is walked without confinement, and never in the state of an earlier request.
             let newest = Partition(
                 db: partition.db.anonymous, number: partition.number, records: partition.records,
-                caches: partition.caches)
+                caches: partition.caches,
+                snapshot: PartitionSnapshot(
+                    moments: partition.snapshot.moments.map {
+                        partition.snapshot.isPast ? .init() : $0
+                    }))
             let found: [Set<Bytes>] = try await newest.withView(linearizable: false) { view in
                 try asked.map {
                     try view.patientRecords(base: $0.base).keys(of: $0.type, for: patient)
@@ -69,10 +93,14 @@ extension LookupCall {
 }
 
 extension LookupCall.Reply {
-    func write(to wire: inout ByteWriter) { wire.put(revision, replies) }
+    func write(to wire: inout ByteWriter) {
+        wire.put(revision, replies)
+        reading?.write(to: &wire)
+    }
 
     init(from wire: inout ByteReader) throws {
         self.init(revision: try wire.take(), replies: try wire.take())
+        if wire.remaining > 0 { reading = try PartitionReading(from: &wire) }
     }
 }
 
@@ -106,6 +134,7 @@ extension Lookup: WireValue {
         case .walk(let patient, let type, let base): wire.put(9, patient, type, base)
         case .recordAndBundle(let key): wire.put(10, key)
         case .holds(let key): wire.put(11, key)
+        case .serverRecords(let prefix, let limit): wire.put(20, prefix, limit)
         }
     }
 
@@ -122,6 +151,7 @@ extension Lookup: WireValue {
         case 9: self = try .walk(patient: wire.take(), type: wire.takeOptional(), base: wire.take())
         case 10: self = try .recordAndBundle(wire.take())
         case 11: self = try .holds(wire.take())
+        case 20: self = try .serverRecords(prefix: wire.takeOptional(), limit: wire.take())
         default: throw wire.invalid
         }
     }

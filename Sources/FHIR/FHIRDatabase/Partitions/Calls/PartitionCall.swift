@@ -25,14 +25,21 @@ enum PartitionCallKind: Int {
 
     /// Needs cluster level 4.
     case undoneTime
+    /// Needs cluster level 4.
+    case part
+
+    /// Needs cluster level 4.
+    case joins = 30
 
     var type: any PartitionCall.Type {
         switch self {
         case .undoneTime: UndoneTimeCall.self
         case .lookups: LookupCall.self
         case .search: SearchCall.self
+        case .joins: JoinCall.self
         case .history: HistoryCall.self
         case .write: WriteCall.self
+        case .part: PartCall.self
         case .expunge: ExpungeCall.self
         case .scan: ScanCall.self
         case .definitions: DefinitionsCall.self
@@ -49,7 +56,7 @@ enum PartitionCallKind: Int {
         }
     }
 
-    var mayRepeat: Bool { self != .write && self != .expunge }
+    var mayRepeat: Bool { self != .write && self != .expunge && self != .part }
 }
 
 extension Partition {

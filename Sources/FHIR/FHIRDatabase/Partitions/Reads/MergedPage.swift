@@ -45,13 +45,19 @@ struct PartitionedPageToken: WireValue {
     var offset = 0
     /// The time of the first page.
     var now = 0
+    /// Needs cluster level 4.
+    var moments: PartitionSnapshot.Moments?
+
+    var snapshot: PartitionSnapshot {
+        PartitionSnapshot(revisions: revisions, isPast: true, moments: moments)
+    }
 
     /// - Parameter request: identifies the base and what was asked.
     func text(for request: String) -> String {
         Base64.url.encode(ContinuationToken.seal(wireBytes, for: Bytes(request.utf8)))
     }
 
-    static func open(_ text: String, for request: String, _ layout: PartitionLayout)
+    static func open(_ text: String, for request: String, _ db: Database)
         throws(FHIRFailure) -> Self
     {
         guard
@@ -60,7 +66,8 @@ struct PartitionedPageToken: WireValue {
             }),
             let token = try? Self(wireBytes: bytes),
             [token.offset, token.now].allSatisfy((0..<1 << 60).contains),
-            token.cursors.keys.allSatisfy(layout.all.contains),
+            token.cursors.keys.allSatisfy(db.layout.all.contains),
+            token.moments.map({ $0.ofOthers != nil && db.readsAtMoments }) != false,
             token.revisions.values.allSatisfy({ $0 > .none })
         else { throw PageToken.failure }
         return token
@@ -68,14 +75,18 @@ struct PartitionedPageToken: WireValue {
 }
 
 extension PartitionedPageToken {
-    /// Release 0.3.0 keeps the total in the last field.
-    func write(to wire: inout ByteWriter) { wire.put(revisions, cursors, offset, now, Int?.none) }
+    /// Release 0.3.0 keeps the total in the fifth field.
+    func write(to wire: inout ByteWriter) {
+        wire.put(revisions, cursors, offset, now, Int?.none)
+        moments?.write(to: &wire)
+    }
 
     init(from wire: inout ByteReader) throws {
         self.init(
             revisions: try wire.take(), cursors: try wire.take(), offset: try wire.take(),
             now: try wire.take())
         let _: Int? = try wire.takeOptional()
+        if wire.remaining > 0 { moments = try PartitionSnapshot.Moments(from: &wire) }
     }
 }
 

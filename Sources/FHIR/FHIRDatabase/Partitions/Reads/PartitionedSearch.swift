@@ -49,7 +49,7 @@ struct PartitionedSearch {
     {
         var calls: [Int: SearchCall] = [:]
         for (partition, cursor) in cursors {
-            var one = call
+            var one = call.narrowed(to: partition)
             (one.cursor, one.findsPartitions) = (cursor, findsPartitions)
             (one.count, one.bytesMax) = merged.share(among: cursors.count)
             if replies[partition] != nil { one.total = .none }

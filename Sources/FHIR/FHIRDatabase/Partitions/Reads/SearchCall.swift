@@ -51,6 +51,8 @@ struct SearchCall: PartitionCall {
     var countedTypes: [String]?
     var namesCounted = false
     var findsPartitions = false
+    /// Needs cluster level 4.
+    var joins: [String: JoinPlan] = [:]
 
     func run(on partition: Partition) async throws -> Reply {
         let (target, searcher) = (try SearchTarget(path: path), Searcher(db: partition.db))
@@ -58,6 +60,8 @@ struct SearchCall: PartitionCall {
             view in
             var reply = Reply(unknown: items)
             view.now = Int64(now)
+            if !joins.isEmpty { view.joins = Joins(joins) }
+            if mode == .condition { view.partitions?.directoryReads = [] }
             // An identifier also finds a held resource, which would otherwise be created again.
             if mode == .condition, items.allSatisfy({ Screen.identifyingCodes.contains($0.name) }) {
                 view.screen?.holds = nil
@@ -81,9 +85,21 @@ struct SearchCall: PartitionCall {
                     reply.counted = try view.patientRecords.patients(from: clues).ids
                 }
             }
+            // Release 0.3.0 takes any guard to mean that the partition is indexed.
+            if view.isIndexed || partition.db.clusterLevel >= .four {
+                reply.guards += (view.partitions?.directoryReads ?? []).map {
+                    DerivedGuard(keyPrefix: $0, clauses: [], since: view.revision)
+                }
+            }
             reply.plan = view.plan.description
             reply.hasWithheld = view.holdReads.map { $0.hasWithheld || mode == .condition } == true
             return reply
+        }
+        if findsPartitions, mode == .own, !reply.partitions.isEmpty,
+            !reply.partitions.contains(partition.number)
+        {
+            // It has only said where the matches are.
+            snapshot.readings[partition.number]?.hasContent = false
         }
         reply.snapshot = snapshot
         return reply
@@ -118,6 +134,7 @@ extension SearchCall {
         wire.put(
             path, base, items, now, mode, cursor, count, bytesMax, total, countedTypes,
             namesCounted, findsPartitions)
+        if !joins.isEmpty { wire.put(joins) }
     }
 
     init(from wire: inout ByteReader) throws {
@@ -127,6 +144,7 @@ extension SearchCall {
             count: try wire.take(), bytesMax: try wire.take(), total: try wire.take(),
             countedTypes: try wire.takeOptional(), namesCounted: try wire.take(),
             findsPartitions: try wire.take())
+        if wire.remaining > 0 { joins = try wire.take() }
     }
 }
 

@@ -7,6 +7,38 @@ import Threading
 
 extension Searcher {
     func partitionedPage(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+        guard asked.paging.token == nil else {
+            return try await partitionedPage(asked, at: PartitionSnapshot()).0.page
+        }
+        // Clients see milliseconds, so `gt` skips the rest of the last one that they have seen.
+        let skipsTies = asked.items.flatMap(\.comparisons).contains {
+            $0.name == "_lastUpdated" && ["gt", "sa"].contains($0.value.prefix(2))
+        }
+        return try await db.atOneMoment(
+            needsAll: !isWithinOneRecord(asked.target)
+                && db.leadPartition(asked.target, asked.selecting) == nil,
+            endsMillisecond: asked.items.contains {
+                $0.name == "_lastUpdated" || $0.value.contains("_lastUpdated")
+            }
+        ) { (found: FoundPage, read) in
+            // No partition that may have matches must be able to write an older one than the client will see.
+            let searched = found.searched.compactMap { read.readings[$0] }
+            let times =
+                found.page.next == nil
+                ? found.page.matches.map(\.record.timestamp.microseconds)
+                : searched.map(\.newestChange)
+            let newest = times.max().map { skipsTies ? $0 - $0 % 1_000 + 999 : $0 } ?? 0
+            return read.isConsistent && searched.allSatisfy { newest <= $0.closed }
+        } _: {
+            try await partitionedPage(asked, at: $0)
+        }.value.page
+    }
+
+    private typealias FoundPage = (page: SearchsetPage, searched: [Int])
+
+    private func partitionedPage(_ asked: SearchsetRequest, at start: PartitionSnapshot)
+        async throws(FHIRFailure) -> (FoundPage, PartitionSnapshot)
+    {
         let (base, paging) = (try db.partitioned, asked.paging)
         let includes = asked.selecting.filter {
             ["_include", "_revinclude"].contains($0.name.prefix { $0 != ":" })
@@ -16,12 +48,11 @@ extension Searcher {
             "\(base.incarnation)\(isWithinOne ? "*" : "") \(asked.path)?\(PercentCoding.encode(items))"
         }
         var (token, snapshot) = (
-            PartitionedPageToken(offset: paging.offset, now: Int(wallClockMicroseconds())),
-            PartitionSnapshot()
+            PartitionedPageToken(offset: paging.offset, now: Int(wallClockMicroseconds())), start
         )
         if let text = paging.token {
-            token = try .open(text, for: identity(asked.selecting), base.layout)
-            snapshot = PartitionSnapshot(revisions: token.revisions, isPast: true)
+            token = try .open(text, for: identity(asked.selecting), db)
+            snapshot = token.snapshot
         }
         let isCountOnly = try ResultShape(asked.items, types: []).isCountOnly || paging.count == 0
         if isCountOnly { (token.cursors, token.offset) = ([:], 0) }
@@ -43,6 +74,10 @@ extension Searcher {
             (call.mode, lead) = (.all, lead ?? PartitionLayout.first)
         }
         call.namesCounted = auditsCounts(of: asked)
+        var hasWithheld = false
+        if lead == nil, snapshot.moments != nil {
+            hasWithheld = try await call.planJoins(on: db, at: snapshot)
+        }
         var total: Int?
         if paging.token != nil {
             total = db.settings.caches.totals.total(
@@ -80,16 +115,17 @@ extension Searcher {
             )
         }
 
-        var page = try await ViewRunner(db, at: search.snapshot).run(ViewOptions(base: asked.base))
-        { view in
+        var (page, read) = try await ViewRunner(db, at: search.snapshot).run(
+            ViewOptions(base: asked.base)
+        ) { view in
             var page = try SearchsetPage(
                 asked, types: replies[0].types, unknown: replies[0].unknown, view)
             var including = Search(view, types: [])
             for item in includes { _ = try including.add(item.name, item.value) }
             try page.show(found, including: including.included(for: found), view)
             return page
-        }.value
-        page.noteHolds(search.hasWithheld)
+        }
+        page.noteHolds(hasWithheld || search.hasWithheld)
         if !isCountOnly, paging.token == nil, skipped == 0, cursors.isEmpty {
             total = asked.total == "none" ? nil : page.matches.count
         } else if wantsTotal, total == nil {
@@ -97,7 +133,10 @@ extension Searcher {
                 found.isEmpty ? 0 : skipped + page.matches.count,
                 replies.reduce(0) { $0 + $1.total })
         }
-        (page.total, token.revisions) = (total, search.snapshot.revisions)
+        let later =
+            read.moments == nil || read.isPast
+            ? search.snapshot : read.forLaterPages(start: token.now)
+        (page.total, token.revisions, token.moments) = (total, later.revisions, later.moments)
         if let total, !cursors.isEmpty {
             db.settings.caches.totals.remember(
                 total,
@@ -119,9 +158,12 @@ extension Searcher {
             )
         }
         if asked.explains, let first = search.replies.min(by: { $0.key < $1.key }) {
-            page.plan = "\(first.value.plan), partitions=\(token.revisions.count)"
+            page.plan = "\(first.value.plan), partitions=\(search.snapshot.revisions.count)"
         }
-        return page
+        let searched = search.snapshot.contentReadings.keys.filter {
+            isWithinOne || search.replies[$0] != nil
+        }
+        return ((page, searched), read)
     }
 
     /// Whether one partition finds all matches by itself, because they depend on each other.

@@ -1,0 +1,71 @@
+import Coordination
+import FHIRSearch
+import RecordModel
+import Transactions
+
+extension Database {
+    /// The task's views only feed a write, whose commit checks what they have read.
+    @TaskLocal static var isRechecking = false
+
+    var readsAtMoments: Bool { settings.partitioned != nil && clusterLevel >= .four }
+
+    /// Views within `body` read each partition's newest state, and need not agree on a moment.
+    package func rechecking<Value>(_ body: () async throws -> Value) async throws(FHIRFailure)
+        -> Value
+    {
+        do {
+            guard settings.partitioned != nil, !Self.isRechecking else { return try await body() }
+            return try await Self.$isRechecking.withValue(true, operation: body)
+        } catch {
+            throw FHIRFailure(wrapping: error)
+        }
+    }
+
+    /// Runs a read until it shows one moment. It reads the newest states first. If those disagree, it starts again at a
+    /// moment of the partitions that it has read, and again whenever it then needs more of them.
+    ///
+    /// - Parameters:
+    ///   - needsAll: starts with a moment of all partitions.
+    ///   - floor: as for `MomentChoice`, like `endsMillisecond`.
+    ///   - isValid: judges a result from the newest states.
+    func atOneMoment<Value>(
+        needsAll: Bool = false, notBefore floor: UInt64 = 0, endsMillisecond: Bool = false,
+        isValid: (Value, PartitionSnapshot) -> Bool = { $1.isConsistent },
+        _ read: (PartitionSnapshot) async throws -> (Value, PartitionSnapshot)
+    ) async throws(FHIRFailure) -> (value: Value, snapshot: PartitionSnapshot) {
+        do {
+            guard readsAtMoments else { return try await read(PartitionSnapshot()) }
+            var needed: Set<Int> = needsAll ? Set(layout.all) : []
+            if !needsAll {
+                let (value, snapshot) = try await read(PartitionSnapshot(moments: .init()))
+                if isValid(value, snapshot) { return (value, snapshot) }
+                needed = Set(snapshot.contentReadings.keys)
+            }
+            while true {
+                let (value, snapshot) = try await partitioned.groups.atOneMoment(
+                    of: needed.sorted().map { UInt32($0) }, notBefore: floor,
+                    endsMillisecond: endsMillisecond
+                ) {
+                    try await read(self.snapshot(of: needed, at: Int(clamping: $0)))
+                }
+                let further = snapshot.contentReadings.keys
+                if further.isEmpty { return (value, snapshot) }
+                needed.formUnion(further)
+            }
+        } catch let lost as GroupUnavailable {
+            throw FHIRFailure(
+                .unavailable(
+                    reason: "partition \(settings.mount).\(lost.group): it does not respond"))
+        } catch {
+            throw FHIRFailure(wrapping: error)
+        }
+    }
+
+    private func snapshot(of partitions: Set<Int>, at time: Int) -> PartitionSnapshot {
+        PartitionSnapshot(
+            moments: partitions.count == layout.count
+                ? .init(ofOthers: time)
+                : .init(
+                    byPartition: Dictionary(uniqueKeysWithValues: partitions.map { ($0, time) })))
+    }
+}
