@@ -153,7 +153,7 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
                 ).first)
             var deletion = stored
             deletion.kind = .deletion
-            let holds = Protection.holds(of: [(stored, deletion)], isPartitioned: false)
+            let holds = Protection.holds(of: [(stored, deletion)])
             let db = Database(records: fhir.service, settings: fhir.settings.database)
             try await db.placeHolds(holds)
             try await fhir.storeMatches("a")

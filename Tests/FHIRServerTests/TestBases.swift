@@ -39,21 +39,23 @@ final class TestBases: FHIRBaseDirectory {
 
     fileprivate func open(_ layout: ServiceLayout, beside fhir: FHIRClient) async throws {
         let settings = fhir.settings
-        let first = FHIRBase(
+        var first = FHIRBase(
             name: "fhir", records: fhir.service, gatekeeper: settings.gatekeeper,
             caches: settings.caches)
+        first.partitioned = fhir.partitions?.settings.partitioned
         let store = layout == .shared ? fhir.service : try TestRecordService()
         var base =
             layout == .shared
             ? first
             : FHIRBase(
                 name: name, records: store, gatekeeper: settings.gatekeeper, caches: FHIRCaches())
-        let parts = layout == .partitioned ? try TestPartitions(4, settings.of(base)) : nil
+        let own = layout == .partitioned ? try TestPartitions(4, settings.of(base)) : nil
+        let parts = layout == .shared ? fhir.partitions : own
         base.partitioned = parts?.settings.partitioned
         partitions.withLock { $0 = parts }
         second.withLock { $0 = parts?.replicas ?? [(store, settings.of(base))] }
         all.withLock { $0 = ["fhir": first].merging([name: base]) { $1 } }
-        for (records, own) in [(fhir.service, settings)] + replicas {
+        for (records, own) in fhir.replicas + replicas {
             let indexer = FHIRIndexer(
                 records: records, settings: own.database, logger: Logger(label: "test"))
             while try await indexer.step() {}

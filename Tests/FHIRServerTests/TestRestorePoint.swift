@@ -52,7 +52,7 @@ struct TestRestorePoint {
                     })
             }
             let holds = transactions.values.flatMap {
-                Protection.holds(of: $0, isPartitioned: db.settings.partitioned != nil)
+                Protection.holds(of: $0)
             }
             try await db.placeHolds(holds, in: db.replica.number)
             for key in keys

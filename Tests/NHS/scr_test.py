@@ -251,19 +251,16 @@ def test_a_summary_is_never_served_for_another_patient(scr, fhir):
 
 
 def test_consent_in_another_partition_is_never_ignored(scr, node, fhir):
-    """an upload is refused if the commit could not check the consent"""
     if node.base != PARTITIONED:
         pytest.skip("needs partitions")
     scr.permit(other := p.number(), "Ask").ok(201)
-    statuses = set()
-    for number in (p.number() for _ in range(12)):
+    for number in (p.number() for _ in range(6)):
         fhir.put(fhir.get(f"Consent/scr-{other}") | {"id": f"scr-{number}"})
         fhir.request("DELETE", f"Consent/scr-{number}")
+        scr.permit(number, "No").ok(201)
+        assert scr.upload(summaries.upload(number)).status == 403
         scr.permit(number, "Ask").ok(201)
-        response = scr.upload(summaries.upload(number))
-        assert response.status == 201 or response.error(400, f"Consent/scr-{number}")
-        statuses.add(response.status)
-    assert 400 in statuses
+        scr.upload(summaries.upload(number)).ok(201)
 
 
 def test_alerts_follow_the_table_of_reasons(scr, fhir):

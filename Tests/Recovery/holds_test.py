@@ -122,6 +122,15 @@ def test_every_kind_of_restore_holds_in_a_partitioned_base(site):
         assert cluster.json("backup", "holds", "list", "--keyspace", "fhir-old")["total"] == 3
         cluster.ok(*incident.revert, "--keyspace", PARTS)
         incident.assert_held(cluster)
+    with check("the survivor of a merge is held in its own partition"):
+        patients = f"{cluster.nodes[0].fhir.rpartition('/')[0]}/{PARTS}/Patient"
+        for name in ("ada", "9990000018"):  # partitions 2 and 4
+            assert http("PUT", f"{patients}/{name}", {"resourceType": "Patient", "id": name}, content_type="application/fhir+json")[0] == 201
+        separate = moment()
+        assert http("POST", f"{patients}/$merge?source-patient=Patient/ada&target-patient=Patient/9990000018")[0] == 200
+        wait_archived(site.ctl, cluster, PATIENCE)
+        cluster.ok(*incident.restore[:-1], separate, "--keyspace", PARTS, "--as", "fhir-apart")
+        assert "merge-target" in cluster.ok("get", "$hold/Patient/9990000018/", "--prefix", "--keyspace", "fhir-apart.4")
     with check("an export leaves out a withheld resource, and a drill counts it"):
         note = f"{cluster.nodes[0].fhir.rpartition('/')[0]}/{PARTS}/Basic/note"
         assert http("PUT", note, {"resourceType": "Basic", "id": "note", "code": {"text": "a"}}, content_type="application/fhir+json")[0] == 201
@@ -134,7 +143,7 @@ def test_every_kind_of_restore_holds_in_a_partitioned_base(site):
         eps = client(cluster)
         export = eps.request("GET", "/fhir-erased/$export", headers={"Prefer": "respond-async"})
         files = eps.request("GET", export.headers["content-location"].removeprefix(eps.root)).json["output"]
-        assert {each["type"] for each in files} == {"Bundle", "Task"} and "held after" in export.headers["warning"]
+        assert {each["type"] for each in files} == {"Bundle", "Patient", "Task"} and "held after" in export.headers["warning"]
         point = site.path("point")
         cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
         site.ctl.ok("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))

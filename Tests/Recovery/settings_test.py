@@ -99,7 +99,7 @@ def test_settings_come_back(restored, backup):
         assert "--encryption-key-file" in restored.nodes[0].log_tail(1000)
         restored.ok("settings", "set", "encryption", "off")
         until("a clean report", lambda: "encrypted at rest" not in findings(restored))
-    for name, value, cause in (("eps-base", "people", "fhir-NAME"), ("eps-base", "fhir-typo", "fhir-typo"), ("pds-base", "fhir-eps", "partitioned"),
+    for name, value, cause in (("eps-base", "people", "fhir-NAME"), ("eps-base", "fhir-typo", "fhir-typo"),
                                ("fhir-time-zone", "BST", "tz database"), ("zone", "a", "the settings are")):
         restored.refuses("settings", "set", name, value, saying=cause)
 

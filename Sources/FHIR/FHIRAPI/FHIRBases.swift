@@ -1,3 +1,5 @@
+import Routing
+import Telemetry
 import AccessControl
 import BearerTokens
 import FHIRDatabase
@@ -94,6 +96,10 @@ package final class FHIRBases: FHIRBaseDirectory {
             }
             scanned = (revision, hasBuiltIn, wanted)
             partitioned.withLock { bases in bases = bases.filter { store.shards(of: $0.key) != nil }
+            }
+            // Background work must learn of a changed map without a request.
+            for keyspace in partitioned.withLock({ Array($0.keys) }) {
+                _ = partitionedBase(keyspace)
             }
         } while (try? await Task.sleep(for: Self.interval)) != nil
         for ended in (served.withLock { $0.take() } ?? [:]).values { ended.work.cancel() }
@@ -223,6 +229,7 @@ package final class FHIRBases: FHIRBaseDirectory {
     private func partitionedBase(_ keyspace: KeyspaceID) -> FHIRBase? {
         guard let map = store.shards(of: keyspace) else { return nil }
         return partitioned.withLock { bases in
+            defer { bases[keyspace]?.partitioned?.movedFrom.withLock { $0 = map.movedFrom?.name } }
             if let known = bases[keyspace], known.partitioned?.incarnation == map.incarnation {
                 return known
             }
@@ -235,7 +242,14 @@ package final class FHIRBases: FHIRBaseDirectory {
             let groups = map.groups
             base.partitioned = PartitionedBase(
                 partitions: groups.count, incarnation: map.incarnation
-            ) { [weak self] number, confirming in
+            ) { [store, member] in
+                var author = RequestContext(
+                    HTTPRequestOrigin(peer: nil, requestID: nil, trace: RequestTrace.current),
+                    keyspace: keyspace)
+                author.actor = FHIRCaller.current?.admission?.actor
+                return KeyspaceGroups(
+                    map, store: store, connections: member.connection, author: author)
+            } locate: { [weak self] number, confirming in
                 await self?.locate(
                     partition: groups[number - 1], of: map.incarnation, confirming: confirming)
                     ?? .unavailable(reason: "this node is stopping")

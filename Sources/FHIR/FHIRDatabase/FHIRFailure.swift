@@ -92,6 +92,12 @@ package struct FHIRFailure: Error, Sendable {
                 503, .transient,
                 "This base is closed, because it is the source or target of a mirror or of a move into partitions. Use the active copy, or try again after the move",
                 retryAfterSeconds: 1)
+        case .refused(.locked):
+            self.init(
+                .unavailable(
+                    reason:
+                        "a transaction across partitions has locked the resources that the request needs"
+                ))
         case .refused(.tooManyChanges):
             self.init(
                 503, .transient,

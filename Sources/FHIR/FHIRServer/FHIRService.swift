@@ -82,10 +82,11 @@ struct FHIRService: Sendable {
         _ status: Int, _ committed: Committed, _ request: FHIRRequest, number: Int = 0
     ) -> FHIRAnswer {
         let (applied, resource) = (committed.applied, committed.resources[number])
+        let version = applied.revision(of: resource.key)
         var answer = FHIRAnswer(status: status)
-        answer.version = applied.revision
+        answer.version = version
         answer.lastModified = applied.timestamp
-        answer.location = "\(resource.type)/\(resource.id)/_history/\(applied.revision)"
+        answer.location = "\(resource.type)/\(resource.id)/_history/\(version)"
         answer.findings = committed.findings[number]
         let errors = answer.findings.count { $0.severity == .error }
         if errors > 0 {
@@ -103,7 +104,7 @@ struct FHIRService: Sendable {
         case .operationOutcome:
             let stored: JSONValue = [
                 "severity": "information", "code": "informational",
-                "diagnostics": .string("Stored as version \(applied.revision)"),
+                "diagnostics": .string("Stored as version \(version)"),
             ]
             answer.body = [
                 "resourceType": "OperationOutcome",
@@ -112,10 +113,10 @@ struct FHIRService: Sendable {
         case .representation, nil:
             var tree = resource.tree
             if resource.entry != nil {
-                ReferenceResolver.fillOwnVersion(&tree, "\(applied.revision)")
+                ReferenceResolver.fillOwnVersion(&tree, "\(version)")
             }
             answer.body = KeptResource.rendered(
-                tree, version: applied.revision, timestamp: applied.timestamp)
+                tree, version: version, timestamp: applied.timestamp)
             if let shape = try? ResultShape(request.query, types: [resource.type]) {
                 answer.body = answer.body.map { shape.apply(to: $0) }
             }

@@ -7,14 +7,14 @@ import Primitives
 import RecordModel
 import RecordStore
 
-/// The record that a request has been applied (docs/formats/fhir-records.md). It commits in the same log entry as the
+/// The record that a request has been applied (docs/formats/fhir-records.md). It commits in the same transaction as the
 /// write, so any node can tell a repeated request from a new one.
 struct Receipt: Sendable {
     /// Equal for a request and its repetitions.
     let name: String
     let digest: String
 
-    private var key: Bytes { Bytes("$request/\(name)".utf8) }
+    var key: Bytes { Bytes("$request/\(name)".utf8) }
 
     /// - Parameters:
     ///   - identity: equal for a request and its repetitions.

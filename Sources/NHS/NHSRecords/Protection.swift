@@ -10,10 +10,8 @@ package enum Protection {
     package typealias Reasons = Set<RecoveryHold.Reason>
 
     /// The holds that stand in for one transaction of a FHIR base, in the order of their resources.
-    ///
-    /// - Parameter isPartitioned: the survivor of a merge may be in another group, and gets no hold.
     package static func holds(
-        of changes: [(before: RecordVersion?, after: RecordVersion)], isPartitioned: Bool
+        of changes: [(before: RecordVersion?, after: RecordVersion)]
     ) -> [RecoveryHold] {
         var holds: [String: RecoveryHold] = [:]
         for (before, after) in changes {
@@ -21,11 +19,13 @@ package enum Protection {
             guard !found.isEmpty, let key = ResourceKey(after.key) else { continue }
             func add(_ reasons: Reasons, on id: String, linked: String?, patient: String? = nil) {
                 let name = "\(key.type)/\(id)"
-                var hold = holds[name] ?? RecoveryHold(on: name, for: after, reasons: [])
+                let source = reasons == [.mergeTarget] ? key.id : nil
+                let place = "\(name) \(source ?? "")"
+                var hold = holds[place] ?? RecoveryHold(on: name, for: after, reasons: [])
                 hold.reasons.formUnion(reasons)
                 if let linked { hold.linked.append(linked) }
-                hold.patient = patient
-                holds[name] = hold
+                (hold.patient, hold.source) = (patient, source)
+                holds[place] = hold
             }
             let written = content(of: after)
             let survivor = found.contains(.merge) ? written.flatMap(PatientIdentity.successor) : nil
@@ -33,11 +33,11 @@ package enum Protection {
             add(
                 found, on: key.id, linked: survivor,
                 patient: subject?["identifier"]?["value"]?.string)
-            if let survivor, ResourceID.isValid(survivor), !isPartitioned {
+            if let survivor, ResourceID.isValid(survivor) {
                 add([.mergeTarget], on: survivor, linked: key.id)
             }
         }
-        return holds.values.sorted { $0.resource < $1.resource }
+        return holds.sorted { $0.key < $1.key }.map(\.value)
     }
 
     /// - Parameter before: the version that `after` replaced; nil if there was none, or it is not known.

@@ -80,7 +80,7 @@ struct FHIROptions: ParsableArguments {
     var fhirTimeZone: String?
     @Option(
         help:
-            "The FHIR base that holds the patients of PDS. It cannot be partitioned. (default: the cluster's setting, or fhir)",
+            "The FHIR base that holds the patients of PDS. (default: the cluster's setting, or fhir)",
         transform: FHIROptions.baseName)
     var pdsBase: String?
     @Option(

@@ -142,7 +142,7 @@ package final class Importer: Sendable {
             return ready
         }
         guard let first = group.first else { return }
-        let response = try post(group, as: "transaction", client)
+        let response = try post(group, client)
         if response.isSuccess {
             guard response.json?["type"] == "transaction-response" else {
                 throw ToolError("the response is not a transaction-response Bundle; check --url")
@@ -156,15 +156,6 @@ package final class Importer: Sendable {
         let isUnresolved = response.status != 404 && issues.contains { $0["code"] == "not-found" }
         if isUnresolved, pass == .first || pass == .retry && group.count == 1 {
             try deferred.withLock { for unit in group { try $0.append(unit) } }
-        } else if group.count > 1, response.cause.contains("only one partition") {
-            // Halving would end in single resources, and validate each many times on the way.
-            let results = try post(group, as: "batch", client).json?["entry"]?.array ?? []
-            for (number, unit) in group.enumerated() {
-                let isStored =
-                    results.count == group.count
-                    && results[number]["response"]?["status"]?.string?.first == "2"
-                if isStored { accepted([unit]) } else { try send([unit], pass, client) }
-            }
         } else if group.count > 1 {
             try send(Array(group[..<(group.count / 2)]), pass, client)
             try send(Array(group[(group.count / 2)...]), pass, client)
@@ -173,10 +164,10 @@ package final class Importer: Sendable {
         }
     }
 
-    private func post(_ group: [ImportUnit], as type: String, _ client: FHIRClient) throws
+    private func post(_ group: [ImportUnit], _ client: FHIRClient) throws
         -> FHIRClient.Response
     {
-        var body = Array(#"{"resourceType":"Bundle","type":"\#(type)","entry":["#.utf8)
+        var body = Array(#"{"resourceType":"Bundle","type":"transaction","entry":["#.utf8)
         for unit in group {
             body += unit.entries
             body.append(UInt8(ascii: ","))

@@ -21,7 +21,7 @@ import Testing
     @Test(arguments: ["pds", "pds-update", "nrl", "eps", "scr"])
     func onAPlainBase(table: String) async throws { try await run(table) }
 
-    @Test(arguments: ["nrl", "eps", "scr"])
+    @Test(arguments: ["pds", "pds-update", "nrl", "eps", "scr"])
     func onAPartitionedBase(table: String) async throws {
         try await TestPartitions.$count.withValue(4) { try await run(table) }
     }

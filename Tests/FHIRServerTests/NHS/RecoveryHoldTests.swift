@@ -239,7 +239,7 @@ extension FHIRReply {
                     key: Bytes("Patient/a".utf8), modRevision: Revision(Int64(number)),
                     subRevision: 0,
                     timestamp: .zero, kind: .deletion, isExpunge: true)
-                return Protection.holds(of: [(nil, marker)], isPartitioned: false)
+                return Protection.holds(of: [(nil, marker)])
             }
             try await db.placeHolds(holds)
             #expect(try await fhir.delete("Patient/a").isHeld)
@@ -266,11 +266,9 @@ extension FHIRReply {
             Bytes(#"{"resourceType":"Task","for":{"reference":"Patient/p"}}"#.utf8))
         var hold = RecoveryHold(on: "Task/a", for: task, reasons: [.release])
         hold.patient = Self.patient
-        let stored = [version(hold.key, hold.value)]
-        #expect(try layout.destinations(of: stored) { _ in [task] } == [layout.home(of: "p")])
-        #expect(try layout.destinations(of: stored) { _ in [] } == [layout.home(of: Self.patient)])
-        #expect(
-            try layout.destinations(of: [version(RecoveryHold.marker, [])]) { _ in [] }.count == 64)
+        let placed = layout.destination(
+            of: hold.key, content: version(hold.key, hold.value).content)
+        #expect(placed.partition == layout.home(of: Self.patient) && placed.beside == task.key)
         for length in hold.value.indices {
             #expect(
                 RecoveryHold(key: hold.key, value: Bytes(hold.value[..<length]))?.reasons == [

@@ -47,18 +47,12 @@ struct BasePair {
             : "PUT \(path) {'resourceType':'\(parts[0])','id':'\(parts[1])',\(line.dropFirst(path.count))}"
     }
 
-    /// - Returns: false for a documented refusal, which the plain base is not sent.
+    /// - Returns: whether it succeeded.
     @discardableResult func write(_ request: String) async throws -> Bool {
         let reply = try await split.run(request)
-        let refusals = ["cannot change its patient", "only one partition"]
-        if reply.status == 422,
-            refusals.contains(where: { reply.issue.diagnostics?.contains($0) == true })
-        {
-            return false
-        }
         let expected = try await plain.run(request)
         #expect(Self.lines(reply) == Self.lines(expected), "\(request): \(reply.issue)")
-        return true
+        return reply.status < 300
     }
 
     /// Compares all pages or files, and what the audit log says of them.

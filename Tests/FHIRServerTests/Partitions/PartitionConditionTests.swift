@@ -5,7 +5,7 @@ import RecordModel
 import Testing
 
 @Suite struct PartitionConditionTests {
-    @Test func aConditionIsEnforcedOrRejected() async throws {
+    @Test func aConditionIsEnforcedInAnyPartition() async throws {
         try await withPartitions { admin, parts in
             let (here, there, unused) = (
                 parts.id("a", in: 1), parts.id("b", in: 2), parts.id("c", in: 3)
@@ -26,7 +26,7 @@ import Testing
                     return "\(error.status)"
                 }
             }
-            #expect(await commit(ifAbsent: "Patient/\(unused)") == "422")
+            #expect(await commit(ifAbsent: "Patient/\(unused)") == "written")
             #expect(await commit(ifAbsent: "Patient/\(there)") == "failed")
             #expect(await commit(ifAbsent: "Patient/\(there)", isObserved: true) == "failed")
             #expect(await commit(ifAbsent: "Basic/\(unused)") == "written")

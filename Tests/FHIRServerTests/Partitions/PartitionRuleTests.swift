@@ -9,7 +9,7 @@ import Synchronization
 import Testing
 
 @Suite struct PartitionRuleTests {
-    private static let unique =
+    static let unique =
         "SearchParameter/u 'url':'urn:u','status':'active','code':'u','base':['Patient'],'type':'token','expression':'Patient.identifier','extension':[{'url':'http://hapifhir.io/fhir/StructureDefinition/sp-unique','valueBoolean':true}]"
 
     /// A new patient with a practitioner that other bundles share.
@@ -69,8 +69,9 @@ import Testing
         }
     }
 
-    @Test func twoPartitionsAndANewPatientAreRefused() async throws {
+    @Test func levelThreeRefusesTwoPartitionsAndANewPatient() async throws {
         try await withPartitions { fhir, partitions in
+            fhir.setClusterLevel(.three)
             let (a, b, c) = (
                 partitions.id("a", in: 1), partitions.id("b", in: 2), partitions.id("c", in: 1)
             )
@@ -96,8 +97,11 @@ import Testing
         }
     }
 
-    @Test func concurrentCreatesLeaveOneResource() async throws {
+    @Test(arguments: [ClusterLevel.three, .four]) func concurrentCreatesLeaveOneResource(
+        level: ClusterLevel
+    ) async throws {
         try await withPartitions { fhir, _ in
+            fhir.setClusterLevel(level)
             try await fhir.store(Self.unique)
             try await fhir.index()
             for number in 0..<4 {

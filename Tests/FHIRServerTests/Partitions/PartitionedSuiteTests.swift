@@ -16,6 +16,16 @@ import Testing
         }
     }
 
+    @Test func pds() async throws {
+        try await TestPartitions.$count.withValue(4) {
+            try await MergedPatientTests().pdsFollowsAMerge()
+            try await MergedPatientTests().summariesAndOptOutsFollowAMerge(layout: .separate)
+            try await PrescriptionIdentityTests().prescriptionsFollowANewNomination(
+                layout: .separate)
+            try await RecoveryHoldTests().deathsAndMergesHoldInEveryService(layout: .shared)
+        }
+    }
+
     @Test func searchesAndOperations() async throws {
         try await TestPartitions.$count.withValue(4) {
             try await BundleChainTests().referencesResolveInTheBundle(isIndexed: true)

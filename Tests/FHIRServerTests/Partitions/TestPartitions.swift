@@ -1,3 +1,6 @@
+import Coordination
+import Transactions
+import FHIRCore
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
@@ -9,7 +12,7 @@ import Synchronization
 /// The partitions of a base in memory, with one clock. Those with even numbers are reached through encoded calls.
 ///
 /// Fault model: a lost partition takes no call.
-final class TestPartitions: FHIRBaseDirectory {
+final class TestPartitions: FHIRBaseDirectory, GroupTransport {
     /// Makes `withFHIR` serve a partitioned base.
     @TaskLocal static var count: Int?
 
@@ -17,6 +20,34 @@ final class TestPartitions: FHIRBaseDirectory {
         let second = Atomic<UInt64>(0)
     }
 
+    /// Holds back the commit of the actor `slow` until another client has acted.
+    private final class Interference: Sendable {
+        let state = Mutex<(action: @Sendable () async -> Void, task: Task<Void, Never>?)?>(nil)
+
+        @Sendable func run(before body: Command.Body) async {
+            guard FHIRCaller.current?.admission?.actor == "slow" else { return }
+            if case .operation(.txn(let txn)) = body,
+                !txn.success.contains(where: {
+                    Footprint($0).keys.contains { ResourceKey($0) != nil }
+                })
+            {
+                return
+            }
+            let task: Task<Void, Never>? = state.withLock { state in
+                if let action = state?.action, state?.task == nil {
+                    state?.task = Task.detached { await action() }
+                }
+                return state?.task
+            }
+            await task?.value
+        }
+    }
+
+    private struct Ended: GroupTransport {
+        func send(_ call: GroupCall) -> TransactionResponse { .unserved }
+    }
+
+    private let interference: Interference
     let stores: [TestRecordService]
     let lost = Mutex<Set<Int>>([])
     private let caches: [FHIRCaches]
@@ -24,15 +55,20 @@ final class TestPartitions: FHIRBaseDirectory {
     private let base = Mutex<PartitionedBase?>(nil)
 
     init(_ count: Int, _ settings: FHIRServerSettings) throws {
-        let clock = Clock()
+        let (clock, interference) = (Clock(), Interference())
+        self.interference = interference
         stores = try (0..<count).map { _ in
-            try TestRecordService { clock.second.add(1, ordering: .relaxed).newValue }
+            try TestRecordService(
+                tick: { clock.second.add(1, ordering: .relaxed).newValue },
+                beforeWrite: interference.run)
         }
         caches = stores.map { _ in FHIRCaches() }
         common = settings
         let made = PartitionedBase(
             partitions: count, incarnation: 7, definitionLease: .milliseconds(20)
         ) { [weak self] in
+            if let self { self } else { Ended() }
+        } locate: { [weak self] in
             self?.locate($0, confirming: $1) ?? .unavailable(reason: "the test has ended")
         }
         base.withLock { $0 = made }
@@ -44,6 +80,18 @@ final class TestPartitions: FHIRBaseDirectory {
         var settings = common
         settings.partitioned = base.withLock { $0 }
         return settings
+    }
+
+    func send(_ call: GroupCall) async -> TransactionResponse {
+        if lost.withLock({ $0.contains(Int(call.group)) }) { return .unserved }
+        return await stores[Int(call.group) - 1].respond(to: call.request)
+    }
+
+    /// Runs once, between the reads and the commit of the next request by the actor `slow`.
+    func interfere(_ action: @escaping @Sendable () async -> Void) {
+        // The other client stands for one of another member.
+        settings.partitioned?.criteria.waitMax.withLock { $0 = .zero }
+        interference.state.withLock { $0 = (action, nil) }
     }
 
     /// For background work.
@@ -91,5 +139,16 @@ func withPartitions(
         try await withAccess(storing: [], change) { admin, _ in
             try await test(admin, admin.partitions!)
         }
+    }
+}
+
+extension FHIRClient {
+    /// The groups of `/fhir`, for background work.
+    var replicas: [(TestRecordService, FHIRServerSettings)] {
+        partitions?.replicas ?? [(service, settings)]
+    }
+
+    func setClusterLevel(_ level: ClusterLevel) {
+        for store in [service] + (partitions?.stores ?? []) { store.setClusterLevel(level) }
     }
 }

@@ -18,9 +18,14 @@ extension Database {
     package func placeHolds(_ holds: [RecoveryHold], in partition: Int = PartitionLayout.first)
         async throws(FHIRFailure)
     {
-        let puts = holds.map { PutRequest(key: $0.key, value: $0.value) }
+        try checkHoldCall(partition)
         let marker = PutRequest(key: RecoveryHold.marker, value: [])
-        try await change(holds, in: partition, by: (puts + [marker]).map { .put($0) })
+        for (holder, own) in Dictionary(
+            grouping: holds, by: { layout.partition(holding: $0.resourceKey, writtenIn: partition) }
+        ) {
+            let puts = own.map { PutRequest(key: $0.key, value: $0.value) }
+            try await change(own, in: holder, by: (puts + [marker]).map { .put($0) })
+        }
     }
 
     package func clearHolds(_ holds: [RecoveryHold], in partition: Int) async throws(FHIRFailure) {

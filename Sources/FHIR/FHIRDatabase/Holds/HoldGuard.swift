@@ -14,13 +14,15 @@ struct HoldGuard {
 
     let partition: Partition
 
-    func apply(_ txn: TxnRequest, with send: (TxnRequest) async throws -> AppliedTxn) async throws
-        -> AppliedTxn
-    {
+    /// - Parameter failedAt: nil unless a condition has failed; then a revision that is not after the failure.
+    func apply<Result>(
+        _ txn: TxnRequest, with send: (TxnRequest) async throws -> Result,
+        failedAt: (Result) -> Revision?
+    ) async throws -> Result {
         guard txn.compares.last == Self.compare else { return try await send(txn) }
         if !partition.caches.hasHolds {
             let applied = try await send(txn)
-            guard !applied.result.succeeded, try await hadHolds(at: applied.revision) else {
+            guard let revision = failedAt(applied), try await hadHolds(at: revision) else {
                 return applied
             }
         }
@@ -70,9 +72,12 @@ extension WriteSet {
             ? [] : [HoldGuard.compare]
     }
 
-    var holdOperations: [Operation] {
-        guard let revision = liftsHoldsOf else { return [] }
-        return deletions.flatMap { RecoveryHold.lifting($0, tree: nil, of: revision) }
-            + resources.flatMap { RecoveryHold.lifting($0.key, tree: $0.tree, of: revision) }
+    var liftedHolds: [(held: Bytes, deletion: Operation)] {
+        guard let revisions = liftsHoldsOf else { return [] }
+        let written: [(Bytes, JSONObject?)] =
+            deletions.map { ($0, nil) } + resources.map { ($0.key, $0.tree) }
+        return written.flatMap { key, tree in
+            revisions[key].map { RecoveryHold.lifting(key, tree: tree, of: $0) } ?? []
+        }
     }
 }

@@ -9,8 +9,7 @@ import RecordModel
 
 /// Merges one Patient into another by a `replaced-by` link. It writes only the source.
 package struct PatientMerge: Sendable {
-    /// In a plain base each merge compares and puts it, so that two cannot exceed a limit together. In a partitioned base
-    /// it names the exclusion that does so, and that also keeps two merges from closing a cycle.
+    /// Each merge compares and puts it, so that two cannot exceed a limit together.
     private static let fenceKey = Bytes("$fence/merge".utf8)
 
     package let source: String
@@ -140,7 +139,7 @@ package struct PatientMerge: Sendable {
         try checkLimits(old.person, new.person, in: view)
         return Plan(
             old: old, new: new,
-            fence: db.settings.partitioned == nil ? try view.record(Self.fenceKey) : nil)
+            fence: try view.record(Self.fenceKey))
     }
 
     private func checkPDS(_ old: PatientIdentity, in view: SearchView) throws {
@@ -187,15 +186,8 @@ package struct PatientMerge: Sendable {
         var writes = try Self.writing(
             tree.with("active", false).with("link", items: tree.items("link") + [link]),
             over: plan.old.stored, of: plan.people)
-        if db.settings.partitioned == nil {
-            writes.compares += Precondition(unchanged: plan.fence).compares(Self.fenceKey)
-            writes.records = [PutRequest(key: Self.fenceKey, value: [])]
-        } else {
-            let exclusion = Exclusion(names: [Self.fenceKey]) { () throws(FHIRFailure) in
-                try await db.withView(for: .read, self.plan).people == plan.people
-            }
-            writes.exclusions = [exclusion]
-        }
+        writes.compares += Precondition(unchanged: plan.fence).compares(Self.fenceKey)
+        writes.records = [PutRequest(key: Self.fenceKey, value: [])]
         return writes
     }
 

@@ -126,9 +126,7 @@ extension Database {
     }
 }
 
-extension DatabaseSettings {
-    /// For a feature that needs one order of all the base's writes.
-    package func requireOneGroup(else failure: @autoclosure () -> FHIRFailure) throws(FHIRFailure) {
-        if partitioned != nil { throw failure() }
-    }
+extension Database {
+    /// Members of release 0.3.0 cannot serve PDS or its events from a partitioned base.
+    package var canHoldPDS: Bool { settings.partitioned == nil || clusterLevel >= .four }
 }

@@ -96,6 +96,13 @@ package struct AppliedTxn: Hashable, Sendable {
     /// Stamp of its log entry: the timestamp of every version it wrote.
     package var timestamp: HybridTimestamp
     package var result: TxnResult
+    /// Of a transaction across partitions, by key. `revision` is then that of its first resource.
+    var revisions: [Bytes: Revision] = [:]
+    /// It has failed, and a `UniqueFence` stands in its way.
+    var hadOldParameters = false
+
+    /// The versionId of a resource that it wrote or deleted.
+    package func revision(of key: Bytes) -> Revision { revisions[key] ?? revision }
     package init(revision: Revision, timestamp: HybridTimestamp, result: TxnResult) {
         self.revision = revision
         self.timestamp = timestamp

@@ -29,7 +29,8 @@ struct UniqueParameters: Sendable {
 
     /// From a member's copy of a partitioned base's definitions, which its lease keeps current.
     init(_ shared: SharedDefinitions) {
-        (all, marker, appliedIndex, since, isLeased) = (shared.unique, nil, .zero, nil, true)
+        (all, appliedIndex, since, isLeased) = (shared.unique, .zero, nil, true)
+        marker = shared.versions[Self.markerKey]?.modRevision
     }
 
     static func since(marker: Record) -> Revision {

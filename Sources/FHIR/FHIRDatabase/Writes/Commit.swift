@@ -26,7 +26,7 @@ struct Commit: Sendable {
             try await writes.wasValidated
             ? sent.map { _ in [] }
             : Validation(validating).validate(sent, base: base, wantsWarnings: wantsWarnings)
-        let unique = UniquenessRule(db: db.unscreened)
+        var unique = UniquenessRule(db: db.unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
         return try await db.transact(retries: db.limits.rereadsMax) { () -> Committed? in
@@ -52,7 +52,16 @@ struct Commit: Sendable {
             }
             db.audit?.review?.noteWrite(breaking: rules)
             result.applied = try await applyAudited(checked)
-            if result.succeeded { return result }
+            if result.succeeded {
+                result.resources.fillVersions(result.applied.revisions)
+                return result
+            }
+            if result.applied.hadOldParameters {
+                (unique.usesCopy, failed) = (false, (result, true))
+                return nil
+            }
+            // The caller searches again. Repeating its old guards would lock their partitions in vain.
+            if writes.guards.contains(where: { $0.byPartition.count > 1 }) { return result }
             let isOutdated = try await unique.isOutdated(
                 uniqueness, after: result.applied.result, of: writes)
             let hasOwn = allowed.allCompares.count > writes.allCompares.count
@@ -164,12 +173,13 @@ struct Commit: Sendable {
         for resource in writes.resources {
             let action: RecordUse.Action = existing.contains(resource.key) ? .update : .create
             audit.noteWritten(
-                resource.key, resource.filing, RecordUse(action, version: applied.revision))
+                resource.key, resource.filing,
+                RecordUse(action, version: applied.revision(of: resource.key)))
         }
         await EventLoopExecutor.leave(toParse: replaced) {
             for record in replaced {
                 let action: RecordUse.Action = stored.contains(record.key) ? .update : .delete
-                let use = RecordUse(action, version: applied.revision)
+                let use = RecordUse(action, version: applied.revision(of: record.key))
                 if let known = writes.replaced[record.key] {
                     audit.noteWritten(record.key, Filing(known.tree), use)
                 } else {

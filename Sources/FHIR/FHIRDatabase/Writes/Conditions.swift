@@ -77,11 +77,11 @@ package struct Conditions: Sendable {
             call, on: db, lead: lead, into: MergedPage(skipping: 0, count: 2, bytesMax: 1 << 30))
         let record = try Self.onlyMatch(
             search.matches, isComplete: search.merged.cursors.isEmpty, type)
-        var stillAll = WriteGuard(since: .none, criteria: identity)
-        for (partition, reply) in search.replies {
-            stillAll.byPartition[partition] = WriteGuard(
-                items, of: type, identity, since: reply.snapshot.revisions[partition] ?? .none,
-                derived: reply.guards)
+        var stillAll = WriteGuard(items, of: type, identity, replies: search.replies)
+        stillAll.match = record?.key
+        stillAll.renewed = { () throws(FHIRFailure) in
+            let again = try await partitionedMatches(type, items, identity: identity)
+            return again.record?.key == record?.key ? again.stillAll : nil
         }
         if record == nil {
             // Neither the order of the criteria nor the caller may decide where the exclusion is kept.
@@ -170,6 +170,33 @@ extension SearchView {
 }
 
 extension WriteGuard {
+    /// Guards each partition that was searched or looked into, and the directory entries that ruled out the others.
+    fileprivate init(
+        _ items: [QueryItem], of type: String, _ identity: Set<QueryItem>,
+        replies: [Int: SearchCall.Reply]
+    ) {
+        self.init(since: .none, criteria: identity)
+        var (revisions, derived): ([Int: Revision], Set<DerivedGuard>) = ([:], [])
+        var isIndexed = true
+        for reply in replies.values {
+            revisions.merge(reply.snapshot.revisions, uniquingKeysWith: min)
+            isIndexed = isIndexed && reply.guards.first?.keyPrefix == Bytes("\(type)/".utf8)
+            for var found in reply.guards {
+                found.since = .none
+                if found.keyPrefix.first != UInt8(ascii: "$") {
+                    derived.insert(found)
+                } else {
+                    directory.insert(
+                        found.keyPrefix.last == UInt8(ascii: "/")
+                            ? .prefix(found.keyPrefix) : .key(found.keyPrefix))
+                }
+            }
+        }
+        let common = WriteGuard(
+            items, of: type, identity, since: .none, derived: isIndexed ? Array(derived) : [])
+        byPartition = revisions.mapValues(common.moved)
+    }
+
     /// - Parameter derived: the search's own guards; none without the index.
     init(
         _ items: [QueryItem], of type: String, _ identity: Set<QueryItem>, since: Revision,

@@ -53,27 +53,4 @@ extension Database {
                 NewIDs(next: { layout.id(like: newID(), in: partition) }, isRenewal: true))
         }
     }
-
-    /// Patients' bundles often repeat a practitioner, who is in the partition of the first. Such a PUT writes nothing.
-    ///
-    /// - Returns: the stored records, by the number of their entry.
-    package func unchanged(among writes: WriteSet) async throws(FHIRFailure) -> [Int?: Record] {
-        guard settings.partitioned != nil,
-            writes.resources.contains(where: { !RecordTypes.shared.contains($0.type) })
-        else { return [:] }
-        let shared = writes.resources.filter {
-            $0.method == .put && !$0.hasNewID && RecordTypes.shared.contains($0.type)
-                && !isConfined(.update, $0.type)
-        }
-        guard !shared.isEmpty else { return [:] }
-        return try await withView { view in
-            var found: [Int?: Record] = [:]
-            for resource in shared {
-                if let stored = try view.record(resource.key), stored.value == resource.put.value {
-                    found[resource.entry] = stored
-                }
-            }
-            return found
-        }
-    }
 }

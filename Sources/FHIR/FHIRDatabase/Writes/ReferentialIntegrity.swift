@@ -12,7 +12,6 @@ struct ReferentialIntegrity: Sendable {
 
     /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
     func check(_ writes: inout WriteSet) async throws(FHIRFailure) {
-        // Only a referrer in the same partition can be guarded against.
         let before =
             try await db.settings.partitioned == nil || writes.deletions.isEmpty
             ? [] : db.currentRevisions()
@@ -56,18 +55,11 @@ struct ReferentialIntegrity: Sendable {
                 }
             }
             var guards: [WriteGuard] = []
-            for (number, revision) in before.enumerated() {
-                var referrers = view.referrerGuard(writes.deletions)
-                referrers.since = revision
-                guards.append(
-                    WriteGuard(
-                        since: .none, criteria: [],
-                        byPartition: [
-                            number + 1: WriteGuard(
-                                since: revision, criteria: [], derived: [referrers])
-                        ]))
-            }
-            if !deleted.isEmpty, before.isEmpty {
+            if !before.isEmpty {
+                let common = WriteGuard(
+                    since: .none, criteria: [], derived: [view.referrerGuard(writes.deletions)])
+                guards = [common.spread(over: Dictionary(uniqueKeysWithValues: zip(1..., before)))]
+            } else if !deleted.isEmpty {
                 // Without the index, any put counts as a possible new reference.
                 guards = [
                     view.isIndexed

@@ -9,6 +9,9 @@ import RecordModel
 struct Uniqueness: Sendable {
     var parameters: UniqueParameters
     var guards: [DerivedGuard] = []
+    /// In a partitioned base: the revisions at which the partitions were read, and `UniquenessCheck.keptVersions`.
+    var revisions: [Int: Revision]?
+    var keptVersions: [Bytes: Revision] = [:]
     var exclusion: Exclusion?
     /// Set if the write may change the parameters.
     var marker: PutRequest?
@@ -21,15 +24,24 @@ struct Uniqueness: Sendable {
         writes.compares += parameters.compares
         if let exclusion { writes.exclusions.append(exclusion) }
         if let since = guards.first?.since {
-            writes.guards.append(WriteGuard(since: since, criteria: [], derived: guards))
+            let common = WriteGuard(since: since, criteria: [], derived: guards)
+            writes.guards.append(revisions.map(common.spread) ?? common)
         }
-        if let marker { writes.records.append(marker) }
+        writes.observed += keptVersions.flatMap { Precondition.version($1).compares($0) }
+        if let marker {
+            writes.records.append(marker)
+            writes.uniqueFence = .put(parameters.marker)
+        } else if parameters.isLeased {
+            writes.uniqueFence = .compare(parameters.marker)
+        }
     }
 }
 
 /// Enforces unique search parameters.
 struct UniquenessRule: Sendable {
     let db: Database
+    /// False reads a partitioned base's parameters from partition 1, in place of the member's copy.
+    var usesCopy = true
 
     /// - Throws: 409 for a duplicate.
     func check(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
@@ -41,7 +53,7 @@ struct UniquenessRule: Sendable {
                 writes, UniqueParameters(base.definitions.current(db)))
         } catch {
             guard error.code == .duplicate,
-                try await !Fencing(db: db).areFree(writes.guards.compactMap(\.exclusion))
+                try await !writes.guards.compactMap(\.exclusion).areFree()
             else { throw error }
             return Uniqueness(parameters: UniqueParameters(), outdatesCriteria: true)
         }
@@ -52,7 +64,7 @@ struct UniquenessRule: Sendable {
     {
         let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
         guard
-            !definitions.isEmpty
+            !definitions.isEmpty || !usesCopy
                 || known.all.contains(where: { unique in
                     writes.resources.contains { $0.type == unique.type }
                 })
@@ -60,12 +72,13 @@ struct UniquenessRule: Sendable {
         let inFirst: Revision? =
             try await known.isLeased && !definitions.isEmpty
             ? db.call(LookupCall(lookups: []), in: PartitionLayout.first).revision : nil
-        return try await db.withView { view in
+        var (checked, snapshot) = try await ViewRunner(db).run(ViewOptions(isRechecked: true)) {
+            view in
             var result = Uniqueness(parameters: known)
             if !known.isLeased {
                 result.parameters = try db.settings.caches.uniqueParameters(in: view)
             }
-            if inFirst != nil { result.parameters = try UniqueParameters(view) }
+            if inFirst != nil || !usesCopy { result.parameters = try UniqueParameters(view) }
             let current = result.parameters.all
             let added = UniqueParameter.added(by: definitions, to: current)
             for unique in added { try checkMayAdd(unique) }
@@ -93,7 +106,7 @@ struct UniquenessRule: Sendable {
                 result.outdatesCriteria = true
                 return result
             }
-            result.guards = check.guards
+            (result.guards, result.keptVersions) = (check.guards, check.keptVersions)
             if !check.gainedValues.isEmpty {
                 result.exclusion = Exclusion(names: Array(check.gainedValues)) {
                     () throws(FHIRFailure) in try await !self.check(writes).outdatesCriteria
@@ -105,19 +118,23 @@ struct UniquenessRule: Sendable {
             }
             return result
         }
+        if known.isLeased { checked.revisions = snapshot.revisions }
+        return checked
     }
 
     /// Whether a write may have failed only by the conditions that `Uniqueness.protect` added.
     func isOutdated(_ checked: Uniqueness, after failed: TxnResult, of writes: WriteSet)
         async throws(FHIRFailure) -> Bool
     {
+        // A caller with guards of its own starts again by itself.
+        if !checked.guards.isEmpty, writes.guards.isEmpty, failed.results.isEmpty { return true }
+        for (key, version) in checked.keptVersions
+        where try await db.record(key)?.modRevision != version { return true }
         if checked.parameters.isLeased { return false }
         if db.settings.partitioned != nil {
             return try await db.record(UniqueParameters.markerKey)?.modRevision
                 != checked.parameters.marker
         }
-        // A caller with guards of its own starts again by itself.
-        if !checked.guards.isEmpty, writes.guards.isEmpty, failed.results.isEmpty { return true }
         return try await db.withView(linearizable: false) {
             try db.settings.caches.uniqueParameters(in: $0).marker != checked.parameters.marker
         }

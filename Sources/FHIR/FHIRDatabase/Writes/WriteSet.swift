@@ -7,7 +7,7 @@ import RecordModel
 package struct WriteSet: Sendable {
     /// Each is enforced with the write, or the write is rejected.
     package var compares: [Compare] = []
-    /// `Precondition`s on records that were only read. One in another partition is checked just before the write.
+    /// `Precondition`s on records that were only read. Below cluster level 4, one in another partition is checked just before the write.
     package var observed: [Compare] = []
     /// Their results come first.
     package var deletions: [Bytes] = []
@@ -29,8 +29,11 @@ package struct WriteSet: Sendable {
     var warnings: [Bytes: String] = [:]
     /// For unique values in a partitioned base.
     var exclusions: [Exclusion] = []
-    /// For a replay: the original revision. The writes pass all recovery holds, and lift those of that revision.
-    package var liftsHoldsOf: Revision?
+    var uniqueFence: UniqueFence?
+    /// For a replay: each key's original revision. The writes pass all recovery holds, and lift those of that revision.
+    package var liftsHoldsOf: [Bytes: Revision]?
+    /// For a replay, by key. A partition whose keys agree uses theirs, so that its original revision stays known.
+    var authors: [Bytes: Authorship] = [:]
     /// Set within `Database.withNewIDs`.
     package var ids: NewIDs?
 
@@ -41,6 +44,10 @@ package struct WriteSet: Sendable {
         (self.compares, self.deletions, self.resources) = (compares, deletions, resources)
         (self.guards, self.keepsAttachmentURLs) = (guards, keepsAttachmentURLs)
     }
+
+    /// A failed derived guard runs neither branch, so a result tells it from a failed compare.
+    static let probe = Operation.range(
+        RangeRequest(range: .key(UniqueParameters.markerKey), countOnly: true))
 
     var allCompares: [Compare] { compares + observed }
     /// The caller can start again with other new ids.
@@ -54,20 +61,18 @@ package struct WriteSet: Sendable {
             DeleteRangeRequest(range: .key($0), wantsPrevious: isAudited)
         }
         let guards = self.guards.flatMap(\.derived)
-        // A failed derived guard runs neither branch, so a result tells it from a failed compare.
-        let probe = RangeRequest(range: .key(UniqueParameters.markerKey), countOnly: true)
-        var txn = TxnRequest(
+        let txn = TxnRequest(
             compares: allCompares + holdCompares,
             success: deletions.map { .deleteRange($0) }
                 + resources.map { .put($0.put) }
                 + cursorOperations(base: base, starts: subscriptionStarts)
                 + records.map { .put($0) },
-            failure: guards.isEmpty ? [] : [.range(probe)],
+            failure: guards.isEmpty ? [] : [Self.probe],
             guards: self.guards.compactMap(\.query))
-        txn.success += holdOperations
-        return WriteCall(
-            txn: txn, guards: guards,
-            trees: Dictionary(resources.map { ($0.key, $0.tree) }) { $1 })
+        var call = WriteCall(
+            txn: txn, guards: guards, trees: Dictionary(resources.map { ($0.key, $0.tree) }) { $1 })
+        if db.settings.partitioned == nil { call.txn.success += liftedHolds.map(\.deletion) }
+        return call
     }
 
     /// The targets of the relative references, other than the resources of this set.
@@ -86,10 +91,29 @@ package struct WriteGuard: Sendable {
     package var criteria: Set<QueryItem>
     package var query: QueryGuard?
     package var derived: [DerivedGuard] = []
-    /// In a partitioned base, in place of the above: the guard for a write to each partition that was searched.
+    /// In a partitioned base, in place of the above: the guard for each partition that was read.
     var byPartition: [Int: WriteGuard] = [:]
     /// In a partitioned base, if nothing matched.
     var exclusion: Exclusion?
+    /// In a partitioned base: the key of the resource that matched.
+    var match: Bytes?
+    /// Claims and markers that would lead to a further partition. None may appear in those of `byPartition`.
+    var directory: Set<KeyRange> = []
+    /// In a partitioned base: evaluates the criteria again, and gives nil if their match is another.
+    var renewed: (@Sendable () async throws(FHIRFailure) -> WriteGuard?)?
+
+    func moved(to revision: Revision) -> WriteGuard {
+        var other = self
+        other.since = revision
+        other.query?.since = revision
+        for index in derived.indices { other.derived[index].since = revision }
+        return other
+    }
+
+    /// - Parameter revisions: at which each partition was read.
+    func spread(over revisions: [Int: Revision]) -> WriteGuard {
+        WriteGuard(since: .none, criteria: criteria, byPartition: revisions.mapValues(moved))
+    }
 }
 
 extension AppliedTxn {

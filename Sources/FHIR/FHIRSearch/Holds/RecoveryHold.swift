@@ -34,6 +34,9 @@ package struct RecoveryHold: Hashable, Sendable {
     package var patient: String?
     /// The ids of the other Patients of a merge.
     package var linked: [String] = []
+    /// For the survivor of a merge: the id of the written Patient. It is part of the key, because `revision` may be another
+    /// partition's.
+    package var source: String?
 
     package init(on resource: String, for lost: RecordVersion, reasons: Set<Reason>) {
         (self.resource, self.reasons) = (resource, reasons)
@@ -48,9 +51,13 @@ package struct RecoveryHold: Hashable, Sendable {
         guard key.starts(with: Self.prefix), let slash = key.lastIndex(of: UInt8(ascii: "/")),
             slash > Self.prefix.count, case let held = Bytes(key[Self.prefix.count..<slash]),
             ResourceKey(held) != nil,
-            let number = Int64(String(decoding: key[(slash + 1)...], as: UTF8.self)),
-            key == Self.key(held, Revision(number))
+            case let fields = String(decoding: key[(slash + 1)...], as: UTF8.self).split(
+                separator: ".", maxSplits: 1
+            ).map(String.init),
+            let number = fields.first.flatMap({ Int64($0) }),
+            key == Self.key(held, Revision(number), fields.dropFirst().first)
         else { return nil }
+        source = fields.dropFirst().first
         let json = (try? JSONParser.parse(value)) ?? .null
         (resource, revision) = (String(decoding: held, as: UTF8.self), Revision(number))
         time = (try? UTCTime(parsing: json["time"]?.string ?? "")) ?? UTCTime(microseconds: 0)
@@ -63,7 +70,7 @@ package struct RecoveryHold: Hashable, Sendable {
     }
 
     package var resourceKey: Bytes { Bytes(resource.utf8) }
-    package var key: Bytes { Self.key(resourceKey, revision) }
+    package var key: Bytes { Self.key(resourceKey, revision, source) }
 
     package var value: Bytes {
         var json = JSONObject([
@@ -82,20 +89,30 @@ package struct RecoveryHold: Hashable, Sendable {
 
     package static func prefix(on resource: Bytes) -> Bytes { prefix + resource + "/".utf8 }
 
-    private static func key(_ resource: Bytes, _ revision: Revision) -> Bytes {
-        prefix(on: resource) + "\(revision.rawValue)".utf8
+    private static func key(_ resource: Bytes, _ revision: Revision, _ source: String?) -> Bytes {
+        prefix(on: resource) + "\(revision.rawValue)\(source.map { "." + $0 } ?? "")".utf8
     }
 
     /// Deletes the holds that stand in for one write, if there are any.
     ///
     /// - Parameter tree: the content that it wrote; nil for a deletion.
     package static func lifting(_ resource: Bytes, tree: JSONObject?, of revision: Revision)
-        -> [Operation]
+        -> [(held: Bytes, deletion: Operation)]
     {
-        let survivor = tree.flatMap(PatientIdentity.successor).map { Bytes("Patient/\($0)".utf8) }
-        return [resource, survivor].compactMap(\.self).map {
-            .deleteRange(DeleteRangeRequest(range: .key(key($0, revision))))
+        var holds: [(Bytes, String?)] = [(resource, nil)]
+        if let survivor = tree.flatMap(PatientIdentity.successor) {
+            holds.append((Bytes("Patient/\(survivor)".utf8), ResourceKey(resource)?.id))
         }
+        return holds.map {
+            ($0, .deleteRange(DeleteRangeRequest(range: .key(key($0, revision, $1)))))
+        }
+    }
+}
+
+extension PartitionLayout {
+    /// Where the holds on a resource are. The survivor of a merge may be in another partition than the write.
+    package func partition(holding resource: Bytes, writtenIn partition: Int) -> Int {
+        resource.starts(with: "Patient/".utf8) ? directory(of: resource).partition : partition
     }
 }
 

@@ -49,6 +49,8 @@ package final class PartitionReads {
     package let own: Int?
     package private(set) var missing: Set<Request> = []
     package private(set) var lacksDefinitions = false
+    /// If set, it collects the absent claims and the prefixes of the markers that have spared the view some partitions.
+    package var directoryReads: Set<Bytes>?
     let known: Known
 
     package init(_ layout: PartitionLayout, own: Int?, _ known: Known) {

@@ -18,6 +18,28 @@ package struct Nominations: Sendable {
         (self.numbers, self.cursor, self.hasMore) = (numbers, cursor, hasMore)
     }
 
+    /// Joins whole pages of the partitions, as many as make one page.
+    ///
+    /// - Parameter cursors: those that the pages started after.
+    package init(joining pages: [Nominations], after cursors: [String]) {
+        self.init()
+        var cursors = cursors
+        for (index, page) in pages.enumerated() {
+            let fits = numbers.count + page.numbers.count <= Self.pageCount
+            hasMore = hasMore || page.hasMore || !fits
+            guard fits, let next = page.cursor else { continue }
+            numbers += page.numbers
+            cursors[index] = next
+            cursor = cursors.joined(separator: ";")
+        }
+    }
+
+    /// Each partition's part of a joined cursor. An empty one starts at the beginning.
+    package static func cursors(in joined: String?, count: Int) -> [String] {
+        let parts = (joined ?? "").split(separator: ";", omittingEmptySubsequences: false)
+        return parts.count == count ? parts.map(String.init) : Array(repeating: "", count: count)
+    }
+
     /// - Parameter cursor: one from another base, or from before a restore or move, starts at the beginning.
     package init(of pharmacy: String, after cursor: String?, base: String, in view: SearchView)
         throws
@@ -34,7 +56,8 @@ package struct Nominations: Sendable {
         let nominates = Criterion(
             matches: { $0.node.json.object.flatMap(PatientIdentity.nominatedPharmacy) == pharmacy },
             filters: [.exact(TraceTerms.term(nominating: pharmacy), isExact: true)])
-        let found = try view.find("Patient", [nominates], after: start, limit: Self.pageCount)
+        let found = try view.find(
+            "Patient", [nominates, .inOwnPartition], after: start, limit: Self.pageCount)
         self.init(
             numbers: found.hits.compactMap { ResourceKey($0.key)?.id }.filter {
                 NHSNumber.isValid($0)

@@ -28,7 +28,9 @@ package struct UniquenessCheck {
     package private(set) var guards: [DerivedGuard] = []
     /// A new parameter has too many stored resources to compare them with each other.
     package private(set) var skippedStored = false
-    /// In a partitioned base, in place of guards: the values that no other write may gain meanwhile.
+    /// In a partitioned base, only gained values are guarded. These versions have the others, and must stay.
+    package private(set) var keptVersions: [Bytes: Revision] = [:]
+    /// In a partitioned base: the values that no other write may gain meanwhile.
     package private(set) var gainedValues: Set<Bytes> = []
 
     package init(
@@ -50,6 +52,9 @@ package struct UniquenessCheck {
             let values = try unique.values(in: resource.tree)
             gained.formUnion(
                 values.subtracting(isNew ? [] : try storedValues(resource.key, unique)))
+            if view.partitions != nil, !values.isSubset(of: gained) {
+                keptVersions[resource.key] = try view.record(resource.key)?.modRevision
+            }
             for value in values {
                 if let other = holders.updateValue(.written(number), forKey: value),
                     gained.contains(value)
@@ -65,7 +70,8 @@ package struct UniquenessCheck {
                 gainedValues.insert(
                     unique.parameter.id + Bytes(value.parts.joined().joined(separator: [0])))
             }
-        } else if !usesIndex || !holders.isEmpty {
+        }
+        if !usesIndex || (view.partitions == nil ? !holders.isEmpty : !gained.isEmpty) {
             let ranges: [TermRange] = Set(holders.keys.map(\.term)).map(TermRange.exact)
             guards.append(
                 DerivedGuard(
@@ -114,7 +120,8 @@ package struct UniquenessCheck {
         _ unique: UniqueParameter, _ prefix: Bytes, _ gained: Set<Value>, isNew: Bool
     ) throws -> ([Bytes], usesIndex: Bool) {
         if view.partitions != nil {
-            return (try foreignCandidates(unique, gained, isNew: isNew), true)
+            let keys = try foreignCandidates(unique, gained, isNew: isNew)
+            return (keys, !isNew || skippedStored)
         }
         guard view.definition != nil else {
             throw SearchError(

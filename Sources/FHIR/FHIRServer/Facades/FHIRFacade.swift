@@ -84,8 +84,3 @@ package struct FacadeResponse: Sendable {
         self.headers = headers
     }
 }
-
-extension FHIRFacade {
-    /// PDS allocates numbers and orders its events within one Raft group.
-    var needsOneGroup: Bool { service == .pds }
-}

@@ -36,13 +36,12 @@ extension FHIRResponder {
             operation = routed
             let handler = try routed.prepare()
             try head.checkEncoding()
-            if facade.needsOneGroup {
-                try service.db.settings.requireOneGroup(
-                    else: FHIRFailure(
-                        .unavailable(
-                            reason:
-                                "this API needs a base without partitions, and \(facade.base) has them"
-                        )))
+            if facade.service == .pds, !service.db.canHoldPDS {
+                throw FHIRFailure(
+                    .unavailable(
+                        reason:
+                            "\(facade.base) has partitions, so this API needs cluster level 4 (spinectl upgrade status)"
+                    ))
             }
             audit?.review?.ignoreReads()
             body = FacadeBody(try await receiveBody(head, &upload))

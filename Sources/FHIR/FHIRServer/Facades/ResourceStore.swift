@@ -216,7 +216,7 @@ package struct ResourceStore: Sendable {
         }.get()
     }
 
-    /// - Returns: the version of all that was written; nil if a condition failed and nothing was.
+    /// - Returns: the version of the first resource; nil if a condition failed and nothing was written.
     package func commit(_ changes: Changes) async throws(FHIRFailure) -> Revision? {
         let committed = try await service.commit(
             changes.writes, FHIRRequest(method: .post, route: .base, base: base))

@@ -28,7 +28,7 @@ extension FHIRService {
         }
         var answer = FHIRAnswer(status: 204)
         if count > 0 {
-            answer.version = committed.applied.revision
+            answer.version = committed.applied.revision(of: key)
             answer.lastModified = committed.applied.timestamp
             answer.warning = committed.warnings[key]
         }

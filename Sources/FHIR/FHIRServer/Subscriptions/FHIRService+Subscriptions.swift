@@ -28,6 +28,12 @@ extension FHIRService {
         }
         // A leader of an earlier release would deliver nothing.
         try ResourceStore(service: self, base: base).requireLevelThree()
+        guard db.canHoldPDS else {
+            throw FHIRFailure(
+                422, .notSupported,
+                "Subscription.criteria: in a base with partitions, these events need cluster level 4",
+                expression: "Subscription.criteria")
+        }
     }
 
 }

@@ -15,6 +15,7 @@ package struct FacadeSubscription: Sendable {
     /// nil if there is none, or the caller is not its creator. With authentication off, every caller counts as that.
     package init?(id: String, of caller: FacadeRequest, in view: SearchView) throws {
         let key = KeptResource.key("Subscription", id)
+        try view.prefetch([key])
         let held = try view.holds(on: key).reasons
         guard held.isEmpty else { throw FHIRFailure.held(key, for: held) }
         guard let resource = try view.resource(key) else {

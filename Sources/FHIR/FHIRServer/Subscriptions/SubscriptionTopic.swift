@@ -84,13 +84,7 @@ package struct ResourceChange: Sendable {
 extension FHIRServerSettings {
     func topic(for criteria: String) throws(FHIRFailure) -> SubscriptionTopic? {
         for case let provider as any TopicProvider in facades {
-            guard let topic = try provider.topic(for: criteria) else { continue }
-            try database.requireOneGroup(
-                else: FHIRFailure(
-                    422, .notSupported,
-                    "Subscription.criteria: these events need a base without partitions",
-                    expression: "Subscription.criteria"))
-            return topic
+            if let topic = try provider.topic(for: criteria) { return topic }
         }
         return nil
     }

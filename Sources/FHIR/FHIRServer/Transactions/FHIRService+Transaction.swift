@@ -7,7 +7,7 @@ import RecordModel
 extension FHIRService {
     private static let criteriaDepthMax = 20
 
-    /// FHIR R4 "RESTful API", transaction: all writes in one entry of the log, or none. Reads come
+    /// FHIR R4 "RESTful API", transaction: all writes, or none. Reads come
     /// after them and see them; one that fails is told in its own answer, since nothing has to be
     /// undone for it.
     func transaction(

@@ -42,12 +42,13 @@ extension DemographicsAPI {
     {
         try await store.transact { () -> FacadeResponse? in
             let found: Found<NumberBlocks.Allocation> = try await store.read { view in
+                let blocks = try NumberBlocks.stored(in: view)
                 if let response = try PatientRecord.repeated(201, receipt, in: view, store) {
                     return .repeated(response)
                 }
                 try checkNew(patient, in: view, store)
                 try PatientUpdate.checkAllocation(for: patient, at: Int64(clamping: store.now))
-                return .new(try NumberBlocks(in: view).allocate(in: view))
+                return .new(try NumberBlocks(blocks).allocate(in: view))
             }
             switch found {
             case .repeated(let response): return response

@@ -25,6 +25,7 @@ extension EventsAPI {
         let name = id ?? store.newID()
         return try await store.transact { () -> FacadeResponse? in
             let changes = try await store.read { view in
+                let revision = try ServerRecords(in: view).revision
                 let stored = try id.map { try own($0, request, in: view) }
                 let others = try all(of: request, in: view).filter { $0.resource.key.id != name }
                 if let same = others.first(where: { wanted.overlaps($0.resource.tree) }) {
@@ -39,7 +40,7 @@ extension EventsAPI {
                         "A subscriber may have at most \(ownMax) subscriptions: delete one")
                 }
                 var changes = ResourceStore.Changes()
-                changes.require(prefix: Bytes("Subscription/".utf8), unchangedSince: view.revision)
+                changes.require(prefix: Bytes("Subscription/".utf8), unchangedSince: revision)
                 try changes.put(
                     subscription: wanted.resource, id: name, by: request, replacing: stored)
                 return changes

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import JSON
@@ -10,8 +11,6 @@ import RecordStore
 struct NumberBlocks: Sendable {
     static let countMax = NumberBlock.countMax
     private static let prefix = Bytes("$nhs-numbers/".utf8)
-    /// Numbers that one attempt examines. It saves its progress, so a block that is mostly in use is worked through.
-    private static let skippedMax = 5_000
 
     struct Allocation: Sendable {
         /// nil if all the numbers that were examined are in use.
@@ -23,16 +22,15 @@ struct NumberBlocks: Sendable {
     let restoreMark: Int64
     private let revision: Revision
 
-    init(in view: SearchView) throws {
-        revision = view.revision
-        let skipped = try view.reader.skippedRevisions
-        restoreMark = skipped.isEmpty ? 0 : skipped.end.rawValue
-        var records: [Record] = []
-        try view.reader.forEachRecord(in: .prefix(Self.prefix)) {
-            records.append($0)
-            return records.count <= Self.countMax
-        }
-        for record in records.sorted(by: { $0.createRevision < $1.createRevision }) {
+    static func stored(in view: SearchView) throws -> ServerRecords {
+        try ServerRecords(under: prefix, limit: countMax + 1, in: view)
+    }
+
+    init(in view: SearchView) throws { try self.init(Self.stored(in: view)) }
+
+    init(_ stored: ServerRecords) throws {
+        (revision, restoreMark) = (stored.revision, stored.restoreMark)
+        for record in stored.records.sorted(by: { $0.createRevision < $1.createRevision }) {
             guard
                 let block = (try? JSONParser.parse(record.value)).flatMap(
                     NumberBlock.init(stored:)),
@@ -41,7 +39,7 @@ struct NumberBlocks: Sendable {
                 let key = quoted(String(decoding: record.key, as: UTF8.self))
                 throw ServiceError(
                     .internalError,
-                    "The record \(key) in keyspace fhir is not a block of NHS numbers")
+                    "The record \(key) in PDS's base is not a block of NHS numbers")
             }
             all.append(block)
         }
@@ -67,10 +65,18 @@ struct NumberBlocks: Sendable {
                     : "No NHS numbers are available. ")
                     + "An operator must assign a fresh block with `spinectl pds block add`")
         }
-        for _ in 0..<Self.skippedMax {
+        // An attempt saves its progress, so a block that is mostly in use is worked through.
+        for skipped in 0..<view.probesMax {
+            // Otherwise each used number would cost a round of lookups.
+            if skipped.nonzeroBitCount == 1 {
+                var ahead = block
+                try view.prefetch(
+                    (0..<skipped).compactMap { _ in ahead.take().map(PatientRecord.key) },
+                    withLastVersions: true)
+            }
             guard let number = block.take() else { break }
             let key = PatientRecord.key(number)
-            guard try view.reader.history(of: key, limit: 1).isEmpty else { continue }
+            guard try view.lastVersion(of: key) == nil else { continue }
             var changes = saving(block)
             changes.require(key, at: nil)
             return Allocation(number: number, changes: changes)

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import FHIRCore
 import FHIRSearch
 import FHIRServer
@@ -71,9 +72,10 @@ struct PatientRecord: Sendable {
     ) throws
         -> FacadeResponse?
     {
-        guard let (number, version) = try receipt.outcome(in: view) else { return nil }
+        guard let number = try receipt.outcome(in: view)?.id else { return nil }
         let present = try PatientRecord(number: number, in: view)
         guard let own = try view.patientRecords.patient(number),
+            let version = try view.version(of: own.record, writtenWith: receipt.key),
             own.record.createRevision <= version
         else {
             throw ServiceError(
@@ -85,7 +87,7 @@ struct PatientRecord: Sendable {
                 "The request with this X-Request-ID was applied as version \(version). To update a later version, use a new X-Request-ID"
             )
         }
-        guard let written = try view.resource(key(number), at: version) else {
+        guard let written = try view.resource(key(number), writtenAt: version) else {
             throw ServiceError(
                 .notFound, "The request was applied, but the version that it wrote has been erased")
         }

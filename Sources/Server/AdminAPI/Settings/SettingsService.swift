@@ -104,9 +104,6 @@ package struct SettingsService: StoreService {
             guard isPartitioned || store.location(of: base) != .unknown else {
                 throw EtcdError.unknownKeyspace(value)
             }
-            guard name != .pdsBase || !isPartitioned else {
-                throw EtcdError.precondition("the base of PDS cannot be partitioned")
-            }
         }
         store.auditRequest("change of the setting \(name.rawValue)", context)
         // Without a record, encryption is noted again once the members have keys.

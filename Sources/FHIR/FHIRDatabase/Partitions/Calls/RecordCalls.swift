@@ -14,7 +14,10 @@ struct WriteCall: PartitionCall {
 
     func run(on partition: Partition) async throws -> AppliedTxn {
         try await HoldGuard(partition: partition).apply(txn) {
-            try await partition.executeIndexed($0, guards: guards, trees: trees)
+            try await partition.withTerms(
+                $0, guards: guards, trees: trees, partition.execute(part:))
+        } failedAt: {
+            $0.result.succeeded ? nil : $0.revision
         }
     }
 }

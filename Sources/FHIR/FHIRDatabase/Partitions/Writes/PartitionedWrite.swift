@@ -5,62 +5,57 @@ import JSON
 import Primitives
 import RecordModel
 
-/// Places writes in a partition, and keeps the directory of claims and markers.
+/// Places writes in partitions, and keeps the directory of claims and markers.
 struct PartitionedWrite: Sendable {
     let db: Database
 
-    /// Applies the writes as one transaction of one partition.
+    /// Applies the writes atomically. The results start with those of the deletions and the resources.
     func apply(_ writes: WriteSet, base: String) async throws(FHIRFailure) -> AppliedTxn {
-        let layout = try db.partitioned.layout
-
-        let exclusions = writes.guards.compactMap(\.exclusion) + writes.exclusions
-        return try await db.transact(retries: db.limits.rereadsMax) { () -> AppliedTxn? in
-            let placement = try await db.withView {
-                try WritePlacement.of(writes, layout, in: $0)
-            }
-            guard let placement else { return .unsent }
-            let partition = placement.partition
-            if placement.hasStrayIDs, writes.mayRenew {
-                var failure = FHIRFailure.contended(attempts: 1)
-                failure.neededPartition = partition
-                throw failure
-            }
-            if try await publish(
-                claims: placement.unclaimed, markers: placement.markers, for: partition)
-            {
-                switch try await Fencing(db: db).acquire(exclusions, for: partition) {
-                case .outdated: return .unsent
-                case .contended: break
-                case .held(let fences):
-                    var local = writes
-                    (local.compares, local.observed) = (
-                        writes.compares + fences.compares, placement.observed
-                    )
-                    local.records += fences.puts
-                    local.guards = writes.guards.compactMap { $0.byPartition[partition] }
-                    let starts =
-                        writes.switchesSubscriptionOn ? try await db.currentRevisions() : []
-                    let applied = try await db.call(
-                        local.call(db, base: base, subscriptionStarts: starts), in: partition)
-                    if applied.result.succeeded, writes.changesDefinitions {
-                        await db.outlastDefinitionLeases()
-                    }
-                    if applied.result.succeeded { return applied }
-                    guard try await Fencing(db: db).hasLost(fences, in: partition) else {
-                        return applied
-                    }
-                }
-            }
-            return nil
+        let applied: AppliedTxn = try await db.transact(retries: db.limits.rereadsMax) {
+            try await db.clusterLevel >= .four
+                ? attempt(writes, base: base) : LevelThreeWrite(db: db).attempt(writes, base: base)
         }
+        if applied.result.succeeded, writes.changesDefinitions {
+            await db.outlastDefinitionLeases()
+        }
+        return applied
     }
 
-    /// Stores the claims and markers of a partition's keys.
+    /// - Returns: nil if it must be repeated.
+    private func attempt(_ given: WriteSet, base: String) async throws -> AppliedTxn? {
+        if try await db.partitioned.criteria.waitForTurn(of: given) { return .unsent }
+        let placement = try await db.withView {
+            try WritePlacement(given, db.layout, maySpan: true, in: $0)
+        }
+        guard try await publish(placement) else { return nil }
+        var writes = given
+        for (index, old) in given.guards.enumerated() where old.isOutdated(by: placement) {
+            guard let new = try await old.renewed?() else { return .unsent }
+            writes.guards[index] = new
+        }
+        try await publish(claims: [], markers: LevelThreeWrite.barriers(for: writes))
+        let starts = writes.switchesSubscriptionOn ? try await db.currentRevisions() : []
+        return try await PartitionTransaction(
+            writes, placement, db, base: base, subscriptionStarts: starts
+        ).run()
+    }
+
+    /// - Throws: a failure with `neededPartition` if the writer should choose other ids.
+    func publish(_ placement: WritePlacement) async throws(FHIRFailure) -> Bool {
+        if placement.wantsRenewal {
+            var failure = FHIRFailure.contended(attempts: 1)
+            failure.neededPartition = placement.main
+            throw failure
+        }
+        return try await publish(claims: placement.claims, markers: placement.markers)
+    }
+
+    /// Stores claims, each with the partition that it names, and markers, each with the one that holds it.
     ///
     /// - Parameter keepsClaims: a claim that exists is no conflict.
     /// - Returns: false if one of the keys has been claimed meanwhile.
     @discardableResult func publish(
-        claims: [Bytes], markers: [(partition: Int, key: Bytes)], for partition: Int,
+        claims: [(key: Bytes, partition: Int)], markers: [(partition: Int, key: Bytes)],
         keepsClaims: Bool = false
     ) async throws(FHIRFailure) -> Bool {
         let base = try db.partitioned
@@ -73,7 +68,7 @@ struct PartitionedWrite: Sendable {
                 mayExist ? [.txn(create)] : create.success
             if !mayExist { txns[holder]?.compares += create.compares }
         }
-        for key in claims {
+        for (key, partition) in claims {
             add(
                 PartitionLayout.claimKey(key), Bytes("\(partition)".utf8),
                 to: base.layout.directory(of: key).partition, mayExist: keepsClaims)
@@ -93,5 +88,16 @@ extension WriteSet {
     fileprivate var changesDefinitions: Bool {
         (resources.map(\.type) + deletions.compactMap { ResourceKey($0)?.type }).contains(
             where: SharedDefinitions.types.contains)
+    }
+}
+
+extension WriteGuard {
+    /// Whether the write's own claims or markers lead the criteria to a partition in which another write may have a match.
+    fileprivate func isOutdated(by placement: WritePlacement) -> Bool {
+        directory.contains { range in
+            range.end == .single
+                ? placement.hasClaim(range.lower)
+                : placement.markers.contains { range.contains($0.key) }
+        }
     }
 }
