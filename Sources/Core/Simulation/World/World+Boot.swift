@@ -53,6 +53,7 @@ extension World {
         node.core = MultiRaft(
             node: node.id, incarnation: node.incarnation, settings: coreSettings, groups: groups,
             seed: timeChance.word())
+        if transactions != nil { node.core?.semantics = { Command.semantics(ofEncoded: $0) } }
         node.hasCore = true
         node.nextTick = now + tickInterval(node)
         schedule(
