@@ -135,7 +135,7 @@ final class DataDirectory: Sendable {
         return stat(path, &status) == 0 ? status.st_dev : nil
     }
 
-    deinit { Glibc.close(lock) }
+    deinit { unlockAndClose(lock) }
 
     /// Another process, or another node of this one, may take the directory from now on: nothing is
     /// written to it any more.
@@ -206,7 +206,7 @@ final class DataDirectory: Sendable {
                 path: path, stateParent: stateParent, identity: identity, keys: keys,
                 starts: numbers.latest(identity.incarnation), lock: lock)
         } catch {
-            Glibc.close(lock)
+            unlockAndClose(lock)
             throw error
         }
     }

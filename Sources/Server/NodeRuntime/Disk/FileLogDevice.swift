@@ -22,7 +22,7 @@ package final class FileLogDevice: LogDevice {
             self.descriptor = descriptor
             self.path = path
         }
-        deinit { _ = close(descriptor) }
+        deinit { unlockAndClose(descriptor) }
     }
 
     private let path: String

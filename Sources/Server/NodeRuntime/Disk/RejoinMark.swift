@@ -34,7 +34,7 @@ package enum RejoinMark {
                     + "data elsewhere, then start without the flag to delete it and rejoin")
         }
         let lock = try DataDirectory.takeLock(path)
-        defer { close(lock) }
+        defer { unlockAndClose(lock) }
         guard let origin = try ClusterOrigin.read(in: path, from: fileName) else { return nil }
         try origin.check(configuration)
         for name in try DataLayout.names(in: path) {

@@ -77,7 +77,7 @@ package final class RestoredDirectory {
             }
             keys = try DataKeys.prepare(in: path, encryption, isEncrypted: false, hasData: false)
         } catch {
-            close(lock)
+            unlockAndClose(lock)
             throw error
         }
         self.lock = lock
@@ -86,7 +86,7 @@ package final class RestoredDirectory {
         }
     }
 
-    deinit { close(lock) }
+    deinit { unlockAndClose(lock) }
 
     package var isComplete: Bool { record.isComplete }
 

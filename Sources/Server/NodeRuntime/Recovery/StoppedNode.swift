@@ -39,7 +39,7 @@ package final class StoppedNode {
         }
     }
 
-    deinit { if lock >= 0 { Glibc.close(lock) } }
+    deinit { if lock >= 0 { unlockAndClose(lock) } }
 
     /// The keyspaces of which the node has replicas, with `system` first.
     package func keyspaces() throws(ConfigurationError) -> [KeyspaceID] {
