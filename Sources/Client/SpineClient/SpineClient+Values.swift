@@ -1,4 +1,6 @@
 import Foundation
+import Logging
+import WireProtocol
 
 /// A key with its value as text, or decoded from JSON.
 public struct SpineEntry<Value> {
@@ -163,7 +165,14 @@ extension SpineClient {
         while true {
             var page = try await get(rest, options)
             // Shards have no common revision for later pages, but one response shows one moment.
-            if page.more, page.revision == 0 { page = try await get(rest) }
+            if page.more, page.revision == 0, entries.isEmpty {
+                do throws(SpineError) { page = try await get(rest) } catch {
+                    guard error.message.contains(EtcdError.answerTooLargeText) else { throw error }
+                    Logger(label: "spine.client").warning(
+                        "the entries of several shards exceed one response, so their pages may show different moments",
+                        metadata: ["keyspace": "\(keyspace)"])
+                }
+            }
             entries += try page.keyValues.map {
                 SpineEntry(
                     key: try $0.keyText(), value: try convert($0), modRevision: $0.modRevision)

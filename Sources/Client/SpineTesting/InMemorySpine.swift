@@ -10,20 +10,22 @@ import SpineClient
 /// A record store in memory, for the tests of services that use `SpineClient`: it starts at once, leaves nothing
 /// behind, and answers what a cluster answers.
 public final class InMemorySpine: Sendable {
+    private typealias Shards = (server: RPCServer, client: RPCClient)
+
     private let node: MemoryNode
     private let server: RPCServer
     /// With a sharded keyspace: the server of the single shards, and the connection to it.
-    private let shards: (server: RPCServer, client: RPCClient)?
+    private let shards: Shards?
 
     /// Empty. To be stopped in the end.
-    public convenience init() { self.init(map: nil) }
+    public init() { (node, server, shards) = Self.start(map: nil) }
 
     /// With a sharded keyspace, whose shards have their own revisions and refuse what those of a cluster refuse.
     ///
     /// - Parameter keys: the first key of each shard but the first.
     /// - Throws: `invalidArgument`.
     @_disfavoredOverload
-    public convenience init(keyspace: String, splitAt keys: [String]) throws(SpineError) {
+    public init(keyspace: String, splitAt keys: [String]) throws(SpineError) {
         guard let id = KeyspaceID(name: keyspace), id.isPlaced, !id.isFHIR else {
             throw SpineError(
                 code: .invalidArgument,
@@ -36,22 +38,23 @@ public final class InMemorySpine: Sendable {
         do { map = try map.presplit(at: keys.map { Bytes($0.utf8) }) } catch {
             throw SpineError(code: .invalidArgument, message: error.description)
         }
-        self.init(map: map)
+        (node, server, shards) = Self.start(map: map)
     }
 
-    private init(map: ShardMap?) {
+    private static func start(map: ShardMap?) -> (MemoryNode, RPCServer, Shards?) {
         let loops = MultiThreadedEventLoopGroup.singleton
         let logger = Logger(label: "spine.memory") { _ in SwiftLogNoOpLogHandler() }
-        node = MemoryNode(eventLoop: loops.next(), map: map)
+        let node = MemoryNode(eventLoop: loops.next(), map: map)
         let service = MemoryService(node: node)
-        shards = map.map { _ in
+        let shards: Shards? = map.map { _ in
             let server = RPCServer(
                 settings: LocalClient.serverSettings, methods: service.methods(reaching: nil),
                 group: loops, logger: logger)
             return (server, server.makeLocalClient())
         }
-        server = RPCServer(
+        let server = RPCServer(
             methods: service.methods(reaching: shards?.client), group: loops, logger: logger)
+        return (node, server, shards)
     }
 
     /// Runs `body` with an empty store and a client of it, and ends both.
