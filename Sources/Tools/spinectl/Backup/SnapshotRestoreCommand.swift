@@ -185,6 +185,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         async throws -> any RestoreSource
     {
         guard let name else { return source }
+        warnOfAbsoluteLinks(to: connection.keyspace, copiedAs: name.name)
         var voters: UInt32 = 0
         try await connection.run(keyspace: "default") { client in
             voters = try await client.keyspaces(named: "default")?.first?.replicasWanted ?? 0

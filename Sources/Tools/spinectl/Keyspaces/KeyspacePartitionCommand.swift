@@ -219,3 +219,13 @@ extension ShardMap {
         self = map
     }
 }
+
+/// Only a move into partitions keeps such links local.
+func warnOfAbsoluteLinks(to old: String, copiedAs new: String) {
+    guard old != new, [old, new].allSatisfy({ KeyspaceID(name: $0)?.isFHIR == true }) else {
+        return
+    }
+    complain(
+        "warning: in \(new), resources that are linked by the absolute URL of \(old) are not part of their patients' records. Make those links relative before you use \(new) in its place"
+    )
+}

@@ -38,6 +38,7 @@ struct MirrorCommand: AsyncParsableCommand {
 
         func run() async throws {
             try options.connection.requireNamedCluster()
+            warnOfAbsoluteLinks(to: options.sourceKeyspace, copiedAs: options.connection.keyspace)
             try await options.run { [untilCaughtUp] sides in
                 var transfer = try sides.mirror.start(
                     id: MirrorOptions.newID(), releaseFailed: Self.warnIfRefused)

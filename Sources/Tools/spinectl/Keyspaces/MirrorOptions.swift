@@ -79,7 +79,7 @@ struct MirrorOptions: ParsableArguments {
             jump: skipsRevisions ? { RevisionJump.target(from: $0, atMicroseconds: now) } : nil)
     }
 
-    private var sourceKeyspace: String {
+    var sourceKeyspace: String {
         fromEtcd ? "default" : fromKeyspace ?? connection.keyspace
     }
 
