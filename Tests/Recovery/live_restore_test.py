@@ -95,7 +95,7 @@ def test_a_restored_base_is_indexed_before_it_opens(site):
         assert_indexed(restored, "", passes=0)
     with check("online, beside the original"):
         passes = log(source.nodes[0]).count("FHIR indexing started")
-        result = source.ok("snapshot", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-past")
+        result = source.ctl().ok("snapshot", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-past")
         assert "linked by the absolute URL of fhir " in result.stderr
         assert_indexed(source, "-past", passes)
     with check("a drill reports the times to first and to full service"):
