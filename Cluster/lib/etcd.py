@@ -5,9 +5,16 @@ project's own proto files cannot hide behind itself. A message is a dict; a fiel
 or zero reads as zero, as in proto3.
 """
 
+import contextlib
+import ctypes
 import struct
 
 import grpc
+
+# grpcio 1.51 takes a mutex between connect(2) and reading errno. At the first contended mutex, Abseil looks for the CPU's frequency
+# in a file that is usually missing, so that connection fails with ENOENT. This makes it look now. Other builds lack the symbol.
+with contextlib.suppress(AttributeError):
+    ctypes.CDLL(grpc._cython.cygrpc.__file__)._ZN4absl7debian313base_internal19NominalCPUFrequencyEv()
 
 # message -> {field number: (name, type)}; "*" before a type means repeated.
 MESSAGES = {
