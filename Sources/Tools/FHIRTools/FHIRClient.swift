@@ -13,6 +13,7 @@ final class FHIRClient {
         var body: [UInt8] = []
         /// The request's token, which a proxy's error page may echo.
         var secrets: [String] = []
+        var side = Servers.Side.target
 
         var isSuccess: Bool { 200..<300 ~= status }
         var json: JSONValue? { try? JSONParser.parse(body) }
@@ -28,11 +29,13 @@ final class FHIRClient {
                 return "\(path): \(text)"
             }
             let advice =
-                status == 401 ? " (set the token with --token-file or SPINE_FHIR_TOKEN)" : ""
+                status == 401 ? " (set the token with \(side.tokenOrigin))" : ""
             guard texts.isEmpty else {
                 return "HTTP \(status): \(texts.joined(separator: " "))\(advice)"
             }
-            guard status != 404 else { return "HTTP 404: check that --url is a FHIR base" }
+            guard status != 404 else {
+                return "HTTP 404: check that \(side.urlFlag) is a FHIR base"
+            }
             // A proxy's own message. A resource may hold a patient's data.
             let isMessage = !isSuccess && json?["resourceType"] == nil
             let text =
@@ -82,6 +85,7 @@ final class FHIRClient {
             do {
                 var response = try receive(
                     start(method, target, base, headers, body), from: base, sink)
+                response.side = servers.side
                 response.secrets = headers["Authorization"].map {
                     String($0.trimmingPrefix("Bearer "))
                 }
@@ -192,6 +196,12 @@ final class FHIRClient {
 }
 
 extension FHIRClient.Response {
+    /// Without the position in a generated transaction, which means nothing to the user.
+    func cause(ofEntry index: Int, _ target: String) -> String {
+        cause.replacing("Bundle.entry[\(index)].resource", with: target.prefix { $0.isLetter })
+            .replacing("Bundle.entry[\(index)]: ", with: "").replacing("Entry \(index): ", with: "")
+    }
+
     /// Seconds, at most 60.
     var retryAfter: Double? {
         RetryAfter.wait(in: headers).map { min($0 / Duration.seconds(1), 60) }

@@ -10,6 +10,8 @@ struct ImportUnit: Sendable {
     /// The target of each entry. Units with a common target are written in input order.
     var targets: [String]
     var isTransaction = false
+    /// Set if the unit is a version from a server's history or export.
+    var label: VersionLabel?
 
     init(origin: Origin, entries: [UInt8], targets: [String], isTransaction: Bool) {
         self.origin = origin
@@ -51,6 +53,19 @@ struct ImportUnit: Sendable {
         self.init(origin: document.origin, entries: bytes, targets: [url], isTransaction: false)
     }
 
+    private init(_ origin: Origin, version: SourceVersion) throws {
+        let deletion: JSONValue = ["request": ["method": "DELETE", "url": .string(version.name)]]
+        self.init(origin, [try version.resource.map(Self.put) ?? deletion])
+        label = version.label
+    }
+
+    private func labelled(as resource: JSONValue?) -> ImportUnit {
+        let label = VersionLabel(of: resource)
+        var unit = self
+        unit.label = label.isEmpty ? nil : label
+        return unit
+    }
+
     /// Converts a document to writes that can be repeated without creating duplicates.
     static func units(of document: Document, versions: BundleIDs.Versions, notify: NoticeHandler)
         throws -> [ImportUnit]
@@ -58,9 +73,13 @@ struct ImportUnit: Sendable {
         let (value, origin) = (document.value, document.origin)
         var serverFailure: (any Error)?
         do {
+            if SourceVersion.isDeletionMarker(value) {
+                return [try ImportUnit(origin, version: SourceVersion(entry: ["resource": value]))]
+            }
             guard value["resourceType"] == "Bundle", let kind = value["type"]?.string,
-                ["transaction", "batch", "collection", "searchset"].contains(kind)
-            else { return [try ImportUnit(storing: document)] }
+                ["transaction", "batch", "collection", "searchset", "history"].contains(kind),
+                !document.isStoredBundle
+            else { return [try ImportUnit(storing: document).labelled(as: value)] }
             guard let entries = (value["entry"] ?? []).array else {
                 throw ToolError("Bundle.entry is not an array")
             }
@@ -68,6 +87,7 @@ struct ImportUnit: Sendable {
                 notify(Notice(.skipped, origin, "the Bundle has no entries"))
                 return []
             }
+            if kind == "history" { return try history(entries, origin) }
             let created = entries.indices.filter {
                 kind == "transaction" || kind == "batch"
                     ? isPlainCreate(entries[$0]) : hasNoID(entries[$0])
@@ -93,6 +113,22 @@ struct ImportUnit: Sendable {
         }
     }
 
+    /// A malformed entry fails the whole Bundle, since it may supersede another.
+    private static func history(_ entries: [JSONValue], _ bundle: Origin) throws -> [ImportUnit] {
+        try entries.indices.filter { !entries[$0].isOutcomeEntry }.map { index in
+            do {
+                let version = try SourceVersion(entry: entries[index])
+                guard !version.label.isEmpty else {
+                    throw ToolError("it has no version id or time")
+                }
+                return try ImportUnit(
+                    Origin(file: bundle.file, line: bundle.line, entry: index), version: version)
+            } catch {
+                throw ToolError("the history was not stored: Bundle.entry[\(index)]: \(error)")
+            }
+        }
+    }
+
     /// References between the entries are resolved here, since the entries may be sent apart.
     private static func independent(
         _ entries: [JSONValue], _ ids: BundleIDs, isBatch: Bool, _ bundle: Origin,
@@ -103,7 +139,7 @@ struct ImportUnit: Sendable {
         for (index, entry) in entries.enumerated() {
             let origin = Origin(file: bundle.file, line: bundle.line, entry: index)
             let fullURL = entry["fullUrl"]?.string
-            if entry["search"]?["mode"] == "outcome"
+            if entry.isOutcomeEntry
                 || isBatch && ["GET", "HEAD"].contains(entry["request"]?["method"])
             {
                 notify(Notice(.skipped, origin, "the entry has nothing to store"))
@@ -132,6 +168,7 @@ struct ImportUnit: Sendable {
                 resource = resolved
             }
             return ImportUnit(write.origin, [write.entry.setting("resource", to: resource)])
+                .labelled(as: isBatch ? nil : resource)
         }
     }
 

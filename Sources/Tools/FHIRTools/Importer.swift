@@ -68,11 +68,14 @@ package final class Importer: Sendable {
             }
         }
         try run(.first) { add in
-            try InputFiles.read(paths, notify: notify) { [notify] document in
-                try ImportUnit.units(
-                    of: document, versions: { try versions(of: $0, for: document.origin) },
-                    notify: notify
-                ).forEach(add)
+            let newest = NewestVersions(notify: notify)
+            try InputFiles.read(paths, notify: notify) { [notify] outer in
+                try outer.unwrap(notify: notify) { document in
+                    let units = try ImportUnit.units(
+                        of: document, versions: { try versions(of: $0, for: document.origin) },
+                        notify: notify)
+                    for unit in units where try newest.admit(unit) { try add(unit) }
+                }
             }
         }
         var pass = Pass.retry
@@ -188,14 +191,10 @@ package final class Importer: Sendable {
         issue["expression"]?.array?.first?.string?.hasPrefix("Bundle.entry[") == true
     }
 
-    /// Positions in the generated transaction mean nothing to the user, so they are removed.
     private static func rejection(of unit: ImportUnit, _ response: FHIRClient.Response) -> Notice {
         guard !unit.isTransaction else {
             return Notice(.error, unit.origin, "the transaction was not stored: \(response.cause)")
         }
-        let type = unit.targets[0].prefix { $0.isLetter }
-        let cause = response.cause.replacing("Bundle.entry[0].resource", with: type)
-            .replacing("Bundle.entry[0]: ", with: "").replacing("Entry 0: ", with: "")
-        return Notice(.error, unit.origin, cause)
+        return Notice(.error, unit.origin, response.cause(ofEntry: 0, unit.targets[0]))
     }
 }

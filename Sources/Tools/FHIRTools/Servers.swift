@@ -23,6 +23,18 @@ package struct Servers: Sendable {
         }
     }
 
+    /// Decides which options an error names.
+    package enum Side: Sendable {
+        case target, source
+
+        var urlFlag: String { self == .source ? "--from" : "--url" }
+        var flagPrefix: String { self == .source ? "--from-" : "--" }
+        var tokenOrigin: String {
+            self == .source ? "--from-token-file" : "--token-file or SPINE_FHIR_TOKEN"
+        }
+    }
+
+    let side: Side
     private(set) var bases: [Base]
     let security: ClientSecurity?
     /// Seconds to wait for a response, and to keep retrying a request.
@@ -41,14 +53,17 @@ package struct Servers: Sendable {
     /// The TLS arguments are paths of PEM files, or empty.
     package init(
         urls: String, timeout: Double, cacert: String, cert: String, key: String,
-        token: AccessToken?, outage: Outage
+        token: AccessToken?, outage: Outage, side: Side = .target
     ) throws {
+        self.side = side
         bases = try Self.bases(urls)
         self.timeout = timeout
         self.outage = outage
         self.token = try token?.checked()
         if !cacert.isEmpty || !cert.isEmpty, let plain = bases.first(where: { !$0.isSecure }) {
-            throw ToolError("--cacert and --cert need https URLs, but --url has \(plain.url)")
+            throw ToolError(
+                "\(side.flagPrefix)cacert and \(side.flagPrefix)cert need https URLs, but \(side.urlFlag) has \(plain.url)"
+            )
         }
         guard bases.contains(where: \.isSecure) else {
             security = nil

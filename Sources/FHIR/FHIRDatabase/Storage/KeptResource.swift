@@ -21,7 +21,9 @@ package struct KeptResource: Sendable {
     /// The server chose the id, and the write has a compare that it is unused.
     package var hasNewID = false
     /// The server made it from the stored version, as for a patch.
-    package var isEdit: Bool
+    package var isEdit: Bool {
+        didSet { if isEdit { Self.removeOrigin(from: &tree) } }
+    }
     /// It is an update that says nothing of security labels and tags, so the stored ones stay.
     let keepsLabels: Bool
 
@@ -61,6 +63,7 @@ package struct KeptResource: Sendable {
         keepsLabels = method == .put && !Self.decidesLabels(resource["meta"]?.object)
         var tree = try Self.checked(resource, type: type)
         tree.set("id", to: .string(id), after: "resourceType")
+        if isEdit || tree["meta"]?["lastUpdated"] != nil { Self.removeOrigin(from: &tree) }
         if let meta = tree["meta"] {
             guard case .object(var members) = meta else {
                 throw FHIRFailure(400, .structure, "meta is not an object", expression: "meta")
@@ -88,6 +91,15 @@ package struct KeptResource: Sendable {
             terms.append(IndexTerm(name: Self.methodTerm, value: Bytes(method.rawValue.utf8)))
         }
         terms = terms.sortedWithoutDuplicates()
+    }
+
+    /// `spinectl fhir migrate` records a version's id and time at its source, which are not those of a version made from it.
+    private static func removeOrigin(from tree: inout JSONObject) {
+        guard var meta = tree["meta"]?.object, let all = meta["extension"]?.array else { return }
+        let kept = all.filter { $0["url"] != "urn:spine:migration" }
+        guard kept.count < all.count else { return }
+        meta["extension"] = kept.isEmpty ? nil : .array(kept)
+        tree["meta"] = meta.members.isEmpty ? nil : .object(meta)
     }
 
     /// The resource as an object of the type; `id`, when it is there, a string.

@@ -1,0 +1,35 @@
+import Foundation
+import JSON
+
+extension Document {
+    private var isLineOfExport: Bool {
+        !lineText.isEmpty && InputFiles.format(of: origin.file) != "json"
+    }
+
+    /// A Bundle that a server stored as a resource, rather than one that carries resources.
+    var isStoredBundle: Bool {
+        let label = VersionLabel(of: value)
+        return isLineOfExport && value["id"] != nil && !label.id.isEmpty && !label.time.isEmpty
+    }
+
+    /// Calls `body` with the document, or with the lines inside it: HAPI serves an export file as a Binary.
+    func unwrap(notify: @escaping NoticeHandler, _ body: @escaping (Document) throws -> Void) throws
+    {
+        guard value["resourceType"] == "Binary", value["contentType"] == "application/fhir+ndjson",
+            !isLineOfExport, let data = value["data"]?.string.flatMap({ Data(base64Encoded: $0) })
+        else { return try body(self) }
+        var rest = Array(data)
+        let reader = DocumentReader(file: "\(origin.file)#data.ndjson") { item in
+            switch item {
+            case .document(let document): try body(document)
+            case .notice(let notice): notify(notice)
+            }
+        }
+        try reader.read {
+            ByteStream {
+                defer { rest = [] }
+                return rest
+            }
+        }
+    }
+}

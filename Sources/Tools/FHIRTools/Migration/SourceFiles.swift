@@ -1,0 +1,101 @@
+import Foundation
+import JSON
+import Synchronization
+
+/// Copies export files and saved pages of a history into the state.
+final class SourceFiles {
+    private final class Counter: Sendable { let value = Atomic(0) }
+
+    private let state: MigrationState
+    private let report: MigrationReport
+    private var moment = Int.max
+    /// The largest `total` of a Bundle, and the entries of all.
+    private var (total, entries) = (0, 0)
+    private var hasHistoryBundle = false
+    private var file = (name: "", path: "")
+
+    init(_ state: MigrationState, _ report: MigrationReport) {
+        (self.state, self.report) = (state, report)
+    }
+
+    /// Throws if any part is unreadable, because a version cannot be inserted into a history later.
+    func read(_ paths: [String]) throws {
+        state.isTentative = true
+        let errors = Counter()
+        let notify: NoticeHandler = { [notify = report.notify] notice in
+            if notice.severity == .error { errors.value.add(1, ordering: .relaxed) }
+            notify(notice)
+        }
+        try InputFiles.read(paths, notify: notify) { document in
+            try document.unwrap(notify: notify) { try self.add($0, notify) }
+        }
+        guard errors.value.load(ordering: .relaxed) == 0 else {
+            throw ToolError("nothing was written; correct the input and run again")
+        }
+        guard entries > 0 else { throw ToolError("the input has no resources") }
+        guard entries >= total else {
+            throw ToolError(
+                "a Bundle counts \(total) entries, but the input has \(entries); nothing was written, so add the missing pages"
+            )
+        }
+        try state.placeDeletions()
+        try state.endTentative(keeping: true)
+        var (hasHistory, hasDeletions) = (false, hasHistoryBundle)
+        try state.forEachVersion { row, isNewest in
+            hasHistory = hasHistory || !isNewest
+            hasDeletions = hasDeletions || row.isDeletion
+        }
+        if hasHistory, !hasDeletions {
+            report.add(
+                .remark, "source",
+                "the files have old versions but no deletions. `blazectl download-history` leaves them out, so deleted resources "
+                    + "would return; run again with --from to add them")
+        }
+    }
+
+    private func add(_ document: Document, _ notify: NoticeHandler) throws {
+        var (value, origin) = (document.value, document.origin)
+        if value["resourceType"] == nil, value["transactionTime"] != nil {
+            return notify(Notice(.skipped, origin, "an export's manifest"))
+        }
+        if file.name != origin.file {
+            let path = URL(fileURLWithPath: origin.file).resolvingSymlinksInPath().path
+            file = (origin.file, origin.file == "-" ? String(state.reading) : path)
+        }
+        let isCarrier =
+            value["resourceType"] == "Bundle" && VersionLabel(of: value).id.isEmpty
+            && value["type"] != "document" && value["type"] != "message"
+        if !isCarrier { value = ["entry": [["resource": value]]] }
+        guard let items = (value["entry"] ?? []).array else {
+            return notify(Notice(.error, origin, "Bundle.entry is not an array"))
+        }
+        total = max(total, value.bundleTotal ?? 0)
+        hasHistoryBundle = hasHistoryBundle || value["type"] == "history"
+        if value["type"] != "history" { moment = .max }
+        for (index, entry) in items.enumerated() where !entry.isOutcomeEntry {
+            origin.entry = isCarrier ? index : nil
+            entries += 1
+            do {
+                try state.add(entry: entry, near: &moment, file: file.path)
+            } catch let error as ToolError {
+                notify(Notice(.error, origin, "\(error)"))
+            }
+        }
+        report.progress("\(entries) versions read")
+    }
+}
+
+extension MigrationState {
+    /// - Parameter moment: the time of the last entry that had one.
+    func add(entry: JSONValue, near moment: inout Int, file: String?) throws {
+        let version = try SourceVersion(entry: entry)
+        moment = version.label.microseconds ?? moment
+        // Only a history's entries are sure to be the server's own.
+        if entry["response"] != nil,
+            let base = ResourceAddress(entry["fullUrl"]?.string ?? "")?.base
+        {
+            try add(base: base)
+        }
+        try add(version, near: moment, file: file)
+    }
+}
