@@ -114,7 +114,8 @@ class Traffic:
     def _prescribe(self, code, chance):
         if len(self.ordered) > self.counts["claim"] * 2 + 2 * len(self.prescribers):
             return
-        prescription = e.new(prescriber=code, nominated=chance.choice([*self.pharmacies, None]), repeats=chance.choice((0, 0, 2)))
+        prescription = e.new(prescriber=code, nominated=chance.choice([*self.pharmacies, None]), repeats=chance.choice((0, 0, 2)),
+                             days=chance.choice((1, 28)))
         self.ordered.append(prescription)
         self._step("order", prescription, None, code, prescription.order(), chance)
         if chance.random() < 0.3:
@@ -128,7 +129,8 @@ class Traffic:
     def _release(self, code, prescription, chance):
         response, times = self._send(prescription.release(code) if prescription else rx.nominated_release(code), chance)
         if prescription and response.status == 400:
-            assert response.code in ("PRESCRIPTION_WITH_ANOTHER_DISPENSER", "INVALID_STATE_TRANSITION", "RESOURCE_NOT_FOUND"), response
+            assert response.code in ("PRESCRIPTION_WITH_ANOTHER_DISPENSER", "PRESCRIPTION_CANCELLED", "PRESCRIPTION_DISPENSED",
+                                     "RESOURCE_NOT_FOUND"), response
             self.counts[response.code] += 1
             return []
         assert e.orders(response, "failedPrescriptions") == []
@@ -175,12 +177,18 @@ class Traffic:
         self.pool.shutdown()
         assert len(set(self.nominated)) == len(self.nominated), "two nominated downloads overlap"
         for prescription in self.ordered:
+            assert all(is_due(prescription, issue) for identity, issue in self.nominated if identity == prescription.id), prescription
             views = [self._settled(chance, lambda eps, issue=issue, identity=prescription.id: eps.view(identity, issue)).ok().json
                      for issue in range(1, prescription.repeats + 2)]
             try:
                 check_history(prescription, self.told[prescription.id], views)
             except AssertionError as error:
                 raise AssertionError(f"{prescription}: {error}\n{self.told[prescription.id]}\n{[history_of(view) for view in views]}") from None
+
+
+def is_due(prescription, issue):
+    """Within seven days of the order."""
+    return (issue - 1) * prescription.days <= 7
 
 
 def history_of(view):
@@ -216,7 +224,7 @@ def check_history(prescription, told, views):
                 latest_start = max(latest_start, match.began)
         waits = status in ("0001", "9000")
         assert now == ("0005" if waits and is_cancelled else status), f"issue {issue} is {now} after {status}"
-        if now == "0001" and prescription.nominated:
+        if now == "0001" and prescription.nominated and is_due(prescription, issue):
             assert ("return", "0001", prescription.nominated) in steps, f"no download brought issue {issue}"
         if issue > 1 and is_previous_done and not is_cancelled:
             assert status != "9000", f"issue {issue} did not open"

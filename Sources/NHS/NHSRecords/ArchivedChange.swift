@@ -36,10 +36,13 @@ package struct ArchivedChange {
                 expected?.followsNomination = new.followsNomination
             } else {
                 try expected?.apply(received)
+                expected?.withhold(step.items.indices.filter { step.items[$0] == .expired })
             }
         } else if expected?.followsNomination == true {
             expected?.nominated = new.nominated
         }
+        // A first schedule only delays nominated downloads.
+        if expected?.schedule == nil { expected?.schedule = new.schedule }
         try Self.require(
             matches(expected?.task, but: ["id", "meta"]),
             "Its steps do not follow from the stored prescription and the message")

@@ -2,12 +2,14 @@ import FHIRSearch
 import FHIRServer
 import JSON
 import NHSRecords
+import RecordModel
 
 extension PrescriptionsAPI {
     /// Applies a message that names its prescription. If another message commits first, this one is decided again.
     func process(_ call: Call, _ id: PrescriptionID, _ store: ResourceStore) async throws
         -> FacadeResponse
     {
+        store.warnOfSender(of: call.message)
         let (message, receipt) = (call.message, try call.receipt())
         return try await store.transact { () -> FacadeResponse? in
             let read = try await PrescriptionRead(id, for: message, store)
@@ -18,7 +20,7 @@ extension PrescriptionsAPI {
             guard let stored = read.stored else {
                 return try await create(call, id, receipt, read, store)
             }
-            var prescription = stored.prescription
+            let prescription = stored.prescription
             // Every response says something about the prescription, and only some messages name its patient.
             if message.patient != prescription.patient { store.noteRead(stored.resource) }
             if message.needsOrder, read.order == nil { throw StoredPrescription.orderMissing(id) }
@@ -27,31 +29,64 @@ extension PrescriptionsAPI {
                 if case .order = message.content {
                     try await confirmNomination(of: prescription, read, store)
                 }
-                return response(to: call, earlier, read, store)
+                return try await MessageReview(call, earlier, read, store).response()
             }
-            let received = call.received(
-                receipt, at: store.milliseconds, for: prescription.patient, read.identity, store)
-            do throws(ServiceError) {
-                if let window = read.window(of: call) {
-                    prescription = try window.addingLostSteps(to: prescription, before: received)
-                }
-                if let outcome = try prescription.apply(received),
-                    prescription == stored.prescription
-                {
-                    return Self.response(to: call, outcome, prescription, at: received.time)
-                }
-            } catch {
-                guard error.code == .withAnotherDispenser else { throw error }
-                return try await refusal(
-                    error, received, prescription, read.window(of: call), store)
-            }
-            guard
-                try await StoredPrescription.commit(
-                    prescription, after: received, replacing: stored, to: store),
-                let done = try prescription.after(request: receipt.name, digest: receipt.digest)
-            else { return nil }
-            return response(to: call, done, read, store)
+            return try await advance(stored, call, receipt, read, store)
         }
+    }
+
+    /// nil if the prescription or its patient has changed since the read.
+    private func advance(
+        _ stored: StoredPrescription, _ call: Call, _ receipt: Receipt, _ read: PrescriptionRead,
+        _ store: ResourceStore
+    ) async throws -> FacadeResponse? {
+        var next = stored.prescription
+        let received = call.received(
+            receipt, at: store.milliseconds, for: next.patient, read.identity, store)
+        var outcome: LifeCycle.Cancellation?
+        do throws(ServiceError) {
+            if let window = read.window(of: call) {
+                next = try window.addingLostSteps(to: next, before: received)
+            }
+            outcome = try next.apply(received)
+        } catch {
+            guard error.code == .withAnotherDispenser else { throw error }
+            return try await refusal(error, received, next, read.window(of: call), store)
+        }
+        if next.steps.dropFirst(stored.prescription.steps.count).dropLast().first?.kind == .release
+        {
+            try await checkLostRelease(of: next, call, store)
+        }
+        if let order = read.order.map({ JSONValue.object($0.tree) }) {
+            try next.enforce(call.settings.refused, order: order, zone: store.zone)
+            if store.clusterLevel >= .four { next = next.scheduled(by: order, zone: store.zone) }
+        }
+        let done = try next.after(request: receipt.name, digest: receipt.digest)
+        let review = try await MessageReview(call, done ?? next, read, store)
+        try review.enforce()
+        if let outcome, done == nil { return review.response(outcome, at: received.time) }
+        if review.failsRelease { return review.response() }
+        guard
+            try await StoredPrescription.commit(next, after: received, replacing: stored, to: store)
+        else { return nil }
+        return review.response()
+    }
+
+    /// After a restore, a notification or claim implies its release. That needs a valid signature like any other.
+    private func checkLostRelease(
+        of prescription: Prescription, _ call: Call, _ store: ResourceStore
+    )
+        async throws
+    {
+        let read = try await PrescriptionRead(prescription.id, store)
+        guard let order = read.order else { throw StoredPrescription.orderMissing(prescription.id) }
+        let signature = try store.checkSignature(
+            of: order, prescription, read.identity, call.settings)
+        guard signature.failure != nil else { return }
+        throw ServiceError(
+            .invalidStateTransition,
+            "The prescription has not been released, and cannot be. \(signature.warnings.joined(separator: ". "))"
+        )
     }
 
     /// nil if the ID has been taken, or the patient has changed, since the read.
@@ -62,16 +97,22 @@ extension PrescriptionsAPI {
         guard case .order(let order) = call.message.content, let patient = call.message.patient
         else { throw Self.notFound(id, call.message) }
         if let suspension = Prescription.Suspension(read.identity) { throw suspension.error }
+        try await store.checkOrganisations(of: call.message, patient: read.identity)
         let received = call.received(
             receipt, at: store.milliseconds, for: patient, read.identity, store)
         var new = Prescription(order, id: id, received)
         new.followsNomination =
             NominationFollower(store: store).isEnabled && new.nominated != nil
             && new.nominated == read.identity?.nominatedPharmacy
+        if store.clusterLevel >= .four {
+            new = new.scheduled(by: call.message.body, zone: store.zone)
+        }
+        let review = try await MessageReview(call, new, read, store)
+        try review.enforce()
         guard try await StoredPrescription.commit(new, after: received, replacing: nil, to: store)
         else { return nil }
         try await confirmNomination(of: new, read, store)
-        return response(to: call, new, read, store)
+        return review.response()
     }
 
     /// An order's commit cannot compare a Patient in another base, whose nomination may have changed meanwhile.
@@ -91,37 +132,6 @@ extension PrescriptionsAPI {
                 "The order is stored, but its nomination is not confirmed (\(ServiceError(error, invalid: .invalidMessage).diagnostics))"
             )
         }
-    }
-
-    /// - Parameter prescription: its last step is the call's.
-    private func response(
-        to call: Call, _ prescription: Prescription, _ read: PrescriptionRead,
-        _ store: ResourceStore
-    ) -> FacadeResponse {
-        let step = prescription.steps[prescription.steps.count - 1]
-        if let outcome = step.outcome {
-            return Self.response(to: call, outcome, prescription, at: step.time)
-        }
-        guard case .release = call.message.content, let order = read.order else {
-            return FacadeResponse(200, PrescriptionResponses.accepted(call.message, prescription))
-        }
-        return FacadeResponse(
-            200,
-            PrescriptionResponses.release(
-                passed: [
-                    store.disclose(order, of: prescription, read.identity, read.window(of: call))
-                ],
-                failed: [], at: step.time, requestID: call.requestID))
-    }
-
-    private static func response(
-        to call: Call, _ outcome: LifeCycle.Cancellation, _ prescription: Prescription,
-        at time: Int64
-    ) -> FacadeResponse {
-        FacadeResponse(
-            outcome == .done ? 200 : 400,
-            PrescriptionResponses.cancellation(
-                call.message, outcome, of: prescription, at: time, requestID: call.requestID))
     }
 
     /// Tells a pharmacy how to reach the one that has the prescription.

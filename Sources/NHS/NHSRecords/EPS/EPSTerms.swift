@@ -64,6 +64,10 @@ enum EPSTerms {
         if case .number(let digits)? = value { Int(digits) } else { nil }
     }
 
+    static func decimal(_ value: JSONValue?) -> Double? {
+        if case .number(let digits)? = value { Double(digits) } else { nil }
+    }
+
     /// The value of an element's identifier in a system. The element has one identifier or a list.
     static func value(_ system: String, of element: JSONValue?) -> String? {
         let given = element?["identifier"]

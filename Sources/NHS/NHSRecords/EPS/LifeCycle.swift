@@ -65,6 +65,8 @@ package enum LifeCycle {
             self == .partial || self == .owing || self == .toBeDispensed || self == .withDispenser
         }
 
+        var isSupplied: Bool { self == .dispensed || self == .partial }
+
         var display: String {
             switch self {
             case .dispensed: "Item fully dispensed"

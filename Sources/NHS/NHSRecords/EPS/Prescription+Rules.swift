@@ -1,4 +1,3 @@
-import FHIRCore
 import FHIRSearch
 
 /// Applies messages. A message that throws leaves the prescription as it was.
@@ -19,7 +18,7 @@ extension Prescription {
             (self.message, self.request, self.time) = (message, request, time)
         }
 
-        fileprivate func step(_ kind: Step.Kind, _ issue: Issue, subject: String? = nil) -> Step {
+        func step(_ kind: Step.Kind, _ issue: Issue, subject: String? = nil) -> Step {
             Step(
                 kind: kind, issue: issue.number, status: issue.status, items: issue.items,
                 organisation: message.organisation, time: time, request: request, subject: subject)
@@ -29,8 +28,9 @@ extension Prescription {
     package init(_ order: PrescriptionMessage.Order, id: PrescriptionID, _ received: Received) {
         let isRepeating = order.course == Self.repeatDispensing
         let start: Int64 = max(0, order.start ?? received.time)
-        let longest = Self.months(
-            isRepeating || order.end != nil ? 12 : 6, after: max(start, received.time))
+        let from = Int(max(start, received.time) / Self.day)
+        let longest: Int64 =
+            Int64(Self.months(isRepeating || order.end != nil ? 12 : 6, afterDay: from)) * Self.day
         // In repeat dispensing, `validityPeriod.end` is that of the first issue's supply.
         let end: Int64 = max(1, isRepeating ? longest : min(order.end ?? longest, longest))
         self.init(
@@ -77,7 +77,7 @@ extension Prescription {
             var before = issue
             if let replaced { before = try withdrawn(replaced, from: issue) }
             let earlier = Array(notifications(of: issue.number).dropLast(replaced == nil ? 0 : 1))
-            let next = try dispensed(report, from: before, after: earlier)
+            let next = try dispensed(report, from: before, after: earlier, amends: replaced != nil)
             // The published examples give successive notifications one identifier.
             if next == before, earlier.contains(where: { $0.subject == message.id }) {
                 throw ServiceError(
@@ -100,8 +100,15 @@ extension Prescription {
     {
         guard let status = LifeCycle.table[issue.status]?[event] else {
             let name = isRepeatDispensing ? "Issue \(issue.number)" : "The prescription"
+            let code: ServiceError.Code =
+                switch (event, issue.status) {
+                case (.release, .cancelled): .prescriptionCancelled
+                case (.release, .expired): .prescriptionExpired
+                case (.release, .dispensed), (.release, .claimed): .prescriptionDispensed
+                default: .invalidStateTransition
+                }
             throw ServiceError(
-                .invalidStateTransition,
+                code,
                 "\(name) cannot be \(verb), because its status is \(issue.status.rawValue) (\(issue.status.display))"
             )
         }
@@ -121,7 +128,9 @@ extension Prescription {
         let own = (1...issueCount).lazy.map { self.issue($0, at: received.time) }.first {
             $0.status.isHeld && holder(of: $0.number)?.organisation == received.message.organisation
         }
-        let issue = own ?? currentIssue(at: received.time)
+        // A nominated download brings the issue that is waiting, never one that the pharmacy has already.
+        let issue =
+            (received.message.prescription == nil ? nil : own) ?? currentIssue(at: received.time)
         if issue.status.isHeld {
             try requireHolder(issue, received)
             return received.step(.download, try moved(issue, by: .download, "released"))
@@ -129,6 +138,15 @@ extension Prescription {
         var next = try moved(issue, by: .release, "released")
         next.items = next.items.map { $0.isOpen ? .withDispenser : $0 }
         return received.step(.release, next)
+    }
+
+    /// Clients leave out the number of the first issue. nil if the message could mean another.
+    func issueNumber(in message: PrescriptionMessage) -> Int? {
+        guard isRepeatDispensing else { return 1 }
+        let hasLater = steps.contains {
+            $0.kind == .release && $0.issue > 1 && $0.organisation == message.organisation
+        }
+        return message.issue ?? (hasLater ? nil : 1)
     }
 
     /// The issue that a pharmacy's message is about, if that pharmacy may act on it.
@@ -141,10 +159,10 @@ extension Prescription {
         }
         var number = 1
         if isRepeatDispensing {
-            guard let named = message.issue else {
+            guard let named = issueNumber(in: message) else {
                 throw ServiceError(
                     .missingValue,
-                    "A message about repeat dispensing must name its issue in numberOfRepeatsIssued, from 0"
+                    "This pharmacy has released a later issue, so its message must name the issue in numberOfRepeatsIssued, from 0"
                 )
             }
             guard named <= issueCount,
@@ -187,7 +205,8 @@ extension Prescription {
     }
 
     private func dispensed(
-        _ report: PrescriptionMessage.Dispense, from issue: Issue, after earlier: [Step]
+        _ report: PrescriptionMessage.Dispense, from issue: Issue, after earlier: [Step],
+        amends: Bool
     )
         throws(ServiceError) -> Issue
     {
@@ -196,6 +215,12 @@ extension Prescription {
             let index = try index(ofItem: item)
             let old = issue.items[index]
             if old.isOpen {
+                guard !status.isSupplied || !forbidsSupply(of: index, in: issue.number) else {
+                    throw ServiceError(
+                        .invalidLineTransition,
+                        "The item \(item) has been cancelled. If you have supplied it, contact the prescriber now"
+                    )
+                }
                 next.items[index] = status
             } else if old != status, old == .dispensed || status == .dispensed || status.isOpen {
                 throw ServiceError(
@@ -206,6 +231,10 @@ extension Prescription {
         }
         let hasSupplied =
             next.items.contains(.dispensed) || earlier.contains { $0.items.contains(.partial) }
+        // The NHS's regression suite amends the item to "not dispensed", and leaves the status as it was.
+        if amends, next.status == .dispensed, !hasSupplied {
+            next.status = try moved(issue, by: .dispenseNone, "dispensed").status
+        }
         let contradiction: String? =
             if next.status == .active {
                 nil
@@ -257,57 +286,5 @@ extension Prescription {
                 .invalidMessage, "The claim's status contradicts the last dispense notification")
         }
         return next
-    }
-
-    private mutating func cancel(_ item: String, reason: String, _ received: Received)
-        throws(ServiceError) -> LifeCycle.Cancellation
-    {
-        guard isOfPatient(received) else {
-            throw ServiceError(
-                .cancellationInvalid, "The message's NHS number is not that of the prescription")
-        }
-        guard let index = items.firstIndex(where: { $0.id == item }) else {
-            throw ServiceError(
-                .cancellationNotFound, "The prescription has no item \(quoted(item))")
-        }
-        let current = currentIssue(at: received.time)
-        let isLive = (current.number...issueCount).contains {
-            issue($0, at: received.time).items[index].isOpen
-        }
-        let outcome: LifeCycle.Cancellation =
-            switch (isLive, current.status, current.items[index]) {
-            case (true, .withDispenser, _): .markedWithDispenser
-            case (true, .active, _): .markedActive
-            case (true, _, _): .done
-            case (_, _, .dispensed): .dispensed
-            case (_, _, .notDispensed): .notDispensed
-            case (_, _, .expired): .expired
-            default: .alreadyCancelled
-            }
-        if let earlier = cancellation(of: index) {
-            let isAnother = earlier.organisation != received.message.organisation
-            return isLive && isAnother ? .markedByAnother : outcome
-        }
-        // A step never holds `postDated`, which depends on the time.
-        var step = received.step(.cancel, current, subject: item)
-        if step.status == .postDated { step.status = .toBeDispensed }
-        (step.reason, step.outcome) = (reason, outcome)
-        steps.append(step)
-        let next = issue(current.number, at: max(received.time, validity.lowerBound))
-        (steps[steps.count - 1].status, steps[steps.count - 1].items) = (next.status, next.items)
-        return outcome
-    }
-
-    /// The end of the day, in UTC, before the same date so many months later.
-    private static func months(_ count: Int, after time: Int64) -> Int64 {
-        let day: Int64 = Calendar.microsecondsPerDay / 1_000
-        let date = Calendar.date(daysSinceEpoch: Int(time / day))
-        let (years, month) = (date.month - 1 + count).quotientAndRemainder(dividingBy: 12)
-        let year: Int = date.year + years
-        let days = Calendar.daysSinceEpoch(
-            year: year, month: month + 1,
-            day: min(date.day, Calendar.days(inMonth: month + 1, of: year)))
-        return min(Int64(days), Int64(Calendar.daysSinceEpoch(year: 9999, month: 12, day: 31)))
-            * day
     }
 }

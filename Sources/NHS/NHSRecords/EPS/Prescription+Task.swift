@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import FHIRValidation
 import JSON
 
@@ -8,7 +9,7 @@ extension Prescription {
     private static let system = "urn:spine:eps"
     /// The system of an identifier that the Task has only while it awaits a nominated download, so that the index lists
     /// exactly a pharmacy's queue.
-    private static let queueSystem = "urn:spine:eps:nominated"
+    private static let queueSystem = PharmacyQueue.system
 
     /// The search for the prescriptions that a pharmacy's nominated download can release.
     package static func search(awaitedBy pharmacy: String, at now: Int64) -> [(String, String)] {
@@ -51,6 +52,7 @@ extension Prescription {
             [
                 Self.part("course", course), nominated.map { Self.part("nominated", $0) },
                 followsNomination ? Self.part("follows", "pds") : nil,
+                schedule.map { Self.part("schedule", $0.text) },
             ]
             .compactMap(\.self) + items.map { Self.part("item", "\($0.issues) \($0.id)") }
         let task: JSONValue = [
@@ -96,6 +98,7 @@ extension Prescription {
             course: course, validity: start..<end + 1, items: items.compactMap(\.self),
             steps: steps.compactMap(\.self),
             followsNomination: Self.parts("follows", of: task) == ["pds"])
+        schedule = Self.parts("schedule", of: task).first.flatMap(Schedule.init(text:))
         let issues = 1...issueCount
         guard self.steps.allSatisfy({ $0.items.count == items.count && issues.contains($0.issue) })
         else { return nil }

@@ -75,6 +75,8 @@ package struct Prescription: Equatable, Sendable {
     package var steps: [Step]
     /// It was ordered to the patient's nominated pharmacy in PDS, so `nominated` changes with that.
     package var followsNomination = false
+    /// nil for a single issue, and for an order from before cluster level 4 until `scheduled` has read it.
+    package var schedule: Schedule?
 
     package var issueCount: Int { items.map(\.issues).max() ?? 1 }
 
@@ -107,7 +109,7 @@ package struct Prescription: Equatable, Sendable {
         return issue
     }
 
-    /// The issue that a release or a cancellation concerns: the first that is unfinished, or else the last that opened.
+    /// The issue that a release concerns: the first that is unfinished, or else the last that opened.
     package func currentIssue(at now: Int64) -> Issue {
         let opened: Int = steps.map(\.issue).max() ?? 1
         return (1..<opened).lazy.map { issue($0, at: now) }

@@ -72,7 +72,7 @@ package struct RecoveryWindow: Sendable {
         default: return stored
         }
         guard covers(stored, at: received.time),
-            let number = stored.isRepeatDispensing ? received.message.issue : 1,
+            let number = stored.issueNumber(in: received.message),
             (1...stored.issueCount).contains(number)
         else { return stored }
         var prescription = stored

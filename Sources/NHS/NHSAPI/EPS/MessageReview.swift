@@ -1,0 +1,108 @@
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+
+/// Checks a message that the life cycle has accepted against the signature and the rules of `EPSRule`, and makes its
+/// response.
+struct MessageReview {
+    private let call: PrescriptionsAPI.Call
+    private let prescription: Prescription
+    private let read: PrescriptionRead
+    private let store: ResourceStore
+    private var warnings: [EPSWarning]
+    /// Of a release.
+    private var signature: SignatureCheck?
+
+    /// - Parameter prescription: its last step is the call's, unless that repeats a cancellation.
+    init(
+        _ call: PrescriptionsAPI.Call, _ prescription: Prescription, _ read: PrescriptionRead,
+        _ store: ResourceStore
+    ) async throws {
+        var earlier: [JSONValue] = []
+        if case .dispense = call.message.content, !prescription.partialSupplies.isEmpty {
+            earlier = try await store.read { view in
+                try prescription.partialSupplies.compactMap { step in
+                    try StoredPrescription.message(of: step, in: view).map {
+                        JSONValue.object($0.tree)
+                    }
+                }
+            }
+        }
+        (self.call, self.prescription, self.read, self.store) = (call, prescription, read, store)
+        warnings = prescription.warnings(
+            of: call.message, order: read.order.map { .object($0.tree) }, earlier: earlier,
+            zone: store.zone)
+        try checkSignature()
+    }
+
+    private mutating func checkSignature() throws {
+        var texts: [String] = []
+        switch (call.message.content, read.order) {
+        case (.order, _):
+            var settings = call.settings
+            // The retry of a stored order must not say that it was refused.
+            if read.stored != nil {
+                settings.refused.remove(EPSSettings.SignatureRule.signature.rawValue)
+            }
+            texts = try settings.signatureWarnings(
+                forOrder: call.message.body, receivedAt: prescription.steps[0].time)
+        case (.release, let order?):
+            signature = try store.checkSignature(
+                of: order, prescription, read.identity, call.settings)
+        case (.dispense, let order?):
+            // A supply that has happened is recorded, even if the signature cannot be checked now.
+            let check = try? store.checkSignature(
+                of: order, prescription, read.identity, call.settings)
+            texts = check?.warnings ?? []
+        default: break
+        }
+        warnings += texts.map { EPSWarning(nil, $0) }
+    }
+
+    /// The response lists the prescription as failed, so its release must not be stored.
+    var failsRelease: Bool { signature?.failure != nil }
+
+    /// Applies `eps-refuse`. For a release, `Prescription.enforce` has done that item by item.
+    func enforce() throws(ServiceError) {
+        if case .release = call.message.content { return }
+        for warning in warnings {
+            if let refusal = warning.refusal(under: call.settings.refused) { throw refusal }
+        }
+    }
+
+    func response() -> FacadeResponse {
+        let step = prescription.steps[prescription.steps.count - 1]
+        if let outcome = step.outcome { return response(outcome, at: step.time) }
+        guard let signature, let order = read.order else {
+            return FacadeResponse(
+                200,
+                store.warned(PrescriptionResponses.accepted(call.message, prescription), warnings))
+        }
+        var passed: [JSONValue] = []
+        if !failsRelease {
+            let released = store.disclose(
+                order, of: prescription, read.identity, read.window(of: call))
+            passed = [signature.marking(released)]
+        }
+        return FacadeResponse(
+            200,
+            PrescriptionResponses.release(
+                passed: passed, failed: signature.failure ?? [], at: step.time,
+                requestID: call.requestID))
+    }
+
+    func response(_ outcome: LifeCycle.Cancellation, at time: Int64) -> FacadeResponse {
+        let body = PrescriptionResponses.cancellation(
+            call.message, outcome, of: prescription, at: time, requestID: call.requestID)
+        return FacadeResponse(outcome == .done ? 200 : 400, store.warned(body, warnings))
+    }
+}
+
+extension ResourceStore {
+    /// The header names only the rules, since the texts of a whole download could exceed a client's limit.
+    func warned(_ body: JSONValue, _ warnings: [EPSWarning]) -> JSONValue {
+        for warning in warnings { warn("The response has a warning: \(warning.name)") }
+        return warnings.reduce(body) { $1.added(to: $0) }
+    }
+}

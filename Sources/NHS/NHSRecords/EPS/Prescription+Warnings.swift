@@ -1,0 +1,207 @@
+import FHIRCore
+import JSON
+
+/// The rules beyond the life cycle (docs/reference/eps.md). They read the stored order, so they also cover the
+/// prescriptions of earlier releases. Each judges the last step at that step's time, so a retry gets the same warnings.
+extension Prescription {
+    /// After the order's date, for Schedules 1 to 4.
+    private static let controlledDays = 28
+
+    private var lastStep: Step { steps[steps.count - 1] }
+
+    /// Of an order or a release.
+    package func warnings(order: JSONValue, zone: LocalZone) -> [EPSWarning] {
+        let step = lastStep
+        // An item that `enforce` has withheld still needs its reason.
+        let concerned = items.indices.filter {
+            step.items[$0].isOpen || step.items[$0] == .expired && step.issue <= items[$0].issues
+        }
+        return lapses(of: concerned, on: zone.day(at: step.time), order, zone)
+    }
+
+    /// Of any message.
+    ///
+    /// - Parameters:
+    ///   - order: needed for a release or a notification.
+    ///   - earlier: the messages of `partialSupplies`.
+    package func warnings(
+        of message: PrescriptionMessage, order: JSONValue?, earlier: [JSONValue], zone: LocalZone
+    ) -> [EPSWarning] {
+        switch message.content {
+        case .order: return warnings(order: message.body, zone: zone)
+        case .release: return warnings(order: order ?? .null, zone: zone)
+        case .dispense(let report, _):
+            if report.event == .dispenseAll, lastStep.status == .notDispensed {
+                return [
+                    EPSWarning(nil, "No item has been dispensed, so the status is 0007, not 0006")
+                ]
+            }
+            return warnings(ofSupply: message.body, earlier, order ?? .null, zone)
+        case .cancel(let item, _): return warnings(ofCancelling: item, by: message.organisation)
+        case .giveBack: return []
+        case .withdraw:
+            return items.indices.filter { lastStep.items[$0].isOpen && cancellation(of: $0) != nil }
+                .map {
+                    EPSWarning(nil, "The prescriber has asked to cancel the item \(items[$0].id)")
+                }
+        case .claim(let claim):
+            guard claim.replaces != nil, let created = zone.day(of: message.body["created"])
+            else { return [] }
+            let fifth: Int = created - Calendar.date(daysSinceEpoch: created).day + 5
+            let last = Self.months(1, afterDay: fifth)
+            let text = "The period for amending this claim ended on \(Self.text(ofDay: last))"
+            return zone.day(at: lastStep.time) > last ? [EPSWarning(.claimPeriod, text)] : []
+        }
+    }
+
+    /// The standing notifications before the last step, if that is one too, whose quantities add to its own.
+    package var partialSupplies: [Step] {
+        guard lastStep.kind == .dispense || lastStep.kind == .amend else { return [] }
+        return notifications(of: lastStep.issue).dropLast().filter { $0.items.contains(.partial) }
+    }
+
+    /// Applies `eps-refuse` to a release. Each item has its own validity, so the others are still released. A pharmacy
+    /// can always download again what it holds.
+    package mutating func enforce(_ refused: Set<String>, order: JSONValue, zone: LocalZone)
+        throws(ServiceError)
+    {
+        guard lastStep.kind == .release, !refused.isEmpty else { return }
+        var next = self
+        for warning in warnings(order: order, zone: zone) {
+            guard let refusal = warning.refusal(under: refused) else { continue }
+            next.withhold(warning.item.map { [$0] } ?? Array(items.indices))
+            guard next.lastStep.items.contains(where: \.isOpen) else { throw refusal }
+        }
+        self = next
+    }
+
+    /// Marks items as expired in the release that is the last step.
+    mutating func withhold(_ lapsed: [Int]) {
+        guard lastStep.kind == .release else { return }
+        for item in items.indices where lapsed.contains(item) && lastStep.items[item].isOpen {
+            steps[steps.count - 1].items[item] = .expired
+        }
+    }
+
+    /// The legal limits that a supply of some items on one day would break.
+    private func lapses(of concerned: [Int], on day: Int, _ order: JSONValue, _ zone: LocalZone)
+        -> [EPSWarning]
+    {
+        let (dated, requests, issue) = (date(of: order, zone), requests(in: order), lastStep.issue)
+        let origin = "The prescription is dated \(Self.text(ofDay: dated))"
+        var found: [EPSWarning] = []
+        var last: Int = Self.months(issue > 1 ? 12 : 6, afterDay: dated) - 1
+        // The response to an order has its own warning of a stated end.
+        if lastStep.kind != .order { last = min(last, zone.day(at: validity.upperBound - 1)) }
+        if day > last {
+            found.append(
+                EPSWarning(
+                    .expired, "\(origin), and was valid only until \(Self.text(ofDay: last))"))
+        }
+        for item in concerned {
+            guard let schedule = Self.drugSchedule(of: requests[item]), schedule < 5 else {
+                continue
+            }
+            let drug = "item \(items[item].id) is a controlled drug"
+            if schedule < 4, items[item].issues > 1, lastStep.kind == .order || issue > 1 {
+                let text = "The \(drug) of a schedule that does not allow repeat dispensing"
+                found.append(EPSWarning(.controlledDrugRepeat, text, item: item))
+            }
+            let limit: Int = dated + Self.controlledDays
+            if day > limit, schedule < 4 || lastSupply(of: item, before: issue) == nil {
+                let text =
+                    "\(origin). Its \(drug), which was valid for \(Self.controlledDays) days, until \(Self.text(ofDay: limit))"
+                found.append(EPSWarning(.controlledDrugExpired, text, item: item))
+            }
+        }
+        return found
+    }
+
+    private func warnings(
+        ofSupply notification: JSONValue, _ earlier: [JSONValue], _ order: JSONValue,
+        _ zone: LocalZone
+    ) -> [EPSWarning] {
+        let before = notifications(of: lastStep.issue).dropLast().last
+        let today = zone.day(at: lastStep.time)
+        var found: [EPSWarning] = []
+        for (item, request) in requests(in: order).enumerated() {
+            var supplies = supplies(of: item, in: notification)
+            let days: [Int] = supplies.map { zone.day(of: $0["whenHandedOver"]) ?? today }
+            guard let handedOver = days.max() else { continue }
+            // A notification restates the items that an earlier one has finished.
+            if before?.items[item].isOpen != false {
+                found += lapses(of: [item], on: min(handedOver, today), order, zone)
+                    .filter { [found] in !found.contains($0) }
+                supplies += earlier.flatMap { self.supplies(of: item, in: $0) }
+            }
+            found += excess(
+                of: item, supplies.map { $0["quantity"] },
+                over: request["dispenseRequest"]?["quantity"])
+        }
+        return found
+    }
+
+    /// The MedicationDispenses that hand over some of an item.
+    private func supplies(of item: Int, in notification: JSONValue) -> [JSONValue] {
+        let reader = MessageReader(body: notification)
+        return reader.resources("MedicationDispense").filter { dispense in
+            dispense["type"]?.firstCode.flatMap(ItemStatus.init)?.isSupplied == true
+                && reader.request(of: dispense).flatMap(index(of:)) == item
+                && EPSTerms.decimal(dispense["quantity"]?["value"]) != 0
+        }
+    }
+
+    private func excess(of item: Int, _ supplied: [JSONValue?], over ordered: JSONValue?)
+        -> [EPSWarning]
+    {
+        func units(_ quantity: JSONValue?) -> Set<String> {
+            Set(["code", "unit"].compactMap { quantity?[$0]?.string?.lowercased() })
+        }
+        func text(_ value: Double) -> String { Int(exactly: value).map(String.init) ?? "\(value)" }
+        guard let limit = EPSTerms.decimal(ordered?["value"]) else { return [] }
+        // The published examples have two codes for a tablet, so the same name is enough.
+        let amounts: [Double] = supplied.filter {
+            units($0).isEmpty || units(ordered).isEmpty
+                || !units($0).isDisjoint(with: units(ordered))
+        }.compactMap { EPSTerms.decimal($0?["value"]) }.filter { $0 > 0 }
+        let (total, name) = (amounts.reduce(0, +), "the item \(items[item].id)")
+        // The margin covers the rounding of decimal fractions.
+        if total > limit * (1 + 1e-9) {
+            let cause =
+                "The quantity supplied of \(name) is \(text(total)), but \(text(limit)) was ordered"
+            return [EPSWarning(.overSupply, cause)]
+        }
+        let cause =
+            "A quantity of \(name) is missing, negative or in another unit, and was not compared with the order"
+        return amounts.count == supplied.count ? [] : [EPSWarning(nil, cause)]
+    }
+
+    private func warnings(ofCancelling id: String, by sender: String) -> [EPSWarning] {
+        var found: [EPSWarning] = []
+        if sender != steps[0].organisation {
+            let text =
+                "The cancellation is from \(sender), but another organisation ordered the prescription"
+            found.append(EPSWarning(.foreignCancellation, text))
+        }
+        let held: [Issue] = items.firstIndex { $0.id == id }.map(issuesHolding) ?? []
+        // The response itself can name only the first pharmacy.
+        for release in held.dropFirst().compactMap({ holder(of: $0.number) }) {
+            let text =
+                "\(release.organisation) holds the item in issue \(release.issue). Contact it too"
+            found.append(EPSWarning(nil, text))
+        }
+        return found
+    }
+
+    /// From a code such as `CD2` or `CD4-1`. Without one it is taken as 3, since only Schedules 2 and 3 need the
+    /// extension's other part, the quantity in words.
+    private static func drugSchedule(of request: JSONValue) -> Int? {
+        guard let part = request.part(EPSTerms.url("DM-ControlledDrug")) else { return nil }
+        let code: String = part.part("schedule")?["valueCoding"]?["code"]?.string ?? ""
+        return code.compactMap(\.wholeNumberValue).first ?? 3
+    }
+
+    private static func text(ofDay number: Int) -> Substring {
+        (EPSTerms.instant(Int64(number) * day).string ?? "").prefix(10)
+    }
+}
