@@ -2,8 +2,11 @@
 
 import copy
 import functools
+import http.client
+import json
 import os
 import signal
+import time
 
 import pytest
 from Harness.checks import check, sized
@@ -94,6 +97,32 @@ def test_the_next_issue_opens_once(members):
     assert members[1].statuses(prescription.id) == "0006 0001 9000 9000"
 
 
+def test_a_release_that_waits_in_a_paused_member_is_not_accepted_after_its_retry_was_refused(cluster):
+    def settled(message, request_id):
+        processes.wait_until("a response", lambda: eps.send(message, request_id).status != 503, 120)
+        return eps.send(message, request_id)
+
+    processes.wait_until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, 60)
+    leader = cluster.leader("fhir")
+    paused, eps = next(node for node in cluster.nodes if node is not leader), EPS(leader)
+    prescription, request_id = e.new(), rx.new_id()
+    release = prescription.release("FA002")
+    EPS(paused).ok(prescription.order(), prescription.release("FA001"))
+    first = http.client.HTTPConnection(EPS(paused).root.removeprefix("http://"), timeout=240)
+    processes.suspend(paused.pid)
+    try:
+        first.request("POST", rx.RELEASE, json.dumps(release), {"Content-Type": "application/fhir+json", "X-Request-ID": request_id})
+        time.sleep(2)  # The client's timeout. A longer one changes nothing.
+        settled(release, request_id).error(400, "PRESCRIPTION_WITH_ANOTHER_DISPENSER")
+        settled(prescription.give_back("FA001"), rx.new_id()).ok()
+    finally:
+        os.kill(paused.pid, signal.SIGCONT)
+    assert (first.getresponse().status, eps.statuses(prescription.id)) == (503, "0001")
+    first.close()
+    with check("a later repetition is decided again"):
+        assert rx.released(settled(release, request_id).ok().json) == [(prescription.id, 1)]
+
+
 def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_zone(cluster, seed):
     def go_on():
         wanted = traffic.progress() + sized(8, 150)
@@ -114,7 +143,7 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
         pds.close()
 
     old, new = e.pharmacy(), e.pharmacy()
-    moved = e.new(nominated=old, repeats=1)
+    moved = e.new(nominated=old, repeats=1, days=7)
     processes.wait_until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, 60)
     nominate(old)
     EPS(cluster.nodes[0]).ok(moved.order(), moved.release(old))
@@ -161,7 +190,7 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
 @pytest.mark.full
 def test_prescriptions_and_retries_survive_a_restore(clusters, spinectl, folder):
     cluster, code = start(clusters, "fhir"), e.pharmacy()
-    held, waiting, request_id = e.new(nominated=code, repeats=1), e.new(nominated=code), rx.new_id()
+    held, waiting, request_id = e.new(nominated=code, repeats=1, days=7), e.new(nominated=code), rx.new_id()
     eps = EPS(cluster.nodes[0])
     eps.ok(held.order())
     download = eps.send(rx.nominated_release(code), request_id).ok()

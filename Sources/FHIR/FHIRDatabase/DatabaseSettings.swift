@@ -36,8 +36,13 @@ package struct DatabaseSettings: Sendable {
     package var checksReferences = false
     /// Shared by the listeners and the background work of a base.
     package var caches = FHIRCaches()
-    /// The base that holds each service's records.
+    /// The base that holds each service's records about patients.
     package var serviceBases: [NHSService: String] = [:]
+    /// The base that holds the directory of organisations.
+    package var directoryBase: String?
+    /// Shared by all bases of a process.
+    let directoryCache = DirectoryCache()
+    package var retention = ServiceRetention()
     /// Shared by all bases of a process.
     package let metrics = DatabaseMetrics()
 

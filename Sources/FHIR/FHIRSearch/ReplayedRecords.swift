@@ -11,6 +11,7 @@ package enum ReplayedRecords {
 
     private static let derivedPrefixes: [String] = [
         "$fence/", "$at/", "$also/", "$owner/", "$nominations/", "$subscription/", "$export/",
+        "$recent/", "$removing/", "$spent/",
     ]
     private static let derivedKeys: Set<Bytes> = Set(
         ["$unique", "$definitions", "$published", "$directory"].map { Bytes($0.utf8) })

@@ -84,11 +84,17 @@ struct ValueParser {
         let tag: Term.Tag = ofReference ? .identifier : .token
         let filter: TermFilter =
             switch (system, code) {
+            // A deferred entry has a longer term.
+            case (PharmacyQueue.system?, let code?):
+                .prefix(Term.make(id, tag, code.utf8, system), isExact: false)
             case (let system?, let code?): .exact(Term.make(id, tag, code.utf8, system))
             case (nil, let code?): .prefix(Term.make(id, tag, code.utf8, ""))
             case (let system, nil):
                 .scan(id, tag) {
-                    $0.drop { $0 != 0 }.dropFirst().elementsEqual((system ?? "").utf8)
+                    let found = $0.drop { $0 != 0 }.dropFirst()
+                    return system == PharmacyQueue.system
+                        ? found.starts(with: PharmacyQueue.system.utf8)
+                        : found.elementsEqual((system ?? "").utf8)
                 }
             }
         return ValueTest(

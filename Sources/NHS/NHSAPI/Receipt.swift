@@ -42,10 +42,15 @@ struct Receipt: Sendable {
     /// What the request stored in its receipt; nil if it has not been applied.
     func content(in view: SearchView) throws -> (members: JSONValue, version: Revision)? {
         guard let record = try view.record(key) else { return nil }
-        guard let stored = try? JSONParser.parse(record.value), stored["digest"]?.string != nil
+        return (try members(of: record.value), record.modRevision)
+    }
+
+    /// - Throws: unless the value was stored for this request's content.
+    func members(of value: Bytes) throws -> JSONValue {
+        guard let stored = try? JSONParser.parse(value), stored["digest"]?.string != nil
         else { throw damaged }
         guard stored["digest"]?.string == digest else { throw ServiceError.reusedRequestID }
-        return (stored, record.modRevision)
+        return stored
     }
 
     /// - Parameter version: that of the outcome that it replaces; nil if there is none.

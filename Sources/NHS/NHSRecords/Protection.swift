@@ -44,6 +44,10 @@ package enum Protection {
     package static func reasons(key: Bytes, before: RecordVersion?, after: RecordVersion) -> Reasons
     {
         guard let name = ResourceKey(key) else { return [] }
+        if after.isByRetention {
+            // A backup without the Task's versions cannot show its supplies, and its order might be sent again.
+            return name.type == "Task" && before == nil ? [.dispense] : []
+        }
         if after.isExpunge { return [.erasure] }
         let new = content(of: after)
         // A value that is no resource is damage, which protects nothing.

@@ -69,13 +69,14 @@ struct FHIRListeners {
             servers: servers,
             background: Task {
                 async let publishing: Void = directory.run()
+                async let watching: Void = RequestArrival.watchForStalls()
                 async let reloading: Void? = verifier?.keepKeysCurrent()
                 async let following: Void = follower.run { used in
                     given.updates.publish(update(used))
                     bases.restart()
                 }
                 await bases.run()
-                _ = await (publishing, reloading, following)
+                _ = await (publishing, watching, reloading, following)
             })
     }
 
@@ -117,6 +118,9 @@ struct FHIRListeners {
                 await DirectoryBuilder(records: records, settings: settings.database).run(
                     logger: logger)
             }()
+            let sweeper = RetentionSweeper(
+                records: records, settings: settings.database, logger: logger)
+            async let sweeping: Void = sweeper.run()
             let restored = KeyspaceID(nameOrShard: name).map {
                 RestoreIndexer(store: store, keyspace: $0, zone: settings.zone)
             }
@@ -124,7 +128,7 @@ struct FHIRListeners {
             await SubscriptionDispatcher(
                 records: records, settings: settings, client: client, logger: logger
             ).run()
-            _ = await (indexing, publishing, restoring)
+            _ = await (indexing, publishing, sweeping, restoring)
         }
     }
 

@@ -1,3 +1,4 @@
+import FHIRSearch
 import Primitives
 import RecordModel
 import SnapshotArchive
@@ -33,6 +34,7 @@ final class ChangeCounter {
     private var currentGroup: ArraySlice<UInt8>?
     private var samples: [Int: Bytes] = [:]
     private var leaseEnds = Timeline.Harm()
+    private var removals = Timeline.Harm()
     /// At the end of the last rows that were counted.
     var liveRecords: Int { liveByPart.values.reduce(0, +) }
     private var liveByPart: [KeyspaceID: Int] = [:]
@@ -59,10 +61,13 @@ final class ChangeCounter {
     var notes: [String] {
         var all = Timeline.Cell()
         for cell in series.total.cells.values { all.add(cell) }
-        return [("expunged", all[.expunge]), ("deleted under a lease", leaseEnds)]
-            .filter { $1.count > 0 }.map { what, harm in
-                "records \(what) in \(keyspace): \(harm.count), first at \(UTCTime(microseconds: harm.first))"
-            }
+        return [
+            ("expunged", all[.expunge]), ("deleted under a lease", leaseEnds),
+            ("of prescriptions removed by retention", removals),
+        ]
+        .filter { $1.count > 0 }.map { what, harm in
+            "records \(what) in \(keyspace): \(harm.count), first at \(UTCTime(microseconds: harm.first))"
+        }
     }
 
     /// Reads every row, so that each change is compared with the version before it.
@@ -191,6 +196,12 @@ final class ChangeCounter {
 
     /// - Parameter row: nil for a deletion that compaction has removed.
     private func note(_ row: RowView?, after past: Past, at time: UInt64) throws {
+        if let row, keyspace.isFHIR, row.isByRetention || RetentionRecords.isShortLived(row.key) {
+            if row.isExpunge, row.key.starts(with: "Task/".utf8), actors.includes(row.actor) {
+                removals = .init(count: removals.count + 1, first: min(removals.first, time))
+            }
+            return
+        }
         let record = try row?.record()
         // An expiry has no author, so the deletion counts as that of the user who attached the lease.
         let actor = row?.actor ?? (record == nil ? past.leasing?.actor : nil)

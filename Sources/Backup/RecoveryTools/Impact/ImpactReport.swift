@@ -3,6 +3,7 @@ import FHIRCore
 import Foundation
 import JSON
 import NHSRecords
+import FHIRSearch
 import Primitives
 import RecordModel
 
@@ -55,6 +56,8 @@ package final class ImpactReport {
     private let byPatient: ExternalSorter
     /// The hashes of the keys to look up, in few enough bits to bound the memory. A false hit only costs time.
     private(set) var wanted: Set<UInt32> = []
+    /// By ODS code, from the archived directory.
+    private(set) var names: [String: String] = [:]
     private let encoder = JSONEncoder()
     private let decoder = JSONDecoder()
 
@@ -65,7 +68,7 @@ package final class ImpactReport {
         byPatient = ExternalSorter(scratch: workspace.scratch)
     }
 
-    /// The FHIR layer's own records have no lines.
+    /// The FHIR layer's own records have no lines, except one for each import of organisations.
     ///
     /// - Parameter note: for the operator. Organisations do not get it.
     package func add(_ transaction: ArchivedTransaction, note: String? = nil) throws {
@@ -104,10 +107,22 @@ package final class ImpactReport {
         }
     }
 
-    func wants(_ key: ArraySlice<UInt8>) -> Bool { wanted.contains(Self.hash(key)) }
+    func wants(_ key: ArraySlice<UInt8>) -> Bool {
+        key.starts(with: OrganisationList.keyPrefix) || wanted.contains(Self.hash(key))
+    }
+
+    /// The codes, each with its name if the directory has one.
+    package func named(_ codes: [String]) -> String {
+        codes.map { code in names[code].map { "\(code) (\($0))" } ?? code }.joined(separator: " ")
+    }
 
     /// Takes a version of a FHIR base that the attacker has not written.
     func learn(_ version: RecordVersion, in keyspace: KeyspaceID, practices: Bool = true) throws {
+        if practices, version.key.starts(with: OrganisationList.keyPrefix),
+            case .put(let page) = version.kind
+        {
+            names.merge(OrganisationList.names(inPage: page.value)) { $1 }
+        }
         guard wants(version.key[...]), let key = ResourceKey(version.key),
             let tree = Self.tree(version)
         else { return }
@@ -197,7 +212,12 @@ package final class ImpactReport {
         var lines: [(Line, ClinicalChange?)] = []
         for change in transaction.changes {
             let (after, isFHIR) = (change.after, transaction.keyspace.isFHIR)
-            if isFHIR, after.key.first == UInt8(ascii: "$") { continue }
+            if after.isByRetention { continue }
+            if isFHIR, after.key.first == UInt8(ascii: "$"),
+                !after.key.starts(with: OrganisationList.headPrefix)
+            {
+                continue
+            }
             let verb = after.isExpunge ? "erased" : after.kind == .deletion ? "deleted" : "written"
             var line = Line(
                 time: transaction.time, kind: "record \(verb)", description: "record \(verb)",

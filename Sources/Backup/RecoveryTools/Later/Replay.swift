@@ -18,7 +18,7 @@ package final class Replay {
         /// The sum of the next five.
         package var transactions = 0
         package var excluded = 0
-        /// They changed only records that the server writes again by itself.
+        /// They changed only records that the server writes or removes again by itself.
         package var bookkeeping = 0
         /// They changed only keys that belonged to leases.
         package var leased = 0
@@ -76,11 +76,14 @@ package final class Replay {
             gaps: later.gaps.filter { gap in until.map { gap.from < $0 } ?? true })
         try await later.forEach { transaction in
             summary.until = until ?? max(summary.until, transaction.time)
-            if transaction.changes.contains(where: \.after.isExpunge) {
+            if transaction.changes.contains(where: {
+                $0.after.isExpunge && !RetentionRecords.isShortLived($0.after.key)
+            }) {
                 lastExpunges[transaction.keyspace.whole] = transaction.time
             }
             guard transaction.isTrusted, !isExcluded(transaction) else { return }
-            for change in transaction.changes where change.after.isExpunge {
+            for change in transaction.changes
+            where change.after.isExpunge && !change.after.isByRetention {
                 erasures[transaction.keyspace.whole, default: [:]][change.after.key] =
                     transaction.time
             }
@@ -198,7 +201,9 @@ package final class Replay {
         let keyspace = transaction.keyspace.whole
         guard keyspace != .system,
             !keyspace.isFHIR
-                || !transaction.changes.allSatisfy({ ReplayedRecords.isDerived($0.after.key) })
+                || !transaction.changes.allSatisfy({
+                    ReplayedRecords.isDerived($0.after.key) || $0.after.isByRetention
+                })
         else { return .bookkeeping }
         guard !transaction.changes.allSatisfy(\.isLeased) else { return .leased }
         var rest = transaction

@@ -1,5 +1,6 @@
 import BackupRepository
 import Cryptography
+import FHIRSearch
 import Primitives
 import RecordModel
 
@@ -69,7 +70,7 @@ private struct ExpungeScan {
                 {
                     until = exposed[name]
                 }
-                guard row.isExpunge, let until, time <= until else { continue }
+                guard row.isExpunge, !row.isByRetention, let until, time <= until else { continue }
                 let known = found[name] ?? (0, time)
                 found[name] = (known.count + 1, max(known.last, time))
             }

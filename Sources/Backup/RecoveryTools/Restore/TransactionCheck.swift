@@ -1,3 +1,4 @@
+import FHIRSearch
 import Primitives
 import RecordModel
 import RecordStore
@@ -67,7 +68,9 @@ struct TransactionCheck {
             if row.modRevision <= shard.point.skippedRevisions.end {
                 bounds.restored = max(bounds.restored, time)
             }
-            if row.isExpunge { bounds.removed = max(bounds.removed, min(time, covered)) }
+            if row.isExpunge, !(row.isByRetention && RetentionRecords.isShortLived(row.key)) {
+                bounds.removed = max(bounds.removed, min(time, covered))
+            }
             guard time > after, let mark = row.transaction else { continue }
             try marks.add(
                 key: TransactionKey(row).ordered[...], value: ArraySlice("\(mark.versions)".utf8))

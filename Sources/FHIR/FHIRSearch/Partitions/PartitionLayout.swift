@@ -35,6 +35,9 @@ package struct PartitionLayout: Hashable, Sendable {
     /// The partition that holds the key or its claim. A fixed key never has a claim.
     package func directory(of key: Bytes) -> (partition: Int, isFixed: Bool) {
         guard let name = ResourceKey(key) else {
+            if key.starts(with: RetentionRecords.spentPrefix) {
+                return (home(ofBytes: key.dropFirst(RetentionRecords.spentPrefix.count)), true)
+            }
             return key.starts(with: "$request/".utf8)
                 ? (home(ofBytes: key), false) : (Self.first, true)
         }

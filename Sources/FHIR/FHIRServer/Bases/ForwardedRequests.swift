@@ -69,6 +69,7 @@ package final class ForwardedRequests: Sendable {
     }
 
     private func serve(_ request: Request, _ call: ForwardedCall) async {
+        let arrival = RequestArrival(forwarded: request.headers)
         guard let server = server.withLock({ $0 }), case let common = server.responder.current,
             case .here(let base) = await server.bases.locate(
                 common.service.settings.baseName(of: RequestHead(request.head)),
@@ -77,7 +78,9 @@ package final class ForwardedRequests: Sendable {
         let responder = common.serving(base)
         await call.send(
             await responder.monitoring(request, from: call) {
-                await responder.respond(to: request, from: call)
+                await RequestArrival.$current.withValue(arrival) {
+                    await responder.respond(to: request, from: call)
+                }
             })
     }
 }

@@ -22,7 +22,9 @@ struct RequestForwarder {
     private let memory: MemoryBudget
 
     init(_ request: HTTPRequest, limits: FHIRLimits, memory: MemoryBudget) {
-        self.request = request
+        var dated = request
+        dated.headerFields[RequestArrival.header] = RequestArrival.current.map { "\($0.earliest)" }
+        self.request = dated
         head = RequestHead(request)
         self.limits = limits
         self.memory = memory

@@ -16,14 +16,9 @@ struct NominatedDownload {
     /// A round follows one in which other requests changed some of the planned Tasks.
     private static let roundsMax = 40
 
-    private struct Plan: Sendable {
-        var time: Int64
-        var candidates: [(id: PrescriptionID, version: String)] = []
-    }
-
     private enum Outcome {
         case released(JSONValue)
-        case failed(JSONValue)
+        case failed([JSONValue])
         case changed
     }
 
@@ -31,24 +26,44 @@ struct NominatedDownload {
     let store: ResourceStore
 
     func response() async throws -> FacadeResponse {
-        var (passed, failed) = ([JSONValue](), [JSONValue]())
+        var (passed, failed) = ([JSONValue](), [(id: PrescriptionID, report: [JSONValue])]())
         for round in 0..<Self.roundsMax {
             let receipt = try call.receipt(round: round)
-            let plan = try await plan(receipt, count: Self.prescriptionsMax - passed.count)
+            var planner = DownloadPlanner(self, receipt)
+            let plan = try await DownloadPlan.agreed(under: receipt, in: store) {
+                try await planner.makePlan(
+                    count: Self.prescriptionsMax - passed.count, withRechecks: round == 0)
+            }
+            var outcomes: [(PrescriptionID, Outcome)] = try await planner.failures(of: plan).map {
+                ($0, .failed($1))
+            }
             var isContended = false
             for (id, version) in plan.candidates {
-                switch try await release(id, at: version, receipt, time: plan.time) {
-                case .released(let order): passed.append(order)
-                case .failed(let outcome): if !failed.contains(outcome) { failed.append(outcome) }
-                case .changed: isContended = true
+                var outcome = try await release(id, at: version, receipt, time: plan.time)
+                // A failure can end without a new version of the Task.
+                if case .failed = outcome,
+                    try await RefusalFence(receipt.name, id, store).noteRefusal()
+                {
+                    outcome = try await release(id, at: version, receipt, time: plan.time)
                 }
+                if case .changed = outcome {
+                    isContended = true
+                } else {
+                    outcomes.append((id, outcome))
+                }
+            }
+            for (id, outcome) in outcomes {
+                failed.removeAll { $0.id == id }
+                if case .released(let order) = outcome { passed.append(order) }
+                if case .failed(let report) = outcome { failed.append((id, report)) }
             }
             // An empty response tells the pharmacy that nothing is waiting.
             guard isContended, round + 1 < Self.roundsMax || passed.isEmpty else {
                 return FacadeResponse(
                     200,
                     PrescriptionResponses.release(
-                        passed: passed, failed: failed, at: plan.time, requestID: call.requestID))
+                        passed: passed, failed: failed.flatMap(\.report), at: plan.time,
+                        requestID: call.requestID))
             }
         }
         throw ServiceError(
@@ -57,68 +72,23 @@ struct NominatedDownload {
         )
     }
 
-    /// The plan that an attempt has stored, or else a new one. An empty plan is stored too.
-    private func plan(_ receipt: Receipt, count: Int) async throws -> Plan {
-        try await store.transact { () -> Plan? in
-            if let stored = try await store.read({ try receipt.content(in: $0) })?.members {
-                guard let time = stored["time"]?.string.flatMap({ Int64($0) }),
-                    let tasks = stored["tasks"]?.array
-                else { throw receipt.damaged }
-                return Plan(
-                    time: time,
-                    candidates: try tasks.map { task in
-                        guard let id = task["id"]?.string.flatMap(PrescriptionID.init),
-                            let version = task["version"]?.string
-                        else { throw receipt.damaged }
-                        return (id, version)
-                    })
-            }
-            let plan = try await newPlan(count: count)
-            let tasks: [JSONValue] = plan.candidates.map {
-                ["id": .string($0.id.text), "version": .string($0.version)]
-            }
-            var changes = ResourceStore.Changes()
-            receipt.add(to: &changes, ["time": .string("\(plan.time)"), "tasks": .array(tasks)])
-            return try await store.commit(changes) == nil ? nil : plan
-        }
+    /// The entries for `failedPrescriptions`.
+    static func report(_ error: ServiceError, of id: PrescriptionID) -> [JSONValue] {
+        var named = error
+        named.diagnostics = "\(id.text): \(error.diagnostics)"
+        return [PrescriptionsAPI.response(for: named).body]
     }
 
-    private func newPlan(count: Int) async throws -> Plan {
-        try await NominationFollower(store: store).collect(for: call.message.organisation)
-        var plan = Plan(time: store.milliseconds)
-        let search = Prescription.search(awaitedBy: call.message.organisation, at: plan.time)
-        var page: String?
-        repeat {
-            let found = try await store.search(
-                "Task", search + [("_count", "\(Self.prescriptionsMax)")], page: page)
-            if found.resources.contains(where: \.isHeld) { store.warn(HoldScreen.notice) }
-            for task in try await unsuspended(found.resources.filter { !$0.isHeld }).map(\.rendered)
-            where plan.candidates.count < count {
-                // Anyone with SMART scopes can put the queue's identifier on a Task of their own.
-                guard
-                    let id = task["groupIdentifier"]?["value"]?.string.flatMap(PrescriptionID.init),
-                    task["id"]?.string == id.taskID,
-                    let version = task["meta"]?["versionId"]?.string
-                else { continue }
-                plan.candidates.append((id, version))
-            }
-            page = found.next
-        } while page != nil && plan.candidates.count < count
-        return plan
-    }
-
-    /// A suspended prescription stays in the queue, so that it is downloaded once PDS is corrected.
-    private func unsuspended(_ tasks: [Resource]) async throws -> [Resource] {
-        guard !tasks.isEmpty else { return [] }
-        return try await store.read { view in
-            try tasks.filter { task in
-                let number = task.tree["for"]?["identifier"]?["value"]?.string
-                let suspension = try Prescription.Suspension(
-                    number.flatMap(view.patientRecords.identity(ofNumber:)))
-                if suspension == .held { store.warn(HoldScreen.notice) }
-                return suspension == nil
-            }
-        }
+    /// The prescription with this download's step. Nothing is stored.
+    func released(
+        _ stored: StoredPrescription, _ order: Resource, _ read: PrescriptionRead,
+        _ receipt: Receipt, at time: Int64
+    ) throws -> (prescription: Prescription, received: Prescription.Received?) {
+        var next = stored.prescription
+        let received = call.received(receipt, at: time, for: next.patient, read.identity, store)
+        try next.apply(received)
+        try next.enforce(call.settings.refused, order: .object(order.tree), zone: store.zone)
+        return (next, received)
     }
 
     private func release(_ id: PrescriptionID, at version: String, _ receipt: Receipt, time: Int64)
@@ -139,25 +109,24 @@ struct NominatedDownload {
                 }
                 store.noteRead(stored.resource)
                 guard let order = read.order else { throw StoredPrescription.orderMissing(id) }
-                if let done {
-                    return .released(
-                        store.disclose(order, of: done, read.identity, read.window(of: call)))
-                }
-                var next = stored.prescription
-                let received = call.received(
-                    receipt, at: time, for: next.patient, read.identity, store)
-                try next.apply(received)
-                guard
-                    try await StoredPrescription.commit(
+                let (next, received) =
+                    try done.map { ($0, nil) } ?? released(stored, order, read, receipt, at: time)
+                let signature = try store.checkSignature(
+                    of: order, next, read.identity, call.settings)
+                if let report = signature.failure { return .failed(report) }
+                if let received,
+                    try await !StoredPrescription.commit(
                         next, after: received, replacing: stored, to: store)
-                else { return nil }
+                {
+                    return nil
+                }
                 return .released(
-                    store.disclose(order, of: next, read.identity, read.window(of: call)))
+                    signature.marking(
+                        store.disclose(order, of: next, read.identity, read.window(of: call))))
             }
-        } catch var error as ServiceError {
+        } catch let error as ServiceError where error.status != 503 {
             // One bad prescription must not hold up the pharmacy's others.
-            error.diagnostics = "\(id.text): \(error.diagnostics)"
-            return .failed(PrescriptionsAPI.response(for: error).body)
+            return .failed(Self.report(error, of: id))
         }
     }
 

@@ -9,13 +9,15 @@ struct PrescriptionRead: Sendable {
     var order: Resource?
     /// Of the prescription's patient, or of the message's if there is no prescription.
     var identity: PatientIdentity?
-    /// The refusal of every message, if the prescription is held after a recovery. `stored` is then nil.
+    /// The refusal of the message, if the prescription is held after a recovery or its ID is spent. `stored` is then nil.
     var hold: ServiceError?
     /// In microseconds.
     fileprivate var restoreTime: Int64?
 
     func window(of call: PrescriptionsAPI.Call) -> RecoveryWindow? {
-        restoreTime.map { RecoveryWindow(restoredAt: $0 / 1_000, hours: call.recoveryHours) }
+        restoreTime.map {
+            RecoveryWindow(restoredAt: $0 / 1_000, hours: call.settings.recoveryHours)
+        }
     }
 }
 
@@ -24,28 +26,31 @@ extension PrescriptionRead {
     init(_ id: PrescriptionID, for message: PrescriptionMessage? = nil, _ store: ResourceStore)
         async throws
     {
-        let (needsOrder, needsIdentity) = (
-            message?.needsOrder ?? true, message?.needsIdentity ?? true
-        )
-        let named = needsIdentity ? message?.patient : nil
         let hints = ReadHints(
-            patient: named, withBundle: needsOrder ? StoredPrescription.key(id) : nil)
-        self = try await store.read(hints: hints) { view in
-            var read = PrescriptionRead()
-            read.identity = try named.flatMap(view.patientRecords.identity(ofNumber:))
-            read.hold = try StoredPrescription.hold(on: id, in: view)
-            if read.hold == nil { read.stored = try StoredPrescription(id, in: view) }
-            read.restoreTime = view.restoreTime
-            guard let prescription = read.stored?.prescription else { return read }
-            if needsOrder {
-                read.order = try StoredPrescription.message(of: prescription.steps[0], in: view)
+            patient: message?.identifiedPatient,
+            withBundle: message?.needsOrder == false ? nil : StoredPrescription.key(id))
+        self = try await store.read(hints: hints) { try PrescriptionRead(id, for: message, in: $0) }
+    }
+
+    init(_ id: PrescriptionID, for message: PrescriptionMessage?, in view: SearchView) throws {
+        self.init()
+        identity = try message?.identifiedPatient.flatMap(view.patientRecords.identity(ofNumber:))
+        hold = try StoredPrescription.hold(on: id, in: view)
+        if hold == nil { stored = try StoredPrescription(id, in: view) }
+        restoreTime = view.restoreTime
+        guard let prescription = stored?.prescription else {
+            if hold == nil, case .order? = message?.content {
+                hold = try StoredPrescription.reuse(of: id, in: view)
             }
-            if prescription.patient != message?.patient,
-                read.identity?.ids.contains(prescription.patient) != true
-            {
-                read.identity = try view.patientRecords.identity(ofNumber: prescription.patient)
-            }
-            return read
+            return
+        }
+        if message?.needsOrder != false {
+            order = try StoredPrescription.message(of: prescription.steps[0], in: view)
+        }
+        if prescription.patient != message?.patient,
+            identity?.ids.contains(prescription.patient) != true
+        {
+            identity = try view.patientRecords.identity(ofNumber: prescription.patient)
         }
     }
 }
@@ -59,5 +64,7 @@ extension PrescriptionMessage {
     }
 
     /// The other messages supply nothing, so under the prescription's own number they work while PDS is unavailable.
-    fileprivate var needsIdentity: Bool { if case .order = content { true } else { needsOrder } }
+    fileprivate var identifiedPatient: String? {
+        if case .order = content { patient } else { needsOrder ? patient : nil }
+    }
 }

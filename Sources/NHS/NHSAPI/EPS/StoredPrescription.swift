@@ -25,6 +25,26 @@ struct StoredPrescription: Sendable {
 
     static func key(_ id: PrescriptionID) -> Bytes { Bytes("Task/\(id.taskID)".utf8) }
 
+    static func id(of key: Bytes) -> PrescriptionID? {
+        let text = String(decoding: key, as: UTF8.self).dropFirst("Task/eps-".count)
+        return PrescriptionID(String(text.map { $0 == "." ? "+" : $0 })).flatMap {
+            Self.key($0) == key ? $0 : nil
+        }
+    }
+
+    /// The refusal of an order, if retention has removed a prescription with its ID.
+    static func reuse(of id: PrescriptionID, in view: SearchView) throws -> ServiceError? {
+        // A partitioned base reads the first record before the Task, whose removal may fall in between.
+        let isSpent = try view.record(RetentionRecords.spentKey(id.taskID)) != nil
+        guard try isSpent || view.lastVersion(of: key(id))?.isByRetention == true else {
+            return nil
+        }
+        return ServiceError(
+            .duplicatePrescriptionID,
+            "A prescription with the ID \(id.text) has ended and been removed. Prescribe again with a new ID"
+        )
+    }
+
     /// A prescription that was ordered after the restore point may be held although it does not exist.
     static func hold(on id: PrescriptionID, in view: SearchView) throws -> ServiceError? {
         let reasons = try view.holds(on: key(id)).reasons
@@ -63,6 +83,7 @@ struct StoredPrescription: Sendable {
     ) async throws -> Bool {
         var changes = ResourceStore.Changes()
         if let received {
+            try await RefusalFence(received.request.key, prescription.id, store).check()
             let bundle = received.request.bundle
             try changes.create(
                 received.message.bundle(id: bundle, patient: prescription.patient), type: "Bundle",
@@ -97,10 +118,11 @@ extension ResourceStore {
         let released =
             hidesLocation(of: identity)
             ? PrescriptionResponses.withoutNomination(shown(whole, of: identity)) : whole
+        let warnings = prescription.warnings(order: .object(order.tree), zone: zone)
         guard let warning = window?.warning(for: prescription, order: .object(order.tree)) else {
-            return released
+            return warned(released, warnings)
         }
         warn(warning)
-        return RecoveryWindow.tagged(released, with: warning)
+        return warned(RecoveryWindow.tagged(released, with: warning), warnings)
     }
 }

@@ -30,6 +30,8 @@ enum PartitionCallKind: Int {
 
     /// Needs cluster level 4.
     case joins = 30
+    /// Both need cluster level 4.
+    case queue, notes
 
     var type: any PartitionCall.Type {
         switch self {
@@ -52,6 +54,8 @@ enum PartitionCallKind: Int {
         case .identities: IdentityCall.self
         case .nominations: NominationsCall.self
         case .probes: ProbeCall.self
+        case .queue: QueueCall.self
+        case .notes: NoteCall.self
         case .holds: HoldsCall.self
         }
     }

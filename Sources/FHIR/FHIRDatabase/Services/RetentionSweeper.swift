@@ -1,0 +1,115 @@
+import FHIRSearch
+import Logging
+import Primitives
+import RecordModel
+import RecordStore
+import Threading
+import WireProtocol
+
+/// Finds the records of one partition whose `ServiceRetention` has ended. It runs on the partition's leader.
+package struct RetentionSweeper: Sendable {
+    /// Of one step: the records that it reads, and the keys after which it takes no further record.
+    private static let recordsMax = 500, keysMax = 100
+
+    private typealias Kind = ServiceRetention.Kind
+
+    /// One walk through the keys of a kind.
+    private struct Pass {
+        var rest: [KeyRange] = []
+        var nextStart = ContinuousClock.now
+        var removed = 0
+    }
+
+    private let partition: Partition
+    private let logger: Logger
+
+    package init(records: any RecordService, settings: DatabaseSettings, logger: Logger) {
+        partition = Database(records: records, settings: settings).passingHolds.replica
+        self.logger = logger
+    }
+
+    private var retention: ServiceRetention { partition.db.settings.retention }
+
+    /// Until the task is cancelled.
+    package func run() async {
+        let services = partition.db.settings.services
+        guard !services.isEmpty else { return }
+        let kinds = Kind.allCases.filter {
+            retention.seconds(of: $0) != nil && ($0 != .prescriptions || services.contains(.eps))
+        }
+        let interval: Duration = kinds.map(pause).reduce(.seconds(30), min)
+        await LeaderLoop(every: interval) { partition.records.status.ledTerm }.run(
+            remembering: [Kind: Pass](), round: { try await round(kinds, &$0) },
+            whileFollowing: {},
+            logFailure: { error in
+                let failure = FHIRFailure(wrapping: error)
+                guard !failure.isTransient else { return false }
+                logger.warning(
+                    "failed to remove expired records; retrying",
+                    metadata: ["status": "\(failure.status)"])
+                return true
+            })
+    }
+
+    /// Between two passes.
+    private func pause(_ kind: Kind) -> Duration {
+        .seconds(min(max(1, (retention.seconds(of: kind) ?? .max) / 10), 7 * 86_400))
+    }
+
+    private func round(_ kinds: [Kind], _ passes: inout [Kind: Pass]) async throws {
+        var hasMore = partition.db.clusterLevel >= .four
+        while hasMore, partition.records.status.isLeader {
+            let start = ContinuousClock.now
+            let isServing = try await partition.withReader(linearizable: false) {
+                ($0.transfer.phase == .serving && !$0.restoreProgress.isClosed, 0)
+            }
+            guard isServing else { return }
+            hasMore = try await RecordRemoval(partition: partition).eraseBatch()
+            for kind in kinds {
+                try await advance(&passes[kind, default: Pass()], kind)
+                hasMore = hasMore || passes[kind]?.rest.isEmpty == false
+            }
+            // This leaves half of the time to clients.
+            if hasMore { try await Task.sleep(for: ContinuousClock.now - start) }
+        }
+    }
+
+    private func advance(_ pass: inout Pass, _ kind: Kind) async throws {
+        if pass.rest.isEmpty {
+            guard pass.nextStart <= .now else { return }
+            // A restored cluster stays as it is until an operator releases it.
+            if kind != .notes, await !partition.records.mayNotify() { return }
+            // With a fixed start, frequent changes of leader would keep a long pass from ever reaching the last keys.
+            let digits = String(Int.random(in: 0..<256), radix: 16, uppercase: kind != .receipts)
+            var tail = KeyRange.prefix(kind.prefix)
+            tail.lower += digits.utf8
+            pass = Pass(rest: [tail, KeyRange(lower: kind.prefix, end: .before(tail.lower))])
+        }
+        let (found, next) = try await expired(kind, in: pass.rest[0])
+        // After a failure these records wait for the next pass, so that they cannot stop the others.
+        if let next { pass.rest[0].lower = next } else { pass.rest.removeFirst() }
+        pass.nextStart = .now + pause(kind)
+        pass.removed += try await RecordRemoval(partition: partition).delete(found, kind)
+        guard pass.rest.isEmpty, pass.removed > 0, kind != .notes else { return }
+        logger.notice("retention removed \(kind)", metadata: ["count": "\(pass.removed)"])
+    }
+
+    private func expired(_ kind: Kind, in range: KeyRange) async throws -> ([Record], next: Bytes?)
+    {
+        try await partition.withReader(linearizable: false) { reader in
+            var (found, next, visited, keys) = ([Record](), Bytes?.none, 0, 0)
+            let now = wallClockMicroseconds()
+            try reader.forEachRecord(in: range) { record in
+                guard visited < Self.recordsMax, keys < Self.keysMax else {
+                    next = record.key
+                    return false
+                }
+                let count = retention.expiredKeys(of: record, kind, atMicroseconds: now).count
+                if count > 0 { found.append(record) }
+                (visited, keys) = (visited + 1, keys + count)
+                return true
+            }
+            return ((found, next), 0)
+        }
+    }
+}

@@ -1,0 +1,33 @@
+import Primitives
+import RecordModel
+import RecordStore
+
+/// What the retention of the NHS's services writes, for the server and the recovery tools (docs/formats/fhir-records.md).
+package enum RetentionRecords {
+    package static let author = "spine:retention"
+    /// The stored actor of its versions. No caller can have it, because it has a control character.
+    package static let actor = retentionActor
+
+    package static let notePrefix = Bytes("$recent/".utf8)
+    package static let batchPrefix = Bytes("$removing/".utf8)
+    package static let spentPrefix = Bytes("$spent/".utf8)
+
+    /// It exists once the prescription's ID can never be ordered again.
+    package static func spentKey(_ taskID: String) -> Bytes { spentPrefix + taskID.utf8 }
+
+    /// The record is erased within hours, and is never part of a client's transaction.
+    package static func isShortLived(_ key: some Collection<UInt8>) -> Bool {
+        key.starts(with: notePrefix) || key.starts(with: batchPrefix)
+    }
+}
+
+extension RecordVersion {
+    package var isByRetention: Bool { actor == RetentionRecords.actor }
+}
+
+extension RowView {
+    package var isByRetention: Bool {
+        actor?.elementsEqual(RetentionRecords.author.utf8) == true
+            && (try? VersionRow.decodeAll(Bytes(encoded)))?.first?.isByRetention == true
+    }
+}

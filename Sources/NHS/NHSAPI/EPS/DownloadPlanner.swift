@@ -1,0 +1,194 @@
+import FHIRCore
+import FHIRDatabase
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+
+/// Chooses the prescriptions of one round of a nominated download.
+///
+/// It defers each one that it cannot release, so that later downloads do not read it. A failure or suspension can end
+/// without a change of the Task, so each download also checks one page of each again, in rotation.
+struct DownloadPlanner {
+    /// Of one round: the page that it checks again, and as many new ones. The others are reported next.
+    private static let failuresMax = 2 * PharmacyQueue.pageCount
+
+    private struct Queued: Sendable {
+        var id: PrescriptionID
+        var version: Revision
+        var read: Result<PrescriptionRead, ServiceError>
+        /// Of the validity of a damaged Task, if it still states one.
+        var end: Int64?
+    }
+
+    private enum Verdict {
+        case ready
+        case failed([JSONValue])
+        case deferred(PharmacyQueue.Reason, Int64)
+    }
+
+    private let download: NominatedDownload
+    private let receipt: Receipt
+    private var store: ResourceStore { download.store }
+    private var pharmacy: String { download.call.message.organisation }
+
+    private var plan = DownloadPlan(time: 0)
+    private var wanted = 0
+    private var seen: Set<Bytes> = []
+    /// By the Task's key, the entries for `failedPrescriptions`.
+    private var reports: [Bytes: [JSONValue]] = [:]
+
+    init(_ download: NominatedDownload, _ receipt: Receipt) {
+        (self.download, self.receipt) = (download, receipt)
+    }
+
+    mutating func makePlan(count: Int, withRechecks: Bool) async throws -> DownloadPlan {
+        try await NominationFollower(store: store).collect(for: pharmacy)
+        (plan, wanted, seen) = (DownloadPlan(time: store.milliseconds), count, [])
+        guard store.clusterLevel >= .four else { return try await planAtLevelThree() }
+        var (excluded, rechecks) = ([Bytes](), withRechecks)
+        while plan.candidates.count < wanted {
+            let pages = try await store.database.queue(
+                of: pharmacy, at: plan.time,
+                excluding: excluded + plan.candidates.map { StoredPrescription.key($0.id) },
+                withRechecks: rechecks)
+            let ready = pages[nil] ?? []
+            // These have changed meanwhile, or the index could not defer them.
+            excluded += ready.map(\.key).filter(seen.contains)
+            var deferrals: [PharmacyQueue.Entry] = []
+            for page in [pages[.failed] ?? [], pages[.suspended] ?? [], ready] {
+                deferrals += try await examine(page)
+            }
+            try await store.database.deferEntries(deferrals, of: pharmacy)
+            if ready.count < PharmacyQueue.pageCount { break }
+            rechecks = false
+        }
+        return plan
+    }
+
+    /// Members of release 0.3.0 would not find a deferred entry.
+    private mutating func planAtLevelThree() async throws -> DownloadPlan {
+        let search =
+            Prescription.search(awaitedBy: pharmacy, at: plan.time) + [
+                ("_count", "\(PharmacyQueue.pageCount)")
+            ]
+        var page: String?
+        repeat {
+            let found = try await store.search("Task", search, page: page)
+            _ = try await examine(
+                found.resources.map {
+                    .init(key: $0.record.key, reason: nil, time: 0, revision: $0.record.modRevision)
+                })
+            page = found.next
+        } while page != nil && plan.candidates.count < wanted
+        return plan
+    }
+
+    /// The entries for the failures of a plan, which another attempt may have made.
+    func failures(of agreed: DownloadPlan) async throws -> [(PrescriptionID, [JSONValue])] {
+        var known = reports
+        let others = agreed.failed.map(StoredPrescription.key).filter { known[$0] == nil }
+        for (key, queued) in try await read(others) {
+            if case .failed(let report) = try verdict(on: queued, at: agreed.time) {
+                known[key] = report
+            }
+        }
+        return agreed.failed.compactMap { id in known[StoredPrescription.key(id)].map { (id, $0) } }
+    }
+
+    /// Adds to the plan, and returns the entries to defer.
+    private mutating func examine(_ page: [PharmacyQueue.Entry]) async throws -> [PharmacyQueue
+        .Entry]
+    {
+        guard plan.candidates.count < wanted else { return [] }
+        let new = page.filter { seen.insert($0.key).inserted }
+        let found = try await read(new.map(\.key))
+        var deferrals: [PharmacyQueue.Entry] = []
+        for entry in new where plan.candidates.count < wanted {
+            // Anyone with SMART scopes can put the queue's identifier on a Task of their own.
+            var next = PharmacyQueue.Entry(
+                key: entry.key, reason: .expired, time: 0, revision: entry.revision)
+            if let queued = found[entry.key] {
+                next.revision = queued.version
+                switch try verdict(on: queued, at: plan.time) {
+                case .ready:
+                    plan.candidates.append((queued.id, "\(queued.version)"))
+                    continue
+                case .deferred(let reason, let time): (next.reason, next.time) = (reason, time)
+                case .failed(let report):
+                    next.reason = .failed
+                    guard plan.failed.count < Self.failuresMax else { break }
+                    plan.failed.append(queued.id)
+                    (reports[entry.key], next.time) = (report, plan.time)
+                }
+            }
+            // Less than a page needs no rotation.
+            if next.reason != entry.reason || page.count == PharmacyQueue.pageCount {
+                deferrals.append(next)
+            }
+        }
+        return deferrals
+    }
+
+    private func read(_ keys: [Bytes]) async throws -> [Bytes: Queued] {
+        guard !keys.isEmpty else { return [:] }
+        return try await store.read { view in
+            var found: [Bytes: Queued] = [:]
+            for key in keys {
+                guard let id = StoredPrescription.id(of: key), let record = try view.record(key)
+                else { continue }
+                let damage: ServiceError
+                do {
+                    let read = try PrescriptionRead(id, for: nil, in: view)
+                    found[key] = Queued(id: id, version: record.modRevision, read: .success(read))
+                    continue
+                } catch let error as ServiceError {
+                    damage = error
+                } catch let error as SearchError where error.kind == .damaged {
+                    damage = ServiceError(.internalError, FHIRFailure(wrapping: error).diagnostics)
+                }
+                let end = (try? JSONParser.parse(record.value))?["executionPeriod"]?["end"]?.string
+                found[key] = Queued(
+                    id: id, version: record.modRevision, read: .failure(damage),
+                    end: end.flatMap { DateInterval($0) }.map { $0.upper / 1_000 })
+            }
+            return found
+        }
+    }
+
+    private func verdict(on queued: Queued, at time: Int64) throws -> Verdict {
+        if let end = queued.end, end <= time { return .deferred(.expired, end) }
+        do {
+            let read = try queued.read.get()
+            guard let stored = read.stored else { return suspended(.held, at: time) }
+            var prescription = stored.prescription
+            let end: Int64 =
+                prescription.awaitedBy == pharmacy ? prescription.validity.upperBound : 0
+            guard time < end else { return .deferred(.expired, end) }
+            if let order = read.order, store.clusterLevel >= .four {
+                prescription = prescription.scheduled(by: .object(order.tree), zone: store.zone)
+            }
+            let due = prescription.downloadableFrom
+            guard due <= time else { return .deferred(.early, due) }
+            if let cause = Prescription.Suspension(read.identity) {
+                return suspended(cause, at: time)
+            }
+            guard let order = read.order else { throw StoredPrescription.orderMissing(queued.id) }
+            // The download moves it to the patient's new pharmacy.
+            if prescription.renominated(for: read.identity, at: time) != nil { return .ready }
+            let next = try download.released(stored, order, read, receipt, at: time).prescription
+            return try store.checkSignature(of: order, next, read.identity, download.call.settings)
+                .failure.map(Verdict.failed) ?? .ready
+        } catch let error as ServiceError where error.status != 503 {
+            if let stored = try? queued.read.get().stored { store.noteRead(stored.resource) }
+            return .failed(NominatedDownload.report(error, of: queued.id))
+        }
+    }
+
+    private func suspended(_ cause: Prescription.Suspension, at time: Int64) -> Verdict {
+        if cause == .held { store.warn(HoldScreen.notice) }
+        return .deferred(.suspended, time)
+    }
+}
