@@ -23,7 +23,9 @@ struct Spinectl: AsyncParsableCommand {
                     PutCommand.self, GetCommand.self, DeleteCommand.self, TxnCommand.self,
                     WatchCommand.self, LeaseCommand.self, QueryCommand.self, HistoryCommand.self,
                 ]),
-            CommandGroup(name: "FHIR and NHS", subcommands: [FHIRCommand.self, PDSCommand.self]),
+            CommandGroup(
+                name: "FHIR and NHS",
+                subcommands: [FHIRCommand.self, PDSCommand.self, ODSCommand.self]),
             CommandGroup(
                 name: "Monitoring",
                 subcommands: [

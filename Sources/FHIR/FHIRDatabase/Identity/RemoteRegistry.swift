@@ -30,14 +30,31 @@ struct RemoteRegistry: Sendable {
     }
 
     func send<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
+        try await db.send(
+            call, toBase: name, failing: "the patient cannot be checked in PDS's base"
+        ) {
+            base throws(FHIRFailure) in try await base.replica.run(call)
+        }
+    }
+}
+
+extension Database {
+    /// Runs a call in another base, without access control.
+    ///
+    /// - Parameters:
+    ///   - failing: starts the message of a 503.
+    ///   - here: runs it if this member serves the base. Every member serves a partitioned one.
+    func send<Call: PartitionCall>(
+        _ call: Call, toBase name: String, failing: String,
+        here: (Database) async throws(FHIRFailure) -> Call.Reply
+    ) async throws(FHIRFailure) -> Call.Reply {
         var cause = "no member serves it"
         for confirming in [false, true] {
             do throws(FHIRFailure) {
-                switch await db.settings.bases?.locate(name, confirming: confirming) ?? .unknown {
+                switch await settings.bases?.locate(name, confirming: confirming) ?? .unknown {
                 case .here(let base):
-                    return try await Database(
-                        records: base.directRecords, settings: db.settings.of(base)
-                    ).replica.run(call)
+                    return try await here(
+                        Database(records: base.directRecords, settings: settings.of(base)))
                 case .elsewhere(let members):
                     let remote = RemotePartition(
                         base: name, incarnation: 0, number: PartitionLayout.first,
@@ -57,7 +74,7 @@ struct RemoteRegistry: Sendable {
             }
         }
         throw FHIRFailure(
-            .unavailable(reason: "the patient cannot be checked in PDS's base \(name): \(cause)"))
+            .unavailable(reason: "\(failing) \(name): \(cause)"))
     }
 }
 

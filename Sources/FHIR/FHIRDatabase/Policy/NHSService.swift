@@ -10,6 +10,8 @@ package enum NHSService: String, Sendable, CaseIterable {
     case eps = "EPS"
     case scr = "the SCR"
     case nrl = "the NRL"
+    /// Its records are not resources, and concern no patient.
+    case ods = "ODS"
 
     /// The keys of its records start with one of these.
     var prefixes: [String] {
@@ -18,6 +20,7 @@ package enum NHSService: String, Sendable, CaseIterable {
         case .eps: ["Task/eps-", "Bundle/"]
         case .scr: [Self.summaryPrefix, "Consent/scr-", "AuditEvent/scr-"]
         case .nrl: ["DocumentReference/"]
+        case .ods: []
         }
     }
 
@@ -35,7 +38,7 @@ package enum NHSService: String, Sendable, CaseIterable {
             let referrers = try Self.referrers(of: name, in: view)
             return referrers.count == Self.referrersMax
                 || referrers.contains { $0.name.hasPrefix("Task/eps-") }
-        case .eps, .scr: return true
+        case .eps, .scr, .ods: return true
         }
     }
 

@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRSearch
 import JSON
+import NHSRecords
 import Primitives
 import RecordModel
 
@@ -24,8 +25,12 @@ package struct Reversion: Sendable {
     ///   - expected: nil if the record must be absent.
     package init(_ key: Bytes, to earlier: Record?, over expected: Revision?) throws(FHIRFailure) {
         let name = ResourceKey(key)
-        guard name != nil || key.starts(with: "$request/".utf8) else {
-            throw FHIRFailure(400, .value, "Only a resource or a receipt can be reverted")
+        guard
+            name != nil || key.starts(with: "$request/".utf8)
+                || key.starts(with: OrganisationList.keyPrefix)
+        else {
+            throw FHIRFailure(
+                400, .value, "Only a resource, a receipt or the directory can be reverted")
         }
         writes = WriteSet(compares: (expected.map(Precondition.version) ?? .absent).compares(key))
         writes.isRevert = true

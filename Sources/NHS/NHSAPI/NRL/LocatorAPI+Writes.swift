@@ -38,6 +38,7 @@ extension LocatorAPI {
                     try await replaced.finish(in: store)
                     return Self.created(earlier, pointer, call)
                 }
+                try await store.check(OrganisationUse.all(in: pointer), else: .unprocessable)
                 var changes = prepared
                 changes.require(Self.key(id), at: nil)
                 try changes.put(resource, type: "DocumentReference", id: id, method: "POST")

@@ -53,6 +53,8 @@ extension DemographicsAPI {
             switch found {
             case .repeated(let response): return response
             case .new(let allocation):
+                try await store.check(
+                    OrganisationUse.all(inPatient: patient, replacing: nil), else: .invalidValue)
                 var changes = allocation.changes
                 guard let number = allocation.number else {
                     _ = try await store.commit(changes)

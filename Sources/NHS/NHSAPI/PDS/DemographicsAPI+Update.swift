@@ -33,6 +33,10 @@ extension DemographicsAPI {
                 case .new(let record):
                     let patient = try Self.patched(
                         record, expected, patch, Self.context(call, store))
+                    try await store.check(
+                        OrganisationUse.all(
+                            inPatient: .object(patient), replacing: .object(record.resource.tree)),
+                        else: .invalidValue)
                     var changes = ResourceStore.Changes()
                     changes.require(record.identity)
                     try changes.put(

@@ -1,0 +1,142 @@
+import AccessModel
+import FHIRCore
+import FHIRDatabase
+import FHIRServer
+import JSON
+import NHSRecords
+import RecordModel
+
+/// The operators' side of the directory, which `spinectl ods` calls. An import is one transaction.
+struct DirectoryImportAPI: FHIRFacade {
+    static let scope = "system/*.cud"
+    private static let options = ["complete", "replace", "dryRun"]
+
+    let base: String
+    let service = NHSService.ods
+    let mount = "/organisation-data-terminology-api/lists"
+    let contentType = "application/json"
+
+    func operation(for request: FacadeRequest) throws -> FacadeOperation {
+        guard request.path.allSatisfy(\.isEmpty), ["GET", "POST"].contains(request.method) else {
+            throw ServiceError(
+                .unsupportedService, "The operations are GET and POST, without a path")
+        }
+        guard request.method == "POST" else {
+            return FacadeOperation("ods-status") {
+                try request.requireNoQuery(.invalidValue)
+                return { store, _ in try await Self.status(store) }
+            }
+        }
+        var operation = FacadeOperation("ods-import", isWrite: true) {
+            guard request.grant.allowsAll([.create, .update, .delete], of: nil),
+                request.grant.scopes.allSatisfy({ $0.context == .system })
+            else {
+                throw ServiceError(
+                    .accessDenied,
+                    "An import needs the scope \(Self.scope), or write access to keyspace \(base)")
+            }
+            try request.requireNoQuery(.invalidValue)
+            return { store, body in
+                try await EventLoopExecutor.leave {
+                    try await Self.load(JSONValue(body: body, .invalidValue), store)
+                }
+            }
+        }
+        operation.takesLargeBody = true
+        return operation
+    }
+
+    func response(for error: any Error) -> FacadeResponse {
+        ServiceError(error, invalid: .invalidValue).response(system: DemographicsAPI.codeSystem)
+    }
+
+    private static func status(_ store: ResourceStore) async throws -> FacadeResponse {
+        let directory = try await store.directory().directory
+        let lists: [JSONValue] = Organisation.Kind.allCases.map { kind in
+            let list = summary(directory.lists[kind] ?? OrganisationList(kind), store)
+            return directory.damaged.contains(kind) ? list.with("state", "damaged") : list
+        }
+        return FacadeResponse(200, ["lists": .array(lists)])
+    }
+
+    private static func load(_ body: JSONValue, _ store: ResourceStore) async throws
+        -> FacadeResponse
+    {
+        guard store.clusterLevel >= .four else {
+            throw ServiceError(
+                .unsupportedService, "The directory needs cluster level 4 (spinectl upgrade status)"
+            )
+        }
+        let flags: [JSONValue] = [true, false]
+        guard let text = body["csv"]?.string, let members = body.object?.members,
+            members.allSatisfy({
+                $0.name == "csv" || options.contains($0.name) && flags.contains($0.value)
+            })
+        else {
+            throw ServiceError(
+                .invalidValue,
+                "The body must have the text csv, and may have the booleans \(options.joined(separator: ", "))"
+            )
+        }
+        let file = try OrganisationFile(text)
+        let isComplete: Bool =
+            body["complete"].map { $0 == true }
+            ?? (file.organisations.count >= OrganisationList.nationalRowsMin)
+        return try await store.transact { () -> FacadeResponse? in
+            let copy = try await store.directory()
+            let old = copy.directory.lists[file.kind] ?? OrganisationList(file.kind)
+            let (new, counts) = old.importing(
+                file, isComplete: isComplete, replaces: body["replace"] == true,
+                at: Moment.instant(microseconds: store.now))
+            if let changes = try new.map({ try saving($0, over: copy) }), body["dryRun"] != true {
+                guard try await store.commit(changes) != nil else { return nil }
+                // This member's checks then use it at once. The import is done even if the read fails.
+                _ = try? await store.directory()
+            }
+            return FacadeResponse(
+                200,
+                summary(new ?? old, store).with("counts", json(counts))
+                    .with("notes", .array(file.notes.map(JSONValue.string))))
+        }
+    }
+
+    private static func saving(_ list: OrganisationList, over copy: DirectoryCopy) throws
+        -> ResourceStore.Changes
+    {
+        var (changes, bytes) = (ResourceStore.Changes(), 0)
+        let head = list.kind.headKey
+        changes.require(head, at: copy.heads.first { $0.key == head }?.modRevision)
+        for (key, value) in list.records {
+            bytes += value.serialized().count
+            changes.put(record: key, value)
+        }
+        guard bytes <= OrganisationFile.bytesMax else {
+            throw ServiceError(
+                .tooManyValues,
+                "The \(list.organisations.count) organisations of \(list.kind.rawValue) would exceed \(OrganisationFile.bytesMax >> 20) MiB"
+            )
+        }
+        return changes
+    }
+
+    private static func summary(_ list: OrganisationList, _ store: ResourceStore) -> JSONValue {
+        let state: String =
+            list.organisations.isEmpty
+            ? "empty"
+            : list.completed == nil
+                ? "partial" : list.isCurrent(at: store.now) ? "complete" : "outdated"
+        let summary: JSONValue = [
+            "list": .string(list.kind.rawValue), "state": .string(state),
+            "organisations": .number("\(list.organisations.count)"),
+        ]
+        return summary.with("completed", list.completed.map(JSONValue.string))
+    }
+
+    private static func json(_ counts: OrganisationList.Counts) -> JSONValue {
+        let all: KeyValuePairs<String, Int> = [
+            "added": counts.added, "changed": counts.changed, "closed": counts.closed,
+            "unchanged": counts.unchanged, "kept": counts.kept, "removed": counts.removed,
+        ]
+        return .object(JSONObject(all.map { JSONObject.Member($0.key, .number("\($0.value)")) }))
+    }
+}

@@ -1,0 +1,116 @@
+import JSON
+import Primitives
+
+/// The organisations of one kind, and their records (docs/formats/fhir-records.md).
+package struct OrganisationList: Sendable {
+    /// What an import changed.
+    package struct Counts: Sendable {
+        package var added = 0, changed = 0, closed = 0, unchanged = 0
+        /// Stored organisations that the file lacks.
+        package var kept = 0, removed = 0
+    }
+
+    package static let keyPrefix = Bytes("$ods/".utf8)
+    package static let headPrefix = keyPrefix + "head/".utf8
+    /// Each national file has over 10,000 rows. One with fewer than this is taken for an extract.
+    package static let nationalRowsMin = 10_000
+    /// Keeps each record small, because reads of neighbouring keys load its block.
+    private static let pageCount = 32
+
+    package let kind: Organisation.Kind
+    package private(set) var organisations: [String: Organisation] = [:]
+    /// When a complete file last changed it, as a FHIR instant; nil if it holds only extracts.
+    package private(set) var completed: String?
+
+    package init(_ kind: Organisation.Kind) { self.kind = kind }
+
+    /// nil unless the pages are those that the head was written with.
+    ///
+    /// - Parameter records: values by key.
+    package init?(_ kind: Organisation.Kind, records: [Bytes: Bytes]) {
+        self.kind = kind
+        guard let stored = records[kind.headKey] else { return }
+        let pages: [Bytes] = (0..<Self.pageCount).map {
+            Self.rows(inPage: records[key(page: $0)] ?? [])
+        }
+        guard let head = try? JSONParser.parse(stored), head["checksum"] == Self.checksum(pages)
+        else { return nil }
+        completed = head["completed"]?.string
+        for row in pages.flatMap({ $0.split(separator: 0x0A) }) {
+            guard let organisation = Organisation(kind, stored: row) else { return nil }
+            organisations[organisation.code] = organisation
+        }
+    }
+
+    /// They are always written together, so that a revert finds the same history for each.
+    package var records: [(key: Bytes, value: JSONValue)] {
+        var pages = [Bytes](repeating: [], count: Self.pageCount)
+        for (code, organisation) in organisations.sorted(by: { $0.key < $1.key }) {
+            pages[Int(CRC32C.checksum(Bytes(code.utf8))) % Self.pageCount] += organisation.stored
+        }
+        let head: JSONValue = ["checksum": Self.checksum(pages)]
+        var records = [
+            (key: kind.headKey, value: head.with("completed", completed.map(JSONValue.string)))
+        ]
+        for (number, page) in pages.enumerated() {
+            records.append(
+                (key(page: number), ["rows": .string(String(decoding: page, as: UTF8.self))]))
+        }
+        return records
+    }
+
+    /// By code. It is empty for any other record.
+    package static func names(inPage value: Bytes) -> [String: String] {
+        var names: [String: String] = [:]
+        for row in rows(inPage: value).split(separator: 0x0A) {
+            if let found = Organisation(.practice, stored: row) { names[found.code] = found.name }
+        }
+        return names
+    }
+
+    /// A missing row closes nothing: ODS lists closed organisations, and a file may have been filtered.
+    ///
+    /// - Returns: nil in place of the list if nothing changes.
+    package func importing(
+        _ file: OrganisationFile, isComplete: Bool, replaces: Bool, at time: String
+    )
+        -> (list: OrganisationList?, counts: Counts)
+    {
+        var (list, counts) = (replaces ? OrganisationList(kind) : self, Counts())
+        for var new in file.organisations.values {
+            let old = organisations[new.code]
+            (new[.version], new[.updated]) = (old?[.version] ?? "0", old?[.updated] ?? "")
+            if new == old {
+                counts.unchanged += 1
+            } else {
+                (new[.version], new[.updated]) = ("\((Int(new[.version]) ?? 0) &+ 1)", time)
+                let closes = new.status == .closed && old?.status != .closed
+                counts[
+                    keyPath: old == nil ? \Counts.added : closes ? \Counts.closed : \Counts.changed] +=
+                    1
+            }
+            list.organisations[new.code] = new
+        }
+        let missing = organisations.count + counts.added - file.organisations.count
+        if replaces { counts.removed = missing } else { counts.kept = missing }
+        if isComplete { list.completed = time }
+        let isSame = counts.unchanged == file.organisations.count && counts.removed == 0
+        return (isSame && (list.completed == nil) == (completed == nil) ? nil : list, counts)
+    }
+
+    private func key(page: Int) -> Bytes {
+        Self.keyPrefix + "rows/\(kind.rawValue)/\(padded(page, to: 2))".utf8
+    }
+
+    private static func rows(inPage value: Bytes) -> Bytes {
+        Bytes(((try? JSONParser.parse(value))?["rows"]?.string ?? "").utf8)
+    }
+
+    private static func checksum(_ pages: [Bytes]) -> JSONValue {
+        .string(String(CRC32C.checksum(pages.reduce(into: Bytes()) { $0 += $1 }), radix: 16))
+    }
+}
+
+extension Organisation.Kind {
+    package var headKey: Bytes { OrganisationList.headPrefix + rawValue.utf8 }
+}

@@ -1,0 +1,262 @@
+"""The directory of organisations: imports, its API, the checks and the reports (docs/reference/ods.md)."""
+
+import csv
+import gzip
+import json
+import random
+from urllib.parse import urlencode
+
+import pytest
+from Harness.calls import eventually
+from Harness.checks import check
+from Harness.cluster import LONG_BASES
+from lib import backups
+from lib.secured import SecuredCluster
+from NHS import descriptions, eps_client, harness
+from NHS import people as p
+from NHS.clients import FHIR, NRL, PDS, new_id
+from NHS.eps_client import EPS
+from NHS.organisations import HEADER, Directory, row, text
+from NHS.pointers import pointer
+
+PAST = "20200331"
+PRACTICES = [row("Y99999", "CAFÉ ST JOHN\u2019S", parent="5E1"), row("A11111"), row("A22222", status="INACTIVE", closed=PAST),
+             row("A33333", status="DORMANT"), row("A44444", status="C", closed="99990101", role="4")]
+PHARMACIES = [row("FA001"), row("FA002", status="C", closed=PAST, role="1")]
+
+
+def at_level_four(cluster):
+    eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
+    harness.wait_indexed(cluster)
+    return cluster
+
+
+def load_all(directory):
+    for rows in (PRACTICES, PHARMACIES):
+        directory.load(rows, complete=True, replace=True).ok()
+    return directory
+
+
+@pytest.fixture(scope="module", params=LONG_BASES)
+def plain_cluster(request, module_clusters):
+    cluster = at_level_four(module_clusters.serving(nodes=1, flags=["--ods-base", request.param])).use_base(request.param)
+    cluster.nodes[0].base = "fhir"
+    return cluster
+
+
+@pytest.fixture
+def directory(node):
+    return load_all(Directory(node))
+
+
+def verdict(response):
+    """What the directory had to say."""
+    if response.status >= 400:
+        assert response.status in (400, 422) and "directory" in response.text, response
+        return "refused"
+    return "warned" if "directory" in response.headers.get("warning", "") else "ok"
+
+
+def order(node, code):
+    return verdict(EPS(node).send(eps_client.new(nominated=code).order()))
+
+
+def test_files_as_people_save_them(spinectl, node, directory, folder):
+    def run(content, *flags, code=0):
+        (folder / "list.csv").write_bytes(content if isinstance(content, bytes) else content.encode())
+        return spinectl.run("ods", "import", folder / "list.csv", *flags, "--url", node.fhir, "--output", "json", code=code)
+
+    plain = text(PRACTICES, csv.QUOTE_MINIMAL)
+    for content in (plain.replace("5E1", "5.00E+01").replace(",0113", ",113").encode("cp1252"),
+                    gzip.compress(plain.replace(PAST, "2.0200331E+07").encode("utf-8-sig")),
+                    text([["Practices"], [], HEADER, *PRACTICES, [""] * 27], delimiter="\t").encode("utf-16"),
+                    "sep=;\r" + text(PRACTICES, delimiter=";", lineterminator="\r").replace("20100401", "2010-04-01"),
+                    text([each[::-1] for each in (HEADER, *PRACTICES)])):
+        assert json.loads(run(content).stdout)[0]["counts"]["unchanged"] == len(PRACTICES), content
+    new = text([row("A55555")])
+    for content, cause in (("", "no rows"), (b"PK\3\4", "ZIP"), (new + plain[:-9], "line 6: the last row is cut short"), (new + '"A1', "quote"),
+                           (new + plain.replace(PAST, "01/02/2020"), "line 4: '01/02/2020'"), (new + text(PHARMACIES), "own file"),
+                           (new + text([row("A55555", "OTHER")]), "earlier row"), (text([row("RR8")]), "neither")):
+        assert cause in run(content, code=1).stderr
+    assert json.loads(run(new, "--dry-run").stdout)[0]["counts"]["added"] == 1
+    directory.get("Organization/A55555").error(404, naming="A55555")
+    assert "only a warning" in run(new, "--replace").stderr
+    assert [(each["state"], each["organisations"]) for each in spinectl.json("ods", "status", "--url", node.fhir)] == [("partial", 1), ("complete", 2)]
+
+
+def test_imports_and_searches_match_a_model(directory):
+    chance, model = random.Random(1), {}
+    for month in range(4):
+        rows = {f"B{n:05}": row(f"B{n:05}", chance.choice(["OAK, ELM", "ELM HOUSE"]), chance.choice(["ACTIVE", "INACTIVE"]), town=["YORK", "NEW YORK"][n % 2],
+                                postcode=f"LS{n} 6AE", parent=f"{n % 3}5F", role=["RO76", "RO76|RO80", "RO80"][n % 3]) for n in chance.sample(range(30), 20)}
+        counts = directory.load(rows.values(), replace=month == 0).ok().json["counts"]
+        assert (counts["added"], counts["kept"], counts["unchanged"], counts["closed"]) == (
+            len(rows.keys() - model.keys()), len(model.keys() - rows.keys()), sum(model.get(code) == new for code, new in rows.items()),
+            sum((model[code][12], rows[code][12]) == ("ACTIVE", "INACTIVE") for code in rows.keys() & model.keys()))
+        model |= rows
+    rules = {("name", "elm"): lambda r: r[1] == "ELM HOUSE", ("name:contains", "hous"): lambda r: "HOUS" in r[1],
+             ("name:exact", r"OAK\, ELM,elm house"): lambda r: r[1] == "OAK, ELM", ("active", "false"): lambda r: r[12] == "INACTIVE",
+             ("address-city", "york"): lambda r: r[7] == "YORK", ("address-postalcode", "ls1,ls2"): lambda r: r[9][2] in "12",
+             ("roleCode:not", "RO80"): lambda r: r[25] == "RO76", ("activeRoleCode", "RO80"): lambda r: "RO80" in r[25] and r[12] == "ACTIVE",
+             ("identifier", f"{p.ODS}|B00001,B00002"): lambda r: r[0] in ("B00001", "B00002"), ("address-country", "eng"): lambda r: True,
+             ("lastChangeDate", "gt2001-01-01"): lambda r: True, ("lastChangeDate", "le2001"): lambda r: False}
+    for query in [[each] for each in rules] + [chance.sample(list(rules), 2) for _ in range(10)]:
+        assert directory.ids(f"Organization?roleCode=RO177&_count=12&{urlencode(query)}") == sorted(
+            code for code, each in model.items() if all(rules[rule](each) for rule in query)), query
+    members = sorted(code for code, each in model.items() if each[14] == "25F" and each[12] == "ACTIVE")
+    assert directory.ids("OrganizationAffiliation?participating-organization=25F&active=true&_include=OrganizationAffiliation:primary-organization") == [
+        f"{code}-RE4-25F" for code in members] + members
+    assert directory.ids("Organization?_id=FA001&_revinclude=OrganizationAffiliation:primary-organization") == ["FA001", "FA001-RE6-15F", "FA001-RE5-QWO"]
+    counted = directory.get("Organization?_summary=count").json
+    assert (counted["total"], "entry" in counted) == (len(model) + 2, False)
+    for query in ("count=1", "name=ab", "active=", "_count=-1", "lastChangeDate=2024-02-30", "_summary=text", "_revinclude=x"):
+        directory.get(f"Organization?{query}").error(400, naming=query.partition("=")[0])
+
+
+@pytest.mark.skipif(bool(descriptions.UNAVAILABLE), reason=str(descriptions.UNAVAILABLE))
+def test_responses_have_the_published_elements_in_order(directory, fhir):
+    def paths(value, at=""):
+        if isinstance(value, list):
+            return [path for item in value for path in paths(item, at)]
+        if not isinstance(value, dict):
+            return [at + (f"={value}" if at.endswith("oding.system") else "")]
+        at += f"({value['url']})" if at.endswith("extension") else ""
+        return list(dict.fromkeys(path for name, item in value.items() for path in paths(item, f"{at}.{name}")))
+
+    published = descriptions.yaml.load((descriptions.PUBLISHED / "ods/organisation-data-terminology-api.yaml").read_text(), descriptions.yaml.CSafeLoader)
+    not_in_files, optional = ("meta.source", "instanceID", "assigner", "AddressKey"), (".total", ".end", ".resource.telecom")
+    for route, path in (("/Organization/{id}", "Organization/A11111"), ("/Organization", "Organization?_count=1"),
+                        ("/OrganizationAffiliation/{id}", "OrganizationAffiliation/FA002-RE6-15F"),
+                        ("/OrganizationAffiliation", "OrganizationAffiliation?primary-organization=FA002")):
+        operation, ours = published["paths"][route]["get"], directory.get(path).ok().json
+        theirs = paths(operation["responses"]["200"]["content"]["application/fhir+json"]["example"])
+        assert [each for each in paths(ours) if each in theirs or not any(word in each for word in optional)] == [
+            each for each in theirs if not any(word in each for word in not_in_files)]
+        assert b'"severity":"error"' not in fhir.request("POST", f"{ours['resourceType']}/$validate", ours).body
+        for parameter in (each for each in operation["parameters"] if each["in"] == "query"):
+            for value in [each["value"] for each in parameter.get("examples", {}).values()] or [parameter["schema"].get("example", "count")]:
+                value = "true" if value is True else str(value)
+                directory.get(f"{route[1:]}?{value.replace('|', '%7C') if '=' in value else urlencode({parameter['name']: value})}").ok()
+
+
+def test_new_codes_are_checked(node, directory, fhir):
+    def patched(path, value):
+        return verdict(PDS(node).update(fhir.put(p.patient()), [p.add(path, value)]))
+
+    for code, expected in {"FA001": "ok", "A11111": "ok", "FA002": "refused", "FA999": "refused", "RR801": "warned"}.items():
+        assert (order(node, code), patched("/extension/-", p.pharmacy(code))) == (expected, expected), code
+    for code, registered, custodian in (("A11111", "ok", "ok"), ("A22222", "refused", "refused"), ("B99999", "refused", "refused"),
+                                        ("A33333", "warned", "warned"), ("A44444", "warned", "warned"), ("FA001", "refused", "ok"),
+                                        ("V81997", "warned", "ok"), ("S10002", "warned", "ok"), ("RR8", "warned", "ok")):
+        assert patched("/generalPractitioner/-", p.practice(code)) == registered, code
+        assert verdict(NRL(node, "producer", code).create(pointer(p.number(), custodian=code))) == custodian, code
+    with check("a FHIR client's Organization is not the directory's"):
+        for code, active in (("FA001", False), ("FA999", True)):
+            fhir.put({"resourceType": "Organization", "id": code, "identifier": [{"system": p.ODS, "value": code}], "active": active})
+        assert (order(node, "FA001"), order(node, "FA999"), directory.name("FA999")) == ("ok", "refused", None)
+    with check("an extract refuses only closed codes"):
+        directory.load(PHARMACIES, replace=True).ok()
+        assert (order(node, "FA999"), order(node, "FA002")) == ("warned", "refused")
+
+
+def test_a_closure_blocks_nothing_that_has_begun(node, directory, fhir):
+    eps, nrl, number = EPS(node), NRL(node, "producer", "Y99999"), fhir.put(p.full_patient(generalPractitioner=[p.practice("Y99999")]))
+    first, second = eps_client.new(nominated="FA001"), eps_client.new(nominated="FA001")
+    request, old = (first.order(), new_id()), nrl.add(pointer(number, custodian="Y99999"))
+    eps.send(*request).ok()
+    eps.ok(second.order())
+    for code in ("FA001", "Y99999"):
+        assert directory.load([row(code, status="C", closed=PAST)]).ok().json["counts"]["closed"] == 1
+    assert (order(node, "FA001"), eps.send(*request).status) == ("refused", 200)
+    for message in (first.release("FA001"), first.give_back("FA001"), first.cancel(), second.release("FA999"), second.dispense("FA999"),
+                    second.claim("FA999"), eps_client.new(patient=number, nominated="FA123").order()):
+        assert verdict(eps.send(message)) == "warned"
+    assert verdict(PDS(node).update(number, [p.replace("/gender", "male")])) == "ok"
+    nrl.update(old, pointer(number, custodian="Y99999", id=old)).ok()
+    nrl.delete(nrl.add(pointer(number, custodian="Y99999", replaces=[old]))).ok()
+
+
+def test_rights_and_the_access_report(clusters, folder):
+    cluster = clusters.serving(SecuredCluster, nodes=1, tls=False)
+    cluster.enable_access_control({"guardian": ["auditor"]}, limits=False, two_person=False)
+    node, prescriber = cluster.nodes[0], cluster.fhir_token("spine/eps.prescriber:Y99999")
+    administrator, name = Directory(node, cluster.fhir_token()), PRACTICES[0][1]
+    eventually("level 4", lambda: administrator.load(PRACTICES, complete=True).status == 200)
+    for scope in ("system/Organization.cruds", "user/*.cruds"):
+        Directory(node, cluster.fhir_token(scope)).load(PHARMACIES).error(403, naming="system/*.cud")
+    Directory(node).get("Organization/Y99999").error(401)
+    assert Directory(node, prescriber).name("Y99999") == name
+    prescription = eps_client.new(nominated="FA999")
+    assert verdict(EPS(node, prescriber).send(prescription.order())) == "ok", "only practices are loaded"
+    auditor = FHIR(node, cluster.fhir_token("spine/audit"))
+    eventually("the name", lambda: f'"display":"{name}"' in auditor.request("GET", f"AuditEvent/$log?patient={prescription.patient}").body.decode())
+    search = ["audit", "search", "--patient", prescription.patient, "--kind", "write", *cluster.connection]
+    assert [each["organisation_name"] for each in cluster.ctl("guardian").json(*search)] == [name]
+    (folder / "older.csv").write_text(text([row("Y99999", "OLD NAME")]))
+    assert "OLD NAME" in cluster.ctl("guardian").ok(*search, "--directory", folder / "older.csv").stdout
+
+
+@pytest.mark.full
+def test_impact_revert_restore_and_replay(plain_cluster, node, directory, clusters, spinectl, folder):
+    archive = ["--repository", folder / "repository", "--identity", folder / "identity"]
+    plain_cluster.ok("backup", "enable", *archive[:2], "--recipient", backups.make_identity(archive[3]), "--archive-interval", "1s")
+    backups.wait_archived(spinectl, plain_cluster)
+    start = backups.now()
+    assert order(node, "FA001") == "ok"
+    directory.load([row("Y99999", "RENAMED")], replace=True).ok()
+    period = ["--from", start, "--to", backups.now()]
+    backups.wait_archived(spinectl, plain_cluster)
+    table = spinectl.ok("backup", "impact", *archive, *period, "--out", folder / "impact").stdout
+    named = f"Y99999 ({PRACTICES[0][1]})"
+    assert named in table and "$ods/head/epraccur" in table and named in (folder / "impact/all.csv").read_text()
+
+    target = at_level_four(clusters.serving(nodes=1))
+    restored = Directory(target.nodes[0])
+    spinectl.ok("snapshot", "restore", *archive[1:], *backups.endpoints(target), "--to-time", start)
+    eventually("the restored directory", lambda: restored.name("Y99999") == PRACTICES[0][1])
+    replay = ["backup", "replay", *archive, "--after", start, "--until", period[3]]
+    target.ok(*replay, "--plan", target.json(*replay, "--dry-run")["plan"], "--out", folder / "review")
+    assert restored.name("Y99999") == "RENAMED"
+
+    plain_cluster.ok("backup", "revert", *archive, *period, "--no-holds")
+    assert (directory.name("Y99999"), directory.name("A11111")) == (PRACTICES[0][1], "SITE A11111")
+
+
+@pytest.mark.full
+def test_other_members_follow_and_outlive_the_directory(clusters):
+    cluster = at_level_four(clusters.serving(nodes=3, flags=["--ods-base", "fhir-ods"]))
+    assert order(cluster.nodes[0], "FA999") == "ok", "the base does not exist"
+    cluster.ok("keyspace", "create", "fhir-ods", "--replicas", 1)
+    holder = cluster.leader("fhir-ods")
+    first, second = (each for each in cluster.nodes if each is not holder)
+    directory = load_all(Directory(first))
+    eventually("the refusal", lambda: order(second, "FA999") == "refused")
+    directory.load([row("FA999")]).ok()
+    assert order(second, "FA999") == "ok"
+    cluster.stop([holder])
+    eventually("a leader", lambda: EPS(second).send(eps_client.new().order()).status == 200)
+    prescription = eps_client.new(nominated="FA777")
+    for message in (prescription.order(), prescription.release("FA777"), prescription.dispense("FA777")):
+        assert verdict(EPS(second).send(message)) == "warned"
+
+
+@pytest.mark.full
+def test_a_damaged_list_refuses_nothing_and_an_import_repairs_it(clusters):
+    cluster = at_level_four(clusters.serving(nodes=1))
+    directory = load_all(Directory(cluster.nodes[0]))
+    cluster.ok("put", "$ods/head/edispensary", "{}", "--keyspace", "fhir")
+    assert order(cluster.nodes[0], "FA999") == "ok"
+    directory.get("Organization/FA001").error(503, naming="import it again")
+    assert load_all(directory).name("FA001") == "SITE FA001"
+
+
+@pytest.mark.full
+def test_a_national_file_is_complete_and_concurrent_imports_lose_nothing(directory):
+    assert directory.load([row(f"B{n:05}") for n in range(16_000)], replace=True).ok().json["state"] == "complete"
+    harness.together([lambda n=n: directory.load([row(f"C{n:05}")]).ok() for n in range(3)])
+    assert directory.get("Organization?roleCode=RO76&_summary=count").json["total"] == 16_003
+
+
+@pytest.mark.full
+def test_it_needs_cluster_level_4(clusters):
+    Directory(clusters.serving(nodes=1, flags=["--max-cluster-level", "3"]).nodes[0]).load(PRACTICES).error(400, naming="level 4")
