@@ -425,6 +425,9 @@ package nonisolated struct Spine_V1_FindPatientsRequest: Sendable {
   /// Also list the person's resources.
   package var withRecords: Bool = false
 
+  /// ODS codes to name, instead of a person to find.
+  package var organisations: [String] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -454,6 +457,9 @@ package nonisolated struct Spine_V1_FindPatientsResponse: Sendable {
 
   /// When the cluster or one of the bases was last restored, since the Unix epoch; 0 if never.
   package var restoredMicroseconds: UInt64 = 0
+
+  /// By ODS code, for those that the directory has.
+  package var organisationNames: Dictionary<String,String> = [:]
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1298,7 +1304,7 @@ nonisolated extension Spine_V1_AppendAuditResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".FindPatientsRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}nhs_number\0\u{1}base\0\u{1}id\0\u{3}with_records\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}nhs_number\0\u{1}base\0\u{1}id\0\u{3}with_records\0\u{1}organisations\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1310,6 +1316,7 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
       case 2: try { try decoder.decodeSingularStringField(value: &self.base) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.id) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.withRecords) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.organisations) }()
       default: break
       }
     }
@@ -1328,6 +1335,9 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
     if self.withRecords != false {
       try visitor.visitSingularBoolField(value: self.withRecords, fieldNumber: 4)
     }
+    if !self.organisations.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.organisations, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1336,6 +1346,7 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
     if lhs.base != rhs.base {return false}
     if lhs.id != rhs.id {return false}
     if lhs.withRecords != rhs.withRecords {return false}
+    if lhs.organisations != rhs.organisations {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1343,7 +1354,7 @@ nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".FindPatientsResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}patients\0\u{1}failures\0\u{3}follows_merges\0\u{3}nhs_numbers\0\u{1}records\0\u{1}warnings\0\u{3}restored_microseconds\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}patients\0\u{1}failures\0\u{3}follows_merges\0\u{3}nhs_numbers\0\u{1}records\0\u{1}warnings\0\u{3}restored_microseconds\0\u{3}organisation_names\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1358,6 +1369,7 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
       case 5: try { try decoder.decodeRepeatedStringField(value: &self.records) }()
       case 6: try { try decoder.decodeRepeatedStringField(value: &self.warnings) }()
       case 7: try { try decoder.decodeSingularUInt64Field(value: &self.restoredMicroseconds) }()
+      case 8: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.organisationNames) }()
       default: break
       }
     }
@@ -1385,6 +1397,9 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
     if self.restoredMicroseconds != 0 {
       try visitor.visitSingularUInt64Field(value: self.restoredMicroseconds, fieldNumber: 7)
     }
+    if !self.organisationNames.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.organisationNames, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1396,6 +1411,7 @@ nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, Swif
     if lhs.records != rhs.records {return false}
     if lhs.warnings != rhs.warnings {return false}
     if lhs.restoredMicroseconds != rhs.restoredMicroseconds {return false}
+    if lhs.organisationNames != rhs.organisationNames {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
