@@ -5,6 +5,7 @@ import BearerTokens
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
+import NHSRecords
 import Primitives
 import RPC
 import RecordModel
@@ -132,6 +133,9 @@ package final class FHIRBases: FHIRBaseDirectory {
         in keyspace: KeyspaceID, matching request: Spine_V1_FindPatientsRequest,
         _ settings: FHIRServerSettings
     ) async throws(EtcdError) -> Spine_V1_FindPatientsResponse {
+        if !request.organisations.isEmpty {
+            return await names(of: request.organisations, settings.database)
+        }
         guard case .here(let base) = location(of: keyspace) else {
             throw EtcdError(14, "this member no longer serves the base")
         }
@@ -163,6 +167,17 @@ package final class FHIRBases: FHIRBaseDirectory {
                 "Patients that may be different people have the NHS number, so it does not lead to all of them. Search for each by id"
             ]
         }
+        return found
+    }
+
+    private func names(of codes: [String], _ given: DatabaseSettings) async
+        -> Spine_V1_FindPatientsResponse
+    {
+        var (settings, found) = (given, Spine_V1_FindPatientsResponse())
+        settings.bases = self
+        let records = StoreRecordService(store: store, keyspace: .fhir) { false }
+        let directory = await Database(records: records, settings: settings).directoryForReport()
+        for code in codes { found.organisationNames[code] = directory[code]?.name }
         return found
     }
 

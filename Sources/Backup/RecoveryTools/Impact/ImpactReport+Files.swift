@@ -6,6 +6,8 @@ extension ImpactReport {
         package var patients = 0
         /// By ODS code, the number of lines.
         package var organisations: [String: Int] = [:]
+        /// By ODS code; nil if the directory has none of them.
+        package var names: [String: String]?
         /// The lines about a patient that no organisation gets.
         package var unassigned = 0
     }
@@ -13,7 +15,7 @@ extension ImpactReport {
     /// The columns for organisations leave out authors, notes and other organisations.
     private static let sharedColumns = ["patient", "time", "kind", "description", "record"]
     private static let ownColumns = [
-        "organisations", "keyspace", "revision", "actor", "trusted", "note",
+        "organisations", "keyspace", "revision", "actor", "trusted", "note", "organisation_names",
     ]
 
     package func totals() throws -> Totals {
@@ -24,6 +26,8 @@ extension ImpactReport {
             for code in line.organisations { totals.organisations[code, default: 0] += 1 }
             last = line.patient
         }
+        let known = names.filter { totals.organisations[$0.key] != nil }
+        totals.names = known.isEmpty ? nil : known
         return totals
     }
 
@@ -33,6 +37,7 @@ extension ImpactReport {
             let own: [String] = [
                 line.organisations.joined(separator: " "), line.keyspace, "\(line.revision)",
                 line.actor ?? "", line.trusted ? "yes" : "no", line.note ?? "",
+                named(line.organisations.filter { names[$0] != nil }),
             ]
             try write(CSV.line(Self.sharedCells(line) + own))
         }

@@ -2,6 +2,7 @@ import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
+import NHSRecords
 import Primitives
 import RecordModel
 
@@ -19,6 +20,7 @@ struct AuditEventReport {
     var patientGrant: SMARTGrant?
     /// Names, organisations and prescription ids would show where a restricted patient lives.
     var isRestricted: Bool
+    var directory: OrganisationDirectory
 
     /// Why the report may be incomplete.
     func gaps(in found: LoggedEntries) -> [String] {
@@ -93,8 +95,12 @@ struct AuditEventReport {
             ("organisation", detail.organisation), ("application", detail[.client]),
         ] {
             let coding = Self.coding("urn:spine:audit-agent", type)
+            let display: String? =
+                type == "organisation"
+                ? OrganisationDirectory.naming(name) { directory[$0]?.name } : nil
+            let who = Self.party(name).with("display", display.map(JSONValue.string))
             agents.append([
-                "type": ["coding": [coding]], "who": Self.party(name), "requestor": false,
+                "type": ["coding": [coding]], "who": who, "requestor": false,
             ])
         }
         return agents

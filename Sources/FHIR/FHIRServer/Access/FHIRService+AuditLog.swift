@@ -51,11 +51,13 @@ extension FHIRService {
         {
             subject.warnings.append("'patient' is not a valid NHS number, and was taken as an id")
         }
+        let directory = await db.directoryForReport()
         let report = AuditEventReport(
             subject: subject, patient: patient, mount: db.settings.mount,
             root: FHIRBase.root(of: call.request.base, mount: db.settings.mount),
             patientGrant: isForPatient ? access.grant : nil,
-            isRestricted: isForPatient ? try await isRestricted(patient) : false)
+            isRestricted: isForPatient ? try await isRestricted(patient) : false,
+            directory: directory)
         // Reading the log is recorded even where other reads are not.
         if !audit.admission.auditsReads, audit.admission.actor != nil {
             let event = FHIRAuditEvent(

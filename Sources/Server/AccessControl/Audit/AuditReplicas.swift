@@ -274,6 +274,10 @@ package final class AuditReplicas: StoreService {
         _ request: Spine_V1_FindPatientsRequest, startingIn home: KeyspaceID? = nil,
         among allowed: Set<String>? = nil
     ) async throws -> Spine_V1_FindPatientsResponse {
+        // Every member has a copy of the directory.
+        if !request.organisations.isEmpty, let finder = finder.withLock(\.self) {
+            return try await finder(.fhir, request)
+        }
         let created = try await store.keyspaces(linearizable: true, .system).get().placements
             .filter { !$0.isDeleted }.map(\.keyspace.whole).filter(\.isFHIR)
         let bases: [KeyspaceID] = Set([.fhir] + created).sorted().filter {

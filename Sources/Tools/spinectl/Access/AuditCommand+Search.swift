@@ -19,6 +19,7 @@ extension AuditCommand {
                 "spinectl audit search --actor dispensing --since 2026-03-01T09:00:00Z",
             ])
         @OptionGroup var source: AuditSource
+        @OptionGroup var names: OrganisationNameOptions
 
         @Option(help: "A user, or jwt: and a token's subject.") var actor: String?
         @Option(help: "request, result, login, denied, read or write. Repeatable.") var kind:
@@ -127,6 +128,7 @@ extension AuditCommand {
             if overrides { filter.fields.insert(.overrides) }
             if emergency { filter.fields.insert(.emergency) }
             try await reportingFailures {
+                let given = try names.fromFiles()
                 filter.patient = try await subject(in: filter.keyspace, withKeys: false)
                 var (found, log) = try await search(filter)
                 if found.survey.needsKeys {
@@ -151,7 +153,8 @@ extension AuditCommand {
                 }
                 let restored: UTCTime? = [log.restored, filter.patient?.restored].compactMap(\.self)
                     .filter { time in since.map { $0 < time } ?? true }.max()
-                try show(rows, try await coverage(for: filter), restored: restored)
+                let named = await names.naming(rows, given: given, source)
+                try show(named, try await coverage(for: filter), restored: restored)
                 if let restored {
                     complain(
                         "warning: records were restored from a backup at \(restored). Earlier requests are in the audit log of the backup's source: search it with --repository and --identity"

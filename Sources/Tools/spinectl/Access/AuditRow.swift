@@ -16,7 +16,7 @@ struct AuditRow: Encodable {
         case time, kind, actor, address, requestId, operation, keyspace, outcome, detail, member
         case keys, patients, count, block
         case person, role, organisation, application, action, emergencyReason, note, records,
-            overrides
+            overrides, organisationName
     }
 
     var time: UTCTime
@@ -25,6 +25,8 @@ struct AuditRow: Encodable {
     var count, block: UInt64
     // Only entries about FHIR resources have the following.
     var person, role, organisation, application, action, emergencyReason, note: String?
+    /// From the directory of organisations.
+    var organisationName: String?
     var records: [Resource]?
     var overrides: [String]?
     private var displayedDetail: String?
@@ -59,7 +61,7 @@ struct AuditRow: Encodable {
     static let fieldNames: [String] = [
         "time", "kind", "actor", "address", "operation", "keyspace", "outcome", "patients",
         "keys", "detail", "count", "request_id", "person", "role", "organisation", "application",
-        "action", "records", "overrides", "emergency_reason", "note",
+        "action", "records", "overrides", "emergency_reason", "note", "organisation_name",
     ]
 
     var fields: [String] {
@@ -69,7 +71,7 @@ struct AuditRow: Encodable {
             requestId,
             person, role, organisation, application, action,
             records?.map(\.text).joined(separator: ", "),
-            overrides?.joined(separator: " "), emergencyReason, note,
+            overrides?.joined(separator: " "), emergencyReason, note, organisationName,
         ]
         return all.map { $0 ?? "" }
     }
@@ -78,6 +80,7 @@ struct AuditRow: Encodable {
         var what = Array((records?.map(\.text) ?? keys).prefix(3))
         if keys.count > 3 { what.append("and \(keys.count - 3) more") }
         if !detail.isEmpty { what.append(displayedDetail ?? detail) }
+        if let organisationName { what.append("(\(organisationName))") }
         if count > 1 { what.append("(\(count) times)") }
         let about: String =
             patients.prefix(3).joined(separator: ",")
