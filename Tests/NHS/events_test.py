@@ -162,6 +162,40 @@ def test_a_subscriber_that_is_behind_shows_and_can_move_its_endpoint(open_cluste
     processes.wait_until("no lag", lambda: metric(open_cluster, node, "subscription_lag_seconds") == 0, SECONDS)
 
 
+def test_a_filter_follows_the_practice_that_a_read_shows(open_cluster, node, receiver):
+    processes.wait_until("level 4", lambda: open_cluster.json("upgrade", "status")["level"] >= 4, SECONDS)
+    fhir, old, new, last = FHIR(node), "A11111", "A22222", "A33333"
+
+    def subscribe(path, codes):
+        body = subscription(f"{receiver.url}/{path}") | {"criteria": f"eventType={CHANGE},{GP} AND generalpractitioner={codes}"}
+        return Subscriber(node).request("POST", body=body)[0]
+
+    def told(**elements):
+        """What each practice has heard since the last call, after a change of the patient."""
+        if elements:
+            fhir.put(fhir.get(f"Patient/{number}") | elements)
+        marker = fhir.put(p.patient(generalPractitioner=[p.practice(last)]))
+        processes.wait_until("the marker", lambda: all(len(of_patient(received(receiver, f"/{code}"), marker)) == 2 for code in (old, new)), SECONDS)
+        heard = [[kind for _, kind in of_patient(received(receiver, f"/{code}"), number)] for code in (old, new)]
+        receiver.requests.clear()
+        return heard
+
+    assert [subscribe(*each) for each in ((old, f"{old},{last}"), (new, f"{new},{last}"), (old, old), (old, "'A44444'"))] == [201, 201, 409, 201]
+    number = fhir.put(p.patient(generalPractitioner=[p.practice(old)]))
+    assert told() == [[CHANGE, GP], []]
+    assert told(generalPractitioner=[p.practice(new)]) == [[CHANGE, GP], [CHANGE, GP]]
+    assert told(gender="male") == [[], [CHANGE]]
+    with check("a restriction reaches only the practice that was shown"):
+        assert told(generalPractitioner=[p.practice(old)], meta=p.security("R")) == [[], [CHANGE]]
+        assert told(generalPractitioner=[p.practice(new)]) == [[], []]
+        assert told(meta={"versionId": fhir.get(f"Patient/{number}")["meta"]["versionId"]}) == [[], [CHANGE, GP]]
+    with check("so does one from a merged record"):
+        fhir.put(p.patient(meta=p.security("R"), link=p.replaced_by(number), generalPractitioner=[p.practice(old)]))
+        assert told() == [[], [CHANGE]]
+        assert told(generalPractitioner=[p.practice(old)]) == [[], []]
+        assert told(meta=p.security("R")) == [[], []]
+
+
 def test_bad_requests_name_their_cause_and_store_nothing(node, receiver):
     subscriber, good = Subscriber(node), subscription(receiver.url)
     unlisted = Receiver()
@@ -171,7 +205,8 @@ def test_bad_requests_name_their_cause_and_store_nothing(node, receiver):
             (good | {"id": "mine"}, "id", "left out"), (good | {"end": "soon"}, "end", "instant"),
             ({name: value for name, value in good.items() if name != "reason"}, "reason", "Missing"),
             (good | {"criteria": "Patient?gender=male"}, "criteria", "eventType="), (good | {"criteria": "eventType="}, "criteria", DEATH),
-            (good | {"criteria": f"eventType={GP} AND generalpractitioner=Y12345"}, "criteria", "Filters"),
+            (good | {"criteria": f"eventType={GP} AND changed_gp=True"}, "criteria", "Filters"),
+            (good | {"criteria": f"eventType={GP} AND generalpractitioner="}, "criteria", "ODS-CODE"),
             (subscription(receiver.url, type="message"), "channel", "rest-hook"),
             (subscription(receiver.url, payload="application/fhir+json"), "channel", "cloudevents"),
             (subscription(receiver.url, header=["A: b\r\nC: d"]), "channel", "printable"),

@@ -44,7 +44,9 @@ package struct ResourceChange: Sendable {
     /// The newest content, at the time of delivery.
     package let latest: JSONObject?
     /// Of a Patient, at the time of delivery.
-    package let patient: PatientIdentity?
+    package private(set) var patient: PatientIdentity?
+    /// That person's other Patients by id, and an unrestricted survivor from which this one has been unmerged.
+    package private(set) var merged: [String: JSONObject] = [:]
 
     /// - Returns: nil if the key names no resource, or its erasure is held.
     /// - Throws: if retention has erased the previous version.
@@ -70,6 +72,16 @@ package struct ResourceChange: Sendable {
         do {
             patient =
                 key.type == "Patient" ? try view.patientRecords.identity(ofPatient: key.id) : nil
+            var others = patient?.ids ?? []
+            if key.type == "Patient", let former = previous.flatMap(PatientIdentity.successor(of:)),
+                !others.contains(former),
+                try view.patientRecords.identity(ofPatient: former)?.restriction == .unrestricted
+            {
+                others.append(former)
+            }
+            for other in others where other != key.id {
+                merged[other] = try view.patientRecords.patient(other)?.tree
+            }
         } catch let error as SearchError
             where error.message == PatientIdentity.tooManyRecords.message
         {

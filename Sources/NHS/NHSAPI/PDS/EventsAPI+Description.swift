@@ -18,7 +18,9 @@ extension EventsAPI {
                 [
                     "id": .string, "status": .code(statuses),
                     "end": Schema.string.described("A FHIR instant"), "reason": .string,
-                    "criteria": .pattern("^eventType=(\(types))(,(\(types)))*$"),
+                    "criteria": .pattern(
+                        "^eventType=(\(types))(,(\(types)))*( AND (generalpractitioner|registeredgpodscode)=[A-Z0-9,']+)?$"
+                    ),
                     "error": .string, "channel": channel,
                 ], required: ["status", "reason", "criteria", "channel"])
         }

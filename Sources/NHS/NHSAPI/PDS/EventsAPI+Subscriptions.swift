@@ -22,6 +22,17 @@ extension EventsAPI {
     {
         try store.requireLevelThree()
         let wanted = try EventSubscription(submitted: JSONValue(body: body, .badRequest), id: id)
+        if let practices = wanted.criteria.practices {
+            guard store.clusterLevel >= .four else {
+                throw EventSubscription.Invalid(
+                    field: "criteria",
+                    message: "Filters need cluster level 4 (spinectl upgrade status)")
+            }
+            // A mistyped code would get no events, but a closed practice may still have patients.
+            for finding in await store.findings(
+                of: practices.map { OrganisationUse($0, as: .practice) })
+            { store.warn(finding.text) }
+        }
         let name = id ?? store.newID()
         return try await store.transact { () -> FacadeResponse? in
             let changes = try await store.read { view in

@@ -91,8 +91,8 @@ struct EventsAPI: TopicProvider {
 
     func topic(for criteria: String) throws(FHIRFailure) -> SubscriptionTopic? {
         guard criteria.hasPrefix(EventSubscription.criteriaPrefix) else { return nil }
-        let wanted: Set<PatientEvent>
-        do { wanted = try EventSubscription.events(in: criteria) } catch {
+        let wanted: EventSubscription.Criteria
+        do { wanted = try EventSubscription.Criteria(criteria) } catch {
             throw FHIRFailure(422, .value, error.message, expression: "Subscription.criteria")
         }
         return SubscriptionTopic(type: "Patient", right: Self.right) { change, root in
@@ -104,10 +104,25 @@ struct EventsAPI: TopicProvider {
             ).filter { $0 != change.id }
             let events: [(PatientEvent, String)] =
                 own.map { ($0, change.id) } + survivors.map { (.recordChange, $0) }
-            return try events.filter { wanted.contains($0.0) }.map {
+            return try events.filter { event, number in
+                wanted.events.contains(event)
+                    && wanted.practices?.isDisjoint(with: Self.practices(of: number, change))
+                        != true
+            }.map {
                 try Self.cloudEvent($0, about: $1, of: change, root: root)
             }
         }
+    }
+
+    private static func practices(of number: String, _ change: ResourceChange) -> Set<String> {
+        guard number == change.id else {
+            return PatientEvent.practices(
+                ofSurvivor: number, previous: change.previous, latest: change.latest,
+                merged: change.merged)
+        }
+        return PatientEvent.practices(
+            previous: change.previous, written: change.written, latest: change.latest,
+            restriction: change.patient?.restriction ?? .unrestricted, merged: change.merged)
     }
 
     /// CloudEvents 1.0 in its JSON format. `versionid` is an extension attribute.

@@ -1,3 +1,4 @@
+import AccessModel
 import JSON
 
 /// A subscription to `PatientEvent`s: the Multicast Notification Service's subset of a FHIR Subscription.
@@ -6,6 +7,10 @@ package struct EventSubscription: Sendable {
     package struct Invalid: Error, Equatable, Sendable {
         package let field: String
         package let message: String
+
+        package init(field: String, message: String) {
+            (self.field, self.message) = (field, message)
+        }
     }
 
     package static let criteriaPrefix = "eventType="
@@ -40,7 +45,7 @@ package struct EventSubscription: Sendable {
 
     /// As FHIR stores it.
     package let resource: JSONValue
-    private let events: Set<PatientEvent>
+    package let criteria: Criteria
 
     /// Checks all but the channel's values and `end`, which the FHIR layer checks for every Subscription.
     ///
@@ -68,35 +73,61 @@ package struct EventSubscription: Sendable {
         if let given = object["id"]?.string, given != id {
             throw Invalid(field: "id", message: "The id must be left out, or be that in the path")
         }
-        events = try Self.events(in: object["criteria"]?.string ?? "")
+        criteria = try Criteria(object["criteria"]?.string ?? "")
         let kept = body.with("error", nil)
         resource =
             object["reason"] == "" ? kept.with("reason", nil).with("_reason", Self.absent) : kept
     }
 
-    /// Parses `eventType=TYPE`, or several types with commas between them.
-    package static func events(in criteria: String) throws(Invalid) -> Set<PatientEvent> {
-        let names = criteria.dropFirst(criteriaPrefix.count)
-            .split(separator: ",", omittingEmptySubsequences: false)
-        let events = names.compactMap { PatientEvent(rawValue: String($0)) }
-        guard criteria.hasPrefix(criteriaPrefix), events.count == names.count else {
-            let known = PatientEvent.allCases.map(\.rawValue).joined(separator: ", ")
-            throw Invalid(
-                field: "criteria",
-                message:
-                    "The criteria \(quoted(criteria)) must be \(criteriaPrefix) and one or more of \(known), "
-                    + "with commas between them. Filters are not supported")
+    /// `eventType=TYPE`, and optionally ` AND generalpractitioner=CODE`. Both take several values with commas between them.
+    package struct Criteria: Sendable {
+        private static let filters = ["generalpractitioner", "registeredgpodscode"]
+
+        package let events: Set<PatientEvent>
+        /// nil for all patients.
+        package private(set) var practices: Set<String>?
+
+        package init(_ text: String) throws(Invalid) {
+            let words = text.split(separator: " ")
+            let names = (words.first ?? "").dropFirst(criteriaPrefix.count).split(
+                separator: ",", omittingEmptySubsequences: false)
+            let known = names.compactMap { PatientEvent(rawValue: String($0)) }
+            guard text.hasPrefix(criteriaPrefix), known.count == names.count else {
+                let all = PatientEvent.allCases.map(\.rawValue).joined(separator: ", ")
+                throw Invalid(
+                    field: "criteria",
+                    message:
+                        "The criteria \(quoted(text)) must be \(criteriaPrefix) and one or more of \(all), with commas between them"
+                )
+            }
+            events = Set(known)
+            guard words.count > 1 else { return }
+            let filter = words[words.count - 1]
+            let name = filter.prefix { $0 != "=" }
+            let codes: [String] = filter.dropFirst(name.count + 1).split(
+                separator: ",", omittingEmptySubsequences: false
+            ).map { String($0.filter { $0 != "'" }) }
+            guard words.count == 3, words[1] == "AND", Self.filters.contains(name.lowercased()),
+                codes.allSatisfy({ ServiceGrant.isOrganisation($0) })
+            else {
+                throw Invalid(
+                    field: "criteria",
+                    message:
+                        "Filters other than one ' AND generalpractitioner=ODS-CODE' are not supported. Put commas between several codes"
+                )
+            }
+            practices = Set(codes)
         }
-        return Set(events)
     }
 
-    /// Whether a stored subscription sends one of the same events to the same endpoint.
+    /// Whether a stored subscription sends one of the same events, about the same practice, to the same endpoint.
     package func overlaps(_ stored: JSONObject) -> Bool {
-        let names = (stored["criteria"]?.string ?? "").dropFirst(Self.criteriaPrefix.count)
-        return stored["channel"]?["endpoint"] == resource["channel"]?["endpoint"]
-            && names.split(separator: ",").contains { name in
-                events.contains { $0.rawValue == name }
-            }
+        guard stored["channel"]?["endpoint"] == resource["channel"]?["endpoint"],
+            let other = try? Criteria(stored["criteria"]?.string ?? ""),
+            !other.events.isDisjoint(with: criteria.events)
+        else { return false }
+        guard let ours = criteria.practices, let theirs = other.practices else { return true }
+        return !ours.isDisjoint(with: theirs)
     }
 
     /// A stored subscription as its subscriber reads it.

@@ -83,7 +83,7 @@ package enum PatientEvent: String, CaseIterable, Sendable {
             ? [] : Set(old.keys).union(new.keys).filter { NHSNumber.isValid($0) }.sorted()
     }
 
-    private static func practice(in view: JSONValue?) -> JSONValue? {
+    static func practice(in view: JSONValue?) -> JSONValue? {
         view?.items("generalPractitioner").first?["identifier"]?["value"]
     }
 
