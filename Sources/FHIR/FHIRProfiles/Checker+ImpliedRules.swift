@@ -32,8 +32,11 @@ package enum VitalSigns {
 
 /// Rules that need definitions, and apply although no profile is claimed.
 extension Checker {
-    func checkImpliedRules(in root: FHIRNode) throws {
+    /// - Returns: the QuestionnaireResponses that it passed, for `ResponseChecker`.
+    func checkImpliedRules(in root: FHIRNode) throws -> [FHIRNode] {
         isImplied = true
+        defer { findings.warnings.removeAll { $0.code != .codeInvalid } }
+        var responses: [FHIRNode] = []
         var pending = [root]
         while let node = pending.popLast() {
             try charge()
@@ -52,10 +55,12 @@ extension Checker {
                     of: elements.flatMap { $0.nodes("target") }, in: node, "target", "targetVersion"
                 )
             case "StructureDefinition": try checkDifferential(node)
+            case "QuestionnaireResponse": responses.append(node)
             default: break
             }
             pending += node.elementsWithStructure.flatMap { node.nodes($0.name) }.reversed()
         }
+        return responses
     }
 
     /// - Parameter owner: has the elements that name the code system and its version.

@@ -76,7 +76,7 @@ extension Checker {
         }
     }
 
-    private static func compare(_ a: FHIRPathValue?, _ b: FHIRPathValue?) -> Int? {
+    static func compare(_ a: FHIRPathValue?, _ b: FHIRPathValue?) -> Int? {
         func number(_ value: FHIRPathValue?) -> ExactDecimal? {
             switch value {
             case .integer(let integer): ExactDecimal(Int(integer))

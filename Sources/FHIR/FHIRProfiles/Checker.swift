@@ -53,6 +53,8 @@ final class Checker {
     var isImplied = false
     /// The entries of each Bundle by `fullUrl`, and the contained resources of each resource.
     var referenceIndexes: [String: [String: FHIRNode]] = [:]
+    /// The Questionnaires among the entries of each Bundle.
+    var bundledQuestionnaires: [String: [JSONValue]] = [:]
     /// The profiles being applied, outermost first.
     private var active: [(profile: Profile, node: FHIRNode)] = []
     private var trials = 0

@@ -9,6 +9,7 @@ import JSON
 package struct ProfileValidator {
     private let profiles: Profiles
     private let terminology: Terminology
+    private let forms: QuestionnaireFinder
 
     /// If false, extensions are checked only in resources that are checked against a profile.
     /// A resource without `meta.profile` then needs no definitions.
@@ -19,7 +20,11 @@ package struct ProfileValidator {
     package init(source: any DefinitionSource, cache: ProfileCache = ProfileCache()) {
         profiles = Profiles(source: source, cache: cache)
         terminology = Terminology(source: source, cache: cache.terminology)
+        forms = QuestionnaireFinder(source: source)
     }
+
+    /// If it is a Questionnaire, later responses are checked against it in preference to the source's.
+    package func include(_ resource: JSONValue) { forms.include(resource) }
 
     /// Checks the resource and the resources within it against their `meta.profile`. Throws only
     /// the errors of the source.
@@ -46,7 +51,7 @@ package struct ProfileValidator {
         return ValidationResult(checker.findings.errors + checker.findings.warnings)
     }
 
-    /// Checks implied profiles, codes and differentials. Each issue is a warning, and most are `isTolerated`.
+    /// Checks implied profiles, codes, differentials and QuestionnaireResponses. Each issue is a warning, and most are `isTolerated`.
     package func checkImpliedRules(
         _ resource: JSONValue, budget: ValidationBudget = ValidationBudget()
     ) throws -> [ValidationIssue] {
@@ -54,13 +59,14 @@ package struct ProfileValidator {
         let checker = Checker(
             profiles: profiles, terminology: terminology, now: now, budget: budget)
         do {
-            try checker.checkImpliedRules(in: root)
+            for response in try checker.checkImpliedRules(in: root) {
+                try ResponseChecker.check(response, forms: forms, checker: checker)
+            }
         } catch let stop as Checker.Stop {
             checker.findings.errors.append(
                 ValidationIssue(.error, .tooCostly, at: root.type.name, stop.message))
         }
-        return checker.findings.errors.map(\.tolerated)
-            + checker.findings.warnings.filter { $0.code == .codeInvalid }
+        return checker.findings.errors.map(\.tolerated) + checker.findings.warnings
     }
 
     private func walk(_ root: FHIRNode, requested: [String], with checker: Checker) throws {

@@ -3,7 +3,7 @@ import JSON
 /// Finds stored definitions by canonical URL.
 package protocol DefinitionSource {
     /// - Parameters:
-    ///   - type: `StructureDefinition`, `ValueSet` or `CodeSystem`.
+    ///   - type: `StructureDefinition`, `ValueSet`, `CodeSystem` or `Questionnaire`.
     ///   - version: nil selects the latest; see `Canonical.isVersion(_:before:)`.
     /// - Returns: nil if there is no such definition. Callers pass thrown errors on unchanged.
     func definition(_ type: String, url: String, version: String?) throws -> JSONValue?

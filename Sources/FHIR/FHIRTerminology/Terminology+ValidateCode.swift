@@ -68,6 +68,19 @@ extension Terminology {
         }
     }
 
+    /// The display that a member of a value set should have; nil if the Coding's own is right, or if its code system
+    /// is not loaded and so may have synonyms.
+    package func correctedDisplay(of coding: JSONValue, in valueSet: String) throws -> String? {
+        guard let display = coding["display"]?.string, let system = coding["system"]?.string,
+            let code = coding["code"]?.string,
+            let concept = try codeSystem(Canonical(system))?.concept(code),
+            !ValueSetMember(system: system, concept: concept).accepts(display: display)
+        else { return nil }
+        var search = MemberSearch(terminology: self, system: system, version: nil, code: code)
+        let members = try search.members(of: requireValueSet(Canonical(valueSet)))
+        return members.contains { $0.accepts(display: display) } ? nil : concept.display
+    }
+
     private static let inputs = ["code", "display", "coding", "codeableConcept", "abstract"]
 
     /// One valid coding is enough, unless another one that is found has a wrong display.

@@ -14,6 +14,9 @@ package struct Terminology {
     /// `TerminologyError`, which is passed on unchanged.
     package var charge: (Int) throws -> Void = { _ in }
 
+    /// These take precedence, and are not cached.
+    package var contained = ContainedTerminology()
+
     /// - Parameter cache: must only ever be used with sources that hold the same definitions.
     package init(source: any DefinitionSource, cache: TerminologyCache = TerminologyCache()) {
         self.source = source
@@ -22,7 +25,8 @@ package struct Terminology {
 
     /// nil if the codes of the system are not loaded.
     package func codeSystem(_ canonical: Canonical) throws -> CodeSystem? {
-        try cache.codeSystems.value(for: canonical) {
+        if let local = contained.codeSystems[canonical] { return local }
+        return try cache.codeSystems.value(for: canonical) {
             try source.definition("CodeSystem", url: canonical.url, version: canonical.version)
                 .flatMap(CodeSystem.init)
                 ?? Self.coreCodeSystems.resource(canonical).flatMap(CodeSystem.init)
@@ -30,7 +34,8 @@ package struct Terminology {
     }
 
     package func valueSet(_ canonical: Canonical) throws -> ValueSet? {
-        try cache.valueSets.value(for: canonical) {
+        if let local = contained.valueSets[canonical] { return local }
+        return try cache.valueSets.value(for: canonical) {
             let stored = try source.definition(
                 "ValueSet", url: canonical.url, version: canonical.version)
             return (stored ?? Self.coreValueSets.resource(canonical)).map(ValueSet.init)

@@ -137,7 +137,9 @@ struct ImportTrail {
             ? importer.resource.items("contained")
                 .first { $0["id"]?.string == String(reference.dropFirst()) }.map(ValueSet.init)
             : try terminology.valueSet(Canonical(reference))
-        guard let found else { throw TerminologyError.notLoaded("ValueSet", Canonical(name)) }
+        guard let found = found ?? terminology.contained.valueSets[Canonical(reference)] else {
+            throw TerminologyError.notLoaded("ValueSet", Canonical(name))
+        }
         open.append(name)
         return found
     }

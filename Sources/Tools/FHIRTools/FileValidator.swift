@@ -32,6 +32,7 @@ package enum FileValidator {
         try InputFiles.read(paths, notify: notify) { document in
             count += 1
             let value = document.value
+            validator.include(value)
             var issues = base.validate(value).issues.map(\.enforced)
             let isBundle = value["resourceType"] == "Bundle"
             if Schema.r4.resourceType(named: value["resourceType"]?.string ?? "") != nil {

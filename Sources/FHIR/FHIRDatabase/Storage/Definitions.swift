@@ -3,6 +3,7 @@ import FHIRPath
 import FHIRProfiles
 import FHIRSearch
 import FHIRTerminology
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -74,16 +75,41 @@ struct StoredDefinitions: DefinitionSource {
     let loaded: LoadedDefinitions
 
     func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
-        // Of equal versions, the one written last.
+        if type == "Questionnaire" {
+            return try view.confined(to: nil) { try questionnaire(url, version) }.map {
+                .object($0.tree)
+            }
+        }
         let stored = try view.confined(to: nil) {
             try view.partitions?.definitions().canonical(type, url: url, version: version)
                 ?? view.canonical(type, url: url, version: version)
         }
-        let newest = stored.reversed().max {
-            Canonical.isVersion($0.tree["version"]?.string, before: $1.tree["version"]?.string)
-        }
-        guard let newest else { return nil }
+        guard let newest = Self.newest(stored) else { return nil }
         loaded.add(newest.record.key)
         return .object(newest.tree)
+    }
+
+    /// Questionnaires are ordinary resources, which are neither cached nor among the `SharedDefinitions`. Many
+    /// responses name theirs by its address, as R4's examples do.
+    private func questionnaire(_ url: String, _ version: String?) throws -> Resource? {
+        if let found = Self.newest(try view.canonical("Questionnaire", url: url, version: version))
+        {
+            return found
+        }
+        let address = ReferenceTarget(view.localBases(view.base).path(of: url) ?? url)
+        guard case .relative("Questionnaire", let id, let past) = address else { return nil }
+        let key = Bytes("Questionnaire/\(id)".utf8)
+        if let past {
+            return try Int64(past).flatMap { try view.resource(key, version: Revision($0)) }
+        }
+        let found = try view.resource(key)
+        return version == nil || found?.tree["version"]?.string == version ? found : nil
+    }
+
+    /// Of equal versions, the one written last.
+    private static func newest(_ stored: [Resource]) -> Resource? {
+        stored.reversed().max {
+            Canonical.isVersion($0.tree["version"]?.string, before: $1.tree["version"]?.string)
+        }
     }
 }

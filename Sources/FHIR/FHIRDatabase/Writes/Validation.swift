@@ -26,6 +26,14 @@ extension Findings {
 
 extension ValidationIssue {
     package var isAboutClaimedProfile: Bool { location.contains(".meta.profile") }
+
+    fileprivate static let uncheckedAnswers = "The answers were not checked"
+
+    /// The Questionnaire of a response was not found, or could not be read.
+    package var isAboutQuestionnaire: Bool {
+        code == .notFound && location.hasSuffix(".questionnaire")
+            || message.hasPrefix(Self.uncheckedAnswers)
+    }
 }
 
 /// Validates resources within a request's budget.
@@ -96,40 +104,55 @@ package struct Validation: Sendable {
         return findings
     }
 
-    /// By the index of the resource. Without `wantsWarnings`, only a vital sign outside a transaction is checked.
+    /// By the index of the resource. Without `wantsWarnings`, it checks only QuestionnaireResponses, and a vital sign
+    /// outside a transaction.
     private func impliedIssues(
         _ resources: [KeptResource], wantsWarnings: Bool, base: String
     ) async throws(FHIRFailure) -> [(Int, Findings)] {
+        let responses = Set(
+            resources.indices.filter { Self.namesQuestionnaire(.object(resources[$0].tree)) })
         let checked = resources.indices.filter {
-            wantsWarnings
+            wantsWarnings || responses.contains($0)
                 || resources[$0].entry == nil
                     && VitalSigns.profile(of: .object(resources[$0].tree)) != nil
         }
         guard !checked.isEmpty else { return [] }
-        return try await db.withView(base: base, linearizable: false) { view in
-            // These checks must not fail a write, so they leave the request's budget alone.
-            let (validator, budget) = (
-                try Definitions(db).profileValidator(view),
-                db.impliedRulesBudget ?? ValidationBudget(limit: db.limits.validationStepsMax)
+        @Sendable func unchecked(_ number: Int, _ cause: String) -> (Int, Findings) {
+            let subject =
+                responses.contains(number)
+                ? ValidationIssue.uncheckedAnswers : "Implied profiles and codes were not checked"
+            return (
+                number,
+                [
+                    ValidationIssue(
+                        .warning, .processing, at: resources[number].type, "\(subject): \(cause)")
+                ]
             )
-            return try checked.map { number in
-                do {
-                    return (
-                        number,
-                        try validator.checkImpliedRules(
-                            .object(resources[number].tree), budget: budget)
-                    )
-                } catch let error as SearchError {
-                    let message = "Implied profiles and codes were not checked: \(error.message)"
-                    return (
-                        number,
-                        [
-                            ValidationIssue(
-                                .warning, .processing, at: resources[number].type, message)
-                        ]
-                    )
+        }
+        do {
+            // The Questionnaire may just have been written at another member.
+            return try await db.withView(base: base, linearizable: !responses.isEmpty) { view in
+                // These checks must not fail a write, so they leave the request's budget alone.
+                let budget =
+                    db.impliedRulesBudget ?? ValidationBudget(limit: db.limits.validationStepsMax)
+                let validator = try Definitions(db).profileValidator(view)
+                for resource in resources { validator.include(.object(resource.tree)) }
+                return try checked.map { number -> (Int, Findings) in
+                    do {
+                        return (
+                            number,
+                            try validator.checkImpliedRules(
+                                .object(resources[number].tree), budget: budget)
+                        )
+                    } catch let error as SearchError {
+                        return unchecked(number, error.message)
+                    }
                 }
             }
+        } catch {
+            // The Questionnaire's partition may be unavailable while the patient's is not.
+            guard !responses.isEmpty else { throw error }
+            return checked.map { unchecked($0, error.diagnostics) }
         }
     }
 
@@ -157,10 +180,15 @@ package struct Validation: Sendable {
     }
 
     private static func claimsProfile(_ resource: JSONValue) -> Bool {
-        let inner =
-            (resource["contained"]?.array ?? [])
-            + (resource["entry"]?.array ?? []).compactMap { $0["resource"] }
-        return resource["meta"]?["profile"] != nil || inner.contains(where: claimsProfile)
+        resource["meta"]?["profile"] != nil || inner(resource).contains(where: claimsProfile)
     }
 
+    private static func namesQuestionnaire(_ resource: JSONValue) -> Bool {
+        resource["questionnaire"] != nil || inner(resource).contains(where: namesQuestionnaire)
+    }
+
+    private static func inner(_ resource: JSONValue) -> [JSONValue] {
+        (resource["contained"]?.array ?? [])
+            + (resource["entry"]?.array ?? []).compactMap { $0["resource"] }
+    }
 }
