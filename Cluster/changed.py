@@ -19,7 +19,7 @@ NHS = r"\bNHS/|\b(pds|eps|scr|nrl)\b|demographics|prescri|national|sample"
 # A pattern of target names, and the words by which a test file shows that it uses them. Other targets affect all areas.
 FEATURES = {
     r"NHS\w+": NHS,
-    r"FHIR\w+|SpineFHIR": rf"fhir|swift.api|{NHS}",
+    r"FHIR\w+|SpineFHIR|SpineSigning": rf"fhir|swift.api|{NHS}",
     r"WebConsole|CConsoleAssets": r"console",
     r"Diagnosis|OperatorTools": r"doctor|bundle|context|mirror|\bcert\b",
     r"RecoveryTools": r"snapshot|restore|backup|revert|drill|audit|recovery",

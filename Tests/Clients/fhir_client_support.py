@@ -65,10 +65,12 @@ class Proxy:
 
     Each of `faults` applies to one write: "request" or "response" loses that, "garbage" damages the response, "silence"
     withholds it, and a number is a status to respond with instead. A pair is a fault and a function to call before it shows.
+    Each of `after_reads` is a function to call before the response to one read.
     """
 
     def __init__(self, node):
         self.faults, self.seen, self.ended = [], [], threading.Event()
+        self.after_reads = []
         proxy = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -87,6 +89,8 @@ class Proxy:
                     status, headers, content = response.status, response.getheaders(), response.read()
                     upstream.close()
                 meanwhile()
+                if self.command == "GET" and proxy.after_reads:
+                    proxy.after_reads.pop(0)()
                 if fault == "silence":
                     proxy.ended.wait()
                 if fault in ("request", "response", "silence"):

@@ -10,13 +10,14 @@ import pytest
 from Clients.fhir_client_support import Driver, Proxy, closed_port, program, wait_for_level_three
 from Harness.checks import check
 from Harness.cluster import LONG_BASES
-from lib import prescriptions, processes
+from lib import prescriptions, processes, signing
 from lib.fhir import Server
 from lib.secured import SecuredCluster, write_secret
 from NHS import harness, people
 
 AWKWARD = "a+b &c=d#e?%41,f|g$h\\i é"
-ROLES = ["spine/pds.worker", "spine/eps.prescriber:Y99999", "spine/eps.dispenser:FA001", "spine/eps.tracker"]
+ROLES = ["spine/pds.worker", "spine/eps.prescriber:Y99999", "spine/eps.dispenser:FA001", "spine/eps.tracker", "spine/scr.writer",
+         "spine/nrl.producer:Y99999", "spine/nrl.consumer:Y99999"]
 ADA = {"resourceType": "Patient", "id": "9990000026", "birthDate": "1984-01-31",
        "name": [{"use": "usual", "family": "Smith", "given": ["Ada"]}]}
 serials = itertools.count(1)
@@ -296,7 +297,7 @@ def test_cancellation(client):
 
 
 def test_nominated_repeat_dispensing(client):
-    ordered = prescription(nominatedPharmacy="FN001", repeats=1)
+    ordered = prescription(nominatedPharmacy="FN001", repeats=1, supplyDays=7)
     client.order(prescription=ordered, by="Y99999")
     for issue in (1, 2):
         [held] = client.release(by="FN001")
@@ -352,7 +353,12 @@ def test_a_secured_cluster_that_loses_its_leader(clusters, connect, binaries, fo
     with check("the guide's code runs"):
         server = Server(urls[0], token=cluster.fhir_token(), tls=ssl.create_default_context(cafile=ca))
         processes.wait_until("the index", lambda: server.get("Patient?name=x").status == 200, 60)
-        guide = subprocess.run([program(binaries, folder, "fhirguide"), ",".join(urls), ",".join(cluster.endpoints), ca, credentials],
+        authority = signing.Authority.create(folder / "signing")
+        doctor = authority.issue()
+        processes.wait_until("cluster level 4", lambda: root.json("upgrade", "status", *cluster.connection)["level"] >= 4, 60)
+        root.ok("settings", "set", "eps-authorities", authority.certificate, *cluster.connection)
+        guide = subprocess.run([program(binaries, folder, "fhirguide"), ",".join(urls), ",".join(cluster.endpoints), ca, credentials,
+                                doctor.key, doctor.certificate],
                                capture_output=True, text=True, timeout=120, check=False)
         assert guide.stdout == "ok\n", guide
     with check("missing, wrong and insufficient credentials are told apart"):

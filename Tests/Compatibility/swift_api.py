@@ -11,7 +11,7 @@ from typing import Any
 from Compatibility.releases import Release
 
 # Each with the cluster level of its first release. No other module of the package has a public declaration.
-PRODUCTS = {"SpineClient": 1, "SpineTesting": 1, "SpineFHIR": 3}
+PRODUCTS = {"SpineClient": 1, "SpineTesting": 1, "SpineFHIR": 3, "SpineSigning": 4}
 TOOL_SECONDS = 600
 
 Json = dict[str, Any]

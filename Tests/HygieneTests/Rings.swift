@@ -87,7 +87,7 @@ enum Rings {
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     /// Libraries for services that are built on `SpineClient`.
-    static let libraries: Set<String> = ["SpineFHIR"]
+    static let libraries: Set<String> = ["SpineFHIR", "SpineSigning"]
     static let executables: Set<String> = ["spined", "spinectl", "simulate"]
 
     /// What a target must not know although its ring would let it.
@@ -145,6 +145,8 @@ enum Rings {
                 edge.union(beneathEdge).union(store).union(others).subtracting([
                     "RocksDBEngine", "PeerProtocol",
                 ])
+            } else if target == "SpineSigning" {
+                ["SpineFHIR", "Cryptography"]
             } else if libraries.contains(target) {
                 ["SpineClient", "RPC", "OutgoingHTTP", "TransportSecurity"]
             } else if shell.contains(target) {

@@ -5,7 +5,7 @@ import Synchronization
 import Tracing
 import TransportSecurity
 
-/// A client of one FHIR base of a Spine record store, and of PDS and EPS beside it. Share one between tasks.
+/// A client of one FHIR base of a Spine record store, and of the NHS APIs beside it. Share one between tasks.
 ///
 /// A call goes to the endpoint that responded last, then to the others, until ``Settings/timeout``. A write that may
 /// have been applied is repeated only if it has a version check, a condition or a request ID. Otherwise it ends in

@@ -44,7 +44,7 @@ public struct FHIRError: Error, Sendable, CustomStringConvertible {
     /// The issues of the server's OperationOutcome.
     public var issues: [FHIRIssue] { FHIRIssue.all(in: response) }
 
-    /// The error code of PDS or EPS, such as `PRESCRIPTION_WITH_ANOTHER_DISPENSER`.
+    /// The error code of an NHS API, such as `PRESCRIPTION_WITH_ANOTHER_DISPENSER`.
     public var serviceCode: String? { issues.lazy.compactMap(\.serviceCode).first }
 
     /// The message and the endpoint.
@@ -87,7 +87,7 @@ public struct FHIRIssue: Sendable, Hashable, CustomStringConvertible {
     public var severity: String
     /// FHIR's issue type, such as `required` or `duplicate`.
     public var code: String
-    /// The code in `details`, which PDS and EPS set.
+    /// The code in `details`, which the NHS APIs set.
     public var serviceCode: String?
     /// The diagnostics, or else the text of `details`.
     public var text: String?
@@ -101,6 +101,10 @@ public struct FHIRIssue: Sendable, Hashable, CustomStringConvertible {
     }
 
     var isError: Bool { severity == "error" || severity == "fatal" }
+
+    static func warnings(in outcome: FHIRJSON) -> [String] {
+        all(in: outcome).filter { $0.severity == "warning" }.compactMap(\.text)
+    }
 
     static func all(inEntriesOf bundle: FHIRJSON) -> [FHIRIssue] {
         bundle.resources(ofType: "OperationOutcome").flatMap(all(in:))

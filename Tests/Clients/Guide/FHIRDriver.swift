@@ -155,11 +155,11 @@ struct FHIRDriver {
         case "issues": return FHIRJSON(try await eps.issues(of: id).prescriptions.map(json))
         case "prescriptions":
             return FHIRJSON(try await eps.prescriptions(nhsNumber: id).prescriptions.map(json))
-        default: throw FHIRError(.invalidArgument, "the driver has no such call")
+        default: return try await services(call, agent)
         }
     }
 
-    private func flag(_ value: Bool) -> FHIRJSON { FHIRJSON(booleanLiteral: value) }
+    func flag(_ value: Bool) -> FHIRJSON { FHIRJSON(booleanLiteral: value) }
 
     private func json(_ read: FHIRVersioned<FHIRJSON>) -> FHIRJSON {
         ["resource": read.resource, "version": FHIRJSON(read.version)]
@@ -169,17 +169,17 @@ struct FHIRDriver {
         [
             "resource": written.resource, "id": FHIRJSON(written.id),
             "version": FHIRJSON(written.version), "created": flag(written.wasCreated),
-            "inferred": flag(written.isInferred),
+            "inferred": flag(written.isInferred), "warnings": texts(written.warnings),
         ]
     }
 
-    private func json(_ held: ReleasedPrescription) -> FHIRJSON {
+    func json(_ held: ReleasedPrescription) -> FHIRJSON {
         let items = held.items.map { item -> FHIRJSON in
             [FHIRJSON(item.id), FHIRJSON(item.quantity?.description), flag(item.isCancelled)]
         }
         return [
             "id": FHIRJSON(held.id), "issue": FHIRJSON(held.issue), "items": FHIRJSON(items),
-            "message": held.message,
+            "message": held.message, "warnings": texts(held.warnings),
         ]
     }
 
@@ -192,10 +192,10 @@ struct FHIRDriver {
 }
 
 extension FHIRJSON {
-    fileprivate func text(_ name: String) -> String { self[name].string ?? "" }
+    func text(_ name: String) -> String { self[name].string ?? "" }
 
     /// From an object whose values are a text, a list of alternatives, or a `system` and a `code`.
-    fileprivate var query: FHIRQuery? {
+    var query: FHIRQuery? {
         guard !isNull else { return nil }
         return names.reduce(FHIRQuery()) { query, name in
             let value = self[name]
@@ -207,7 +207,7 @@ extension FHIRJSON {
         }
     }
 
-    fileprivate var patch: [FHIRPatchOperation] {
+    var patch: [FHIRPatchOperation] {
         self["patch"].elements.map { operation in
             let (path, value) = (operation.text("path"), operation["value"])
             return switch operation.text("op") {

@@ -1,12 +1,13 @@
 import Foundation
 import SpineFHIR
+import SpineSigning
 
 /// The FHIR code of the client's guides, as it stands there, with what must come of it. `client_test.py` compares the two,
 /// and `fhir_client_test.py` runs it on a secured cluster that has the patient 9990000026.
 struct FHIRGuide {
     struct Surprise: Error { var found: String }
 
-    /// The arguments are the FHIR URLs, the client ports, the CA file and the credentials file.
+    /// The arguments are the FHIR URLs, the client ports, the CA file, the credentials file, and the prescriber's key and certificate.
     static func main() async {
         let words = CommandLine.arguments.dropFirst().map {
             $0.split(separator: ",").map(String.init)
@@ -15,7 +16,9 @@ struct FHIRGuide {
             let fhir = try connect(words[0], words[1], words[2][0], words[3][0])
             try await resources(fhir)
             try await demographics(fhir)
-            try await prescriptions(fhir)
+            try await prescriptions(fhir, words[4][0], words[5][0])
+            try await batches(fhir)
+            try await documents(fhir)
             await fhir.close()
             print("ok")
         } catch {
@@ -80,8 +83,11 @@ struct FHIRGuide {
         try expect(updated["telecom"][0]["value"] == "ada@example.org", updated)
     }
 
-    private static func prescriptions(_ fhir: FHIRClient) async throws {
-        let (user, role, signature) = ("555000000002", "555000000001", Data("test".utf8))
+    private static func prescriptions(
+        _ fhir: FHIRClient, _ keyFile: String, _ certificateFile: String
+    ) async throws {
+        func show(_ warnings: [String]) { for text in warnings { print(text) } }
+        let (user, role) = ("555000000002", "555000000001")
         let doctor = EPSAgent(odsCode: "Y99999", name: "Surgery", userID: user, roleProfileID: role)
         let pharmacy = EPSAgent(
             odsCode: "FA001", name: "Chemist", userID: user, roleProfileID: role)
@@ -93,14 +99,59 @@ struct FHIRGuide {
             patient: .init(
                 nhsNumber: "9990000026", family: "Smith", given: ["Ada"], birthDate: "1984-01-31"),
             items: [item])
-        _ = try await fhir.eps.send(.order(prescription, by: doctor, signature: signature))
+        let signer = try PEMSigner(keyFile: keyFile, certificateFile: certificateFile)
+        let order = try await fhir.eps.sign(.order(prescription, by: doctor), with: signer)
+        show(try await fhir.eps.send(order).warnings)
 
-        for held in try await fhir.eps.send(.release(prescription.id, by: pharmacy)).prescriptions {
-            _ = try await fhir.eps.send(.dispense(held, by: pharmacy))
-            _ = try await fhir.eps.send(.claim(held, by: pharmacy))
+        let release = try await fhir.eps.send(.release(prescription.id, by: pharmacy))
+        for failed in release.failed { show(failed.issues.map(\.description)) }
+        for held in release.prescriptions {
+            show(held.warnings)
+            show(try await fhir.eps.send(.dispense(held, by: pharmacy)).warnings)
+            show(try await fhir.eps.send(.claim(held, by: pharmacy)).warnings)
         }
         let status = try await fhir.eps.track(prescription.id).status  // .claimed
         try expect(status == .claimed, status)
+    }
+
+    private static func batches(_ fhir: FHIRClient) async throws {
+        var batch = FHIRBatch()
+        try batch.put(["resourceType": "Location", "id": "theatre", "name": "Theatre 1"])
+        try batch.read("Location", id: "absent")
+        var failures: [FHIRError.Code] = []
+        for case .failure(let error) in try await fhir.run(batch) {
+            failures.append(error.code)  // .notFound
+        }
+
+        try await fhir.delete("Location", id: "theatre")
+        var methods: [String] = []
+        for try await page in fhir.history("Location", id: "theatre") {
+            methods += page.versions.map(\.method)  // "DELETE", "PUT"
+        }
+        try expect(failures == [.notFound], failures)
+        try expect(methods == ["DELETE", "PUT"], methods)
+    }
+
+    private static func documents(_ fhir: FHIRClient) async throws {
+        let latest = try await fhir.scr.status(nhsNumber: "9990000026")
+        let upload = SCRUpload(
+            nhsNumber: "9990000026", practice: "Y99999",
+            sections: [.init(title: "Allergies", text: "Latex")], replacing: latest?.id)
+        try await fhir.scr.upload(upload)
+        let summary = try await fhir.scr.read(nhsNumber: "9990000026")
+        try expect(summary?.id == upload.id, summary as Any)
+
+        let nrl = fhir.nrl(organisation: "Y99999")
+        let plan = NRLPointer(
+            nhsNumber: "9990000026", custodian: "Y99999",
+            type: .init("736253002", "Mental health crisis plan"),
+            category: .init("734163000", "Care plan"),
+            setting: .init("788002001", "Adult mental health service"),
+            url: "https://example.org/plans/1", contentType: "application/pdf")
+        let first = try await nrl.create(plan)
+        let second = try await nrl.create(plan, superseding: [first.id])
+        let found = try await nrl.search(nhsNumber: "9990000026").pointers  // only the second
+        try expect(found.map { $0["id"].string } == [second.id], found)
     }
 
     private static func expect(_ isSo: Bool, _ found: Any) throws {

@@ -12,6 +12,9 @@ let package = Package(
     targets: [
         .executableTarget(
             name: "prescriptions",
-            dependencies: [.product(name: "SpineFHIR", package: "spine-record-store")])
+            dependencies: [
+                .product(name: "SpineFHIR", package: "spine-record-store"),
+                .product(name: "SpineSigning", package: "spine-record-store"),
+            ])
     ]
 )

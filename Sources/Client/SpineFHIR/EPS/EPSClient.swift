@@ -17,9 +17,9 @@ public struct EPSClient: Sendable {
     public func send<Reply>(_ message: EPSMessage<Reply>) async throws(FHIRError) -> Reply {
         let request = Request.facade(
             .POST, message.destination.rawValue, requestID: message.requestID, body: message.body)
-        let response: FHIRJSON
+        let response: Response
         do {
-            response = try await client.send(request).body
+            response = try await client.send(request)
         } catch {
             // A cancellation that is not done is 400 with a message, rather than an OperationOutcome.
             guard error.code == .refused, let outcome = EPSCancellation(error.response) else {
@@ -91,7 +91,7 @@ public struct EPSMessage<Reply: Sendable>: Sendable {
     /// The `X-Request-ID`, by which the server recognises a repetition.
     public var requestID = UUID()
     let destination: Destination
-    let reply: @Sendable (_ sent: FHIRJSON, _ response: FHIRJSON) throws(FHIRError) -> Reply
+    let reply: @Sendable (_ sent: FHIRJSON, _ response: Response) throws(FHIRError) -> Reply
 }
 
 extension EPSMessage where Reply == FHIRJSON {
@@ -114,7 +114,7 @@ extension EPSMessage where Reply == FHIRJSON {
                 "an EPS message is a Parameters, a Task, a Claim, or a Bundle with the event "
                     + "prescription-order, prescription-order-update or dispense-notification")
         }
-        self.init(body: body, requestID: requestID, destination: destination) { $1 }
+        self.init(body: body, requestID: requestID, destination: destination) { $1.body }
     }
 }
 
@@ -122,7 +122,8 @@ extension EPSMessage where Reply == EPSReceipt {
     init(_ body: FHIRJSON, to destination: Destination) {
         self.init(body: body, destination: destination) { sent, response throws(FHIRError) in
             guard let id = sent.messageID else { throw .missing("message that has an identifier") }
-            return EPSReceipt(messageID: id, response: response)
+            return EPSReceipt(
+                messageID: id, response: response.body, headerWarnings: response.warnings)
         }
     }
 }
@@ -133,10 +134,11 @@ public struct EPSReceipt: Sendable {
     public var messageID: String
     /// The server's OperationOutcome.
     public var response: FHIRJSON
+    var headerWarnings: [String] = []
 
-    /// Show these to the user. One may say that the prescriber has asked to cancel an item that was supplied.
+    /// Show these to the user. One may say that the prescriber has asked to cancel an item that was supplied, or that
+    /// no pharmacy will get an order because its signature fails.
     public var warnings: [String] {
-        response["issue"].elements.filter { $0["severity"] == "warning" }
-            .compactMap { $0["diagnostics"].string }
+        (FHIRIssue.warnings(in: response) + headerWarnings).withoutRepeats
     }
 }

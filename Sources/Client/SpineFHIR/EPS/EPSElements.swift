@@ -83,6 +83,12 @@ extension FHIRJSON {
 
     func nhsExtension(_ name: String) -> FHIRJSON { self.extension(EPSElements.extensionURL(name)) }
 
+    /// A message Bundle has no place for an OperationOutcome, so the server tags it.
+    var taggedWarnings: [String] {
+        self["meta"]["tag"].elements.filter { $0["system"].string?.hasPrefix("urn:spine:") == true }
+            .compactMap { $0["display"].string }
+    }
+
     var isMarkedForCancellation: Bool {
         nhsExtension("PendingCancellation")["extension"].elements.contains {
             $0["valueBoolean"] == true

@@ -48,7 +48,8 @@ extension EPSMessage where Reply == EPSRelease {
             pharmacy, [["name": "group-identifier", "valueIdentifier": E.group(prescriptionID)]])
     }
 
-    /// Downloads up to 25 prescriptions that are nominated to the pharmacy. Send new ones until a reply is empty.
+    /// Downloads up to 25 prescriptions that are nominated to the pharmacy. Send new ones until a reply has no
+    /// prescription and no new failure.
     public static func releaseNominated(to pharmacy: EPSAgent) -> Self { release(pharmacy, []) }
 
     private static func release(_ pharmacy: EPSAgent, _ selection: [FHIRJSON]) -> Self {

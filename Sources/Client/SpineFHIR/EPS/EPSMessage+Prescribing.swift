@@ -3,25 +3,21 @@ import Foundation
 private typealias E = EPSElements
 
 extension EPSMessage where Reply == EPSReceipt {
-    /// Orders a prescription. A second order with its ID is refused with `DUPLICATE_PRESCRIPTION_ID`.
-    ///
-    /// - Parameter signature: the prescriber's, which the server keeps but does not verify.
+    /// Orders a prescription, once ``EPSClient/sign(_:with:)`` has signed the message. A second order with its ID is
+    /// refused with `DUPLICATE_PRESCRIPTION_ID`.
+    public static func order(_ prescription: Prescription, by prescriber: EPSAgent) -> Self {
+        let order = OrderEntries(prescription: prescription, prescriber: prescriber)
+        let items = prescription.items.map { (UUID.newURN(), order.request(for: $0)) }
+        return Self(
+            E.message("prescription-order", from: prescriber, items + order.people),
+            to: .prescribing)
+    }
+
+    /// An order with any bytes as its signature. A cluster that verifies signatures warns, and never releases it.
     public static func order(_ prescription: Prescription, by prescriber: EPSAgent, signature: Data)
         -> Self
     {
-        let order = OrderEntries(prescription: prescription, prescriber: prescriber)
-        let items = prescription.items.map { (UUID.newURN(), order.request(for: $0)) }
-        let who = E.reference(order.roleURL)
-        let signed: FHIRJSON = [
-            "type": [E.coding("urn:iso-astm:E1762-95:2013", "1.2.840.10065.1.12.1.1")],
-            "when": E.now(), "who": who, "data": FHIRJSON(signature.base64EncodedString()),
-        ]
-        let provenance: FHIRJSON = [
-            "resourceType": "Provenance", "target": E.list(items.map { E.reference($0.0) }),
-            "recorded": E.now(), "agent": [["who": who]], "signature": [signed],
-        ]
-        let resources = items + order.people + [(UUID.newURN(), provenance)]
-        return Self(E.message("prescription-order", from: prescriber, resources), to: .prescribing)
+        order(prescription, by: prescriber).adding(signature: signature, at: E.now())
     }
 }
 
@@ -41,7 +37,9 @@ extension EPSMessage where Reply == EPSCancellation {
             "prescription-order-update", from: prescriber, [(UUID.newURN(), request)] + order.people
         )
         return Self(body: body, destination: .prescribing) { _, response throws(FHIRError) in
-            guard let outcome = EPSCancellation(response) else { throw .missing("item status") }
+            guard let outcome = EPSCancellation(response.body) else {
+                throw .missing("item status")
+            }
             return outcome
         }
     }
@@ -60,6 +58,8 @@ public struct EPSCancellation: Sendable {
     public var isCancelled: Bool { code == "R-0001" }
     /// A pharmacy holds the item, and it is cancelled if that returns it. Contact the pharmacy.
     public var isPending: Bool { code == "R-0002" || code == "R-0003" }
+    /// Show these to the user. One may say that another practice wrote the prescription.
+    public var warnings: [String] { response.taggedWarnings }
 
     init?(_ response: FHIRJSON) {
         let item = response.resources(ofType: "MedicationRequest").first ?? .null

@@ -36,6 +36,9 @@ public struct ReleasedPrescription: Sendable {
     public let message: FHIRJSON
     private let repeats: Int
 
+    /// Show these before anything is supplied. One may say that the prescription has expired.
+    public var warnings: [String] { message.taggedWarnings }
+
     /// Reads a released order.
     ///
     /// - Throws: `invalidResponse` if it lacks an ID or the NHS number.
@@ -76,22 +79,57 @@ public struct ReleasedPrescription: Sendable {
     }
 }
 
+/// A prescription that was not released, for example because its signature fails. Do not supply it.
+public struct FailedPrescription: Sendable {
+    /// The causes.
+    public var issues: [FHIRIssue]
+    /// The order; ``FHIRJSON/null`` if the server cannot read it.
+    public var message = FHIRJSON.null
+
+    /// The short-form ID. Without a message, the issues' text names it.
+    public var id: String? {
+        message.resources(ofType: "MedicationRequest").first?["groupIdentifier"]["value"].string
+    }
+
+    /// Each order follows its OperationOutcome.
+    static func all(in bundle: FHIRJSON) -> [FailedPrescription] {
+        var failed: [FailedPrescription] = []
+        for resource in bundle["entry"].elements.map({ $0["resource"] }) {
+            if resource["resourceType"] == "OperationOutcome" {
+                failed.append(FailedPrescription(issues: FHIRIssue.all(in: resource)))
+            } else if failed.last?.message.isNull == true {
+                failed[failed.count - 1].message = resource
+            } else {
+                failed.append(FailedPrescription(issues: [], message: resource))
+            }
+        }
+        return failed
+    }
+}
+
 /// The reply to a release.
 public struct EPSRelease: Sendable {
     /// The prescriptions that the pharmacy now holds.
     public var prescriptions: [ReleasedPrescription]
-    /// Why other nominated prescriptions could not be released.
+    /// The prescriptions that could not be released. A release by ID can end here too, without an error.
+    public var failed: [FailedPrescription]
+    /// The issues of all of ``failed``.
     public var failures: [FHIRIssue]
+    /// The warnings of the reply as a whole. Each prescription has its own.
+    public var warnings: [String]
     /// The server's Parameters.
     public var response: FHIRJSON
 
-    init(_ response: FHIRJSON) throws(FHIRError) {
+    init(_ received: Response) throws(FHIRError) {
+        let response = received.body
         let passed = response["parameter"].elements.first { $0["name"] == "passedPrescriptions" }
         guard let passed else { throw .missing("passedPrescriptions") }
         prescriptions = try passed["resource"].resources(ofType: "Bundle").map(
             ReleasedPrescription.init)
         let failed = response["parameter"].elements.first { $0["name"] == "failedPrescriptions" }
-        failures = FHIRIssue.all(inEntriesOf: failed?["resource"] ?? .null)
+        self.failed = FailedPrescription.all(in: failed?["resource"] ?? .null)
+        failures = self.failed.flatMap(\.issues)
+        warnings = received.warnings
         self.response = response
     }
 }

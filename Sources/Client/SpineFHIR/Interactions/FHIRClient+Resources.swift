@@ -6,6 +6,8 @@ public struct FHIRVersioned<Resource> {
     public var resource: Resource
     /// Its `meta.versionId`, as in the ETag. Versions rise, but not by one.
     public var version: String
+    /// The server's warnings.
+    public var warnings: [String]
 }
 
 extension FHIRVersioned: Sendable where Resource: Sendable {}
@@ -16,7 +18,8 @@ extension FHIRVersioned where Resource: Decodable {
         guard let version = tagged ?? response.body["meta"]["versionId"].string else {
             throw .missing("version")
         }
-        self.init(resource: try response.body.decode(), version: version)
+        self.init(
+            resource: try response.body.decode(), version: version, warnings: response.warnings)
     }
 }
 
@@ -33,12 +36,17 @@ public struct FHIRWritten: Sendable {
     /// A response was lost, and the repeated request found this result already stored. It is this call's write, unless
     /// another writer made the same change at the same time. That matters for a counter, for example.
     public var isInferred: Bool
+    /// The server's warnings, such as for answers that do not fit their Questionnaire.
+    public var warnings: [String]
 
-    init(_ resource: FHIRJSON, wasCreated: Bool, isInferred: Bool) throws(FHIRError) {
+    init(_ response: Response, isInferred: Bool) throws(FHIRError) {
+        let resource = response.body
         guard let id = resource["id"].string, let version = resource["meta"]["versionId"].string
         else { throw .missing("id and version") }
         (self.resource, self.id, self.version) = (resource, id, version)
-        (self.wasCreated, self.isInferred) = (wasCreated, isInferred)
+        (wasCreated, self.isInferred, warnings) = (
+            response.status == 201, isInferred, response.warnings
+        )
     }
 }
 
@@ -72,10 +80,8 @@ extension FHIRClient {
             request.headers.add(name: "If-None-Exist", value: try criteria.condition())
         }
         let response = try await send(request)
-        let wasCreated = response.status == 201
         return try FHIRWritten(
-            response.body, wasCreated: wasCreated,
-            isInferred: response.followsLostResponse && !wasCreated)
+            response, isInferred: response.followsLostResponse && response.status != 201)
     }
 
     /// Replaces the whole resource if it is still at `version`. **Elements that your type has no property for are
@@ -139,9 +145,7 @@ extension FHIRClient {
     private func written(_ result: (response: Response, isInferred: Bool)) throws(FHIRError)
         -> FHIRWritten
     {
-        try FHIRWritten(
-            result.response.body, wasCreated: result.response.status == 201,
-            isInferred: result.isInferred)
+        try FHIRWritten(result.response, isInferred: result.isInferred)
     }
 
     private func send(_ unchecked: Request, ifVersion version: String?) async throws(FHIRError)

@@ -94,11 +94,15 @@ struct PageCursor: Sendable {
     /// nil after the last page.
     var query: String?
     var isFacade = false
+    /// From the headers of the latest page.
+    var warnings: [String] = []
 
     mutating func next(_ client: FHIRClient) async throws(FHIRError) -> FHIRJSON? {
         guard let current = query else { return nil }
         let target = current.isEmpty ? path : "\(path)?\(current)"
-        let bundle = try await client.send(isFacade ? .facade(.GET, target) : .get(target)).body
+        let response = try await client.send(isFacade ? .facade(.GET, target) : .get(target))
+        let bundle = response.body
+        warnings = response.warnings
         guard bundle["resourceType"] == "Bundle" else { throw .missing("Bundle") }
         guard let link = bundle["link"].elements.first(where: { $0["relation"] == "next" }) else {
             query = nil

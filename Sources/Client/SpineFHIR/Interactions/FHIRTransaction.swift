@@ -66,7 +66,7 @@ public struct FHIRTransaction: Sendable {
         try add("DELETE", type, id, .null, version)
     }
 
-    private mutating func add(
+    mutating func add(
         _ method: FHIRJSON, _ type: String?, _ id: String?, _ resource: FHIRJSON, _ version: String?
     ) throws(FHIRError) {
         let request: FHIRJSON = [
@@ -83,6 +83,8 @@ public struct FHIRCommitted: Sendable {
     public var resources: [FHIRJSON]
     /// A response was lost, so the results may have been found already stored. See ``FHIRWritten/isInferred``.
     public var isInferred: Bool
+    /// The server's warnings for each entry.
+    public var warnings: [[String]]
 }
 
 extension FHIRClient {
@@ -105,16 +107,9 @@ extension FHIRClient {
         }
         let entries = body["entry"].elements
         let checked = entries.compactMap(CheckedWrite.init(entry:))
-        // One check would not do: a partitioned base writes no new version of an unchanged shared resource.
-        let harmless = entries.map { $0["request"] }.count {
-            $0["method"] == "GET" || $0["method"] == "POST" && $0["ifNoneExist"].string != nil
-        }
-        let request = Request(
-            method: .POST, target: "",
-            repetition: checked.count + harmless == entries.count ? .guarded : .never, body: body)
         let (results, isInferred): ([FHIRJSON], Bool)
         do {
-            let response = try await send(request)
+            let response = try await send(.bundle(body))
             results = response.body["entry"].elements
             isInferred = response.followsLostResponse && checked.isEmpty
         } catch {
@@ -122,7 +117,25 @@ extension FHIRClient {
             guard results.count == entries.count else { throw error }
         }
         guard results.count == entries.count else { throw .missing("result for each entry") }
-        return FHIRCommitted(resources: results.map { $0["resource"] }, isInferred: isInferred)
+        return FHIRCommitted(
+            resources: results.map { $0["resource"] }, isInferred: isInferred,
+            warnings: results.map { FHIRIssue.warnings(in: $0["response"]["outcome"]) })
+    }
+}
+
+extension Request {
+    /// A transaction or a batch.
+    static func bundle(_ body: FHIRJSON) -> Request {
+        let writes = body["entry"].elements.filter { $0["request"]["method"] != "GET" }
+        // One check would not do: a partitioned base writes no new version of an unchanged shared resource.
+        let isGuarded = writes.allSatisfy {
+            let request = $0["request"]
+            return CheckedWrite(entry: $0) != nil
+                || request["method"] == "POST" && request["ifNoneExist"].string != nil
+        }
+        return Request(
+            method: .POST, target: "",
+            repetition: writes.isEmpty ? .read : isGuarded ? .guarded : .never, body: body)
     }
 }
 

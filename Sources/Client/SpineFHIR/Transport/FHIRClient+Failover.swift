@@ -168,8 +168,7 @@ extension FHIRClient {
         }
         switch (status, body) {
         case (200..<300, .success(let json)):
-            return Response(
-                status: status, entityTag: received.headers.first(name: "ETag"), body: json)
+            return Response(status: status, headers: received.headers, body: json)
         case (200..<300, .failure(let error)):
             throw AttemptFailure(
                 error: FHIRError(.invalidResponse, "the response is \(error.message)"),

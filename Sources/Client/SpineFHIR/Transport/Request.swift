@@ -55,8 +55,27 @@ struct Request: Sendable {
 /// A successful response.
 struct Response: Sendable {
     var status: Int
-    var entityTag: String?
+    var headers: HTTPHeaders = [:]
     var body: FHIRJSON
     /// An earlier attempt may have been applied.
     var followsLostResponse = false
+
+    var entityTag: String? { headers.first(name: "ETag") }
+
+    /// Those of an OperationOutcome, and the texts of the `Warning` headers (RFC 7234 §5.5).
+    var warnings: [String] {
+        let texts = headers["Warning"].flatMap { header -> [String] in
+            let quoted = header.matches(of: /\d{3} \S+ "((?:[^"\\]|\\.)*)"/)
+            return quoted.isEmpty
+                ? [header] : quoted.map { String($0.1).replacing(/\\(.)/) { $0.1 } }
+        }
+        return (FHIRIssue.warnings(in: body) + texts).withoutRepeats
+    }
+}
+
+extension [String] {
+    var withoutRepeats: [String] {
+        var seen: Set<String> = []
+        return filter { seen.insert($0).inserted }
+    }
 }

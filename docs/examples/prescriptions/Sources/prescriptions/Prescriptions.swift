@@ -1,5 +1,6 @@
 import Foundation
 import SpineFHIR
+import SpineSigning
 
 /// A prescriber and a pharmacy in one program. The server owns the life cycle, so this only sends messages.
 struct Prescriptions {
@@ -10,13 +11,14 @@ struct Prescriptions {
                prescriptions URL[,URL…] send FILE
         """
 
+    static let environment = ProcessInfo.processInfo.environment
+
     let eps: EPSClient
 
     static func main() async {
         let words = Array(CommandLine.arguments.dropFirst())
         guard words.count >= 3 else { fail(usage) }
         do {
-            let environment = ProcessInfo.processInfo.environment
             var settings = FHIRClient.Settings()
             settings.security = environment["SPINE_CA_FILE"].map { .init(authorities: $0) }
             settings.authentication = environment["SPINE_FHIR_TOKEN"].map { .token($0) }
@@ -40,7 +42,7 @@ struct Prescriptions {
         }
     }
 
-    /// Prescribes a course of amoxicillin to an invented person, with an invented signature.
+    /// Prescribes a course of amoxicillin to an invented person. Without a key, the signature is invented too.
     func order(by prescriber: EPSAgent, for nhsNumber: String, at pharmacy: String?) async throws {
         let patient = Prescription.Patient(
             nhsNumber: nhsNumber, family: "Testpatient", given: ["Sample"], birthDate: "1970-01-01")
@@ -50,7 +52,15 @@ struct Prescriptions {
         let prescription = Prescription(
             id: try Prescription.newID(prescriber: prescriber.odsCode), patient: patient,
             items: [item], nominatedPharmacy: pharmacy, supplyDays: 7)
-        _ = try await eps.send(.order(prescription, by: prescriber, signature: Data("test".utf8)))
+        let order: EPSMessage<EPSReceipt>
+        if let key = Self.environment["SPINE_SIGNING_KEY"] {
+            let signer = try PEMSigner(
+                keyFile: key, certificateFile: Self.environment["SPINE_SIGNING_CERTIFICATE"] ?? key)
+            order = try await eps.sign(.order(prescription, by: prescriber), with: signer)
+        } else {
+            order = .order(prescription, by: prescriber, signature: Data("test".utf8))
+        }
+        warn(prescription.id, try await eps.send(order).warnings)
         say(prescription.id)
     }
 
@@ -70,18 +80,24 @@ struct Prescriptions {
     }
 
     func dispenseNominated(at pharmacy: EPSAgent) async throws {
+        var reported: Set<String> = []
         while true {
             let release = try await eps.send(.releaseNominated(to: pharmacy))
-            if release.prescriptions.isEmpty { return }
+            let failures = release.failed.map(describe)
+            if release.prescriptions.isEmpty, reported.isSuperset(of: failures) { return }
+            reported.formUnion(failures)
             try await supply(release, at: pharmacy)
         }
     }
 
     private func supply(_ release: EPSRelease, at pharmacy: EPSAgent) async throws {
-        for failure in release.failures { say("not released: \(failure)") }
+        for failure in release.failed { say(describe(failure)) }
         for prescription in release.prescriptions {
-            _ = try await eps.send(.dispense(prescription, by: pharmacy))
-            _ = try await eps.send(.claim(prescription, by: pharmacy))
+            // A pharmacist would read these, and decide whether to go on.
+            warn(prescription.id, prescription.warnings)
+            warn(
+                prescription.id, try await eps.send(.dispense(prescription, by: pharmacy)).warnings)
+            warn(prescription.id, try await eps.send(.claim(prescription, by: pharmacy)).warnings)
             let medicines = prescription.items.filter(\.isToBeSupplied).compactMap(\.medicine)
             say("\(prescription.id) dispensed: \(medicines.joined(separator: ", "))")
         }
@@ -101,8 +117,20 @@ struct Prescriptions {
 
     private static func agent(_ odsCode: String) -> EPSAgent {
         EPSAgent(
-            odsCode: odsCode, name: "Test organisation \(odsCode)", userID: "555000000002",
+            odsCode: odsCode, name: "Test organisation \(odsCode)",
+            userID: environment["SPINE_SDS_USER"] ?? "555000000002",
             roleProfileID: "555000000001")
+    }
+
+    private func describe(_ failure: FailedPrescription) -> String {
+        let parts = [failure.id].compactMap(\.self) + failure.issues.map(\.description)
+        return "not released: " + parts.joined(separator: ": ")
+    }
+
+    private func warn(_ id: String, _ warnings: [String]) {
+        for text in warnings {
+            FileHandle.standardError.write(Data("\(id) warning: \(text)\n".utf8))
+        }
     }
 
     /// Unlike `print`, this does not hold a line back when the output is a file.
