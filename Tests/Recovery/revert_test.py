@@ -87,6 +87,30 @@ def test_subscriptions_are_reverted_before_any_record(site):
     assert (again["restored"], again["deleted"], again["amended"]) == (0, 0, 0)
 
 
+def test_a_transaction_is_reverted_whole_on_request_and_never_silently_in_part(site):
+    def basic(name, text):
+        return {"resourceType": "Basic", "id": name, "code": {"text": text}, "subject": {"reference": "Patient/whole"}}
+
+    def transact(text, *names):
+        entries = [{"request": {"method": "PUT", "url": f"Basic/{name}"}, "resource": basic(name, text)} for name in names]
+        expect(200, site.server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": entries}))
+
+    def texts():
+        return [expect(200, site.server.get(f"Basic/{name}"))["code"]["text"] for name in "abcd"]
+
+    transact("old", *"abcd")
+    start = backups.now()
+    transact("bad", *"ab")
+    transact("bad", *"cd")
+    end = backups.now()
+    site.put(basic("d", "later"))
+    revert = site.reverting(start, end)
+    assert "only part of 1 transaction," in site.cluster.run(*revert, "--dry-run", "--prefix", "Basic/a", code=0).stderr
+    done = site.cluster.json(*revert, "--whole-transactions")
+    assert (done["partial_transactions"], texts()) == (0, ["old", "old", "bad", "later"])
+    assert (site.cluster.json(*revert)["partial_transactions"], texts()) == (1, ["old", "old", "old", "later"])
+
+
 def test_unique_values_stay_unique_and_orphans_are_named(site):
     def observation(name):
         return {"resourceType": "Observation", "id": name, "status": "final", "code": {"text": "x"}, "subject": {"reference": "Patient/z"}}

@@ -137,6 +137,14 @@ def test_transactions_stay_whole(site):
             done = source.json(*words, "--plan", plan, "--out", site.path("review"))
             assert [done[name] for name in ("replayed", "present", "review")] == [3, 1, 0]
         assert values(source, NAME) == after
+    with check("a transaction within one shard stays whole too"):
+        start = moment()
+        transact(source, b"5", b"e", b"f")
+        end = moment()
+        transact(source, b"later", b"f")
+        wait_archived(site.ctl, source, PATIENCE)
+        done = source.json("backup", "revert", *archive, "--from", start, "--to", end, "--keyspace", NAME)
+        assert (done["deleted"], done["kept"]) == (0, 2)
 
 
 @pytest.mark.full

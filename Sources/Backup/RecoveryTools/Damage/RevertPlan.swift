@@ -17,7 +17,8 @@ package final class RevertPlan {
     /// After `apply`: what became of the resources' steps.
     var applied: ExternalSorter?
     let writer: RevertWriter
-    let units = RevertUnits()
+    let units: RevertUnits
+    private let partial: PartialReverts
     let permissions: RevertPermissions
     let workspace: Workspace
     private let undone: TransactionSorter
@@ -45,6 +46,8 @@ package final class RevertPlan {
     ) async throws {
         try selection.check(source)
         self.workspace = workspace
+        units = RevertUnits(selection)
+        partial = PartialReverts(scratch: workspace.scratch)
         writer = RevertWriter(clients, workspace)
         steps = ExternalSorter(scratch: workspace.scratch)
         receipts = ExternalSorter(scratch: workspace.scratch)
@@ -58,13 +61,14 @@ package final class RevertPlan {
                 isRestored: isRestored, keyspaces,
                 scanning: {
                     let scan = try RevertScan(source, keyspace, undoing: period, selection)
-                    scan.units = units
+                    scan.skipped = units.add
                     return scan
                 }, aside: { _ in }, each: units.add)
         }
         for keyspace in selection.keyspaces(of: source) {
             try await survey(isRestored: isRestored, keyspaces, binds: true) {
                 let scan = try RevertScan(source, keyspace, undoing: period, selection)
+                scan.skipped = partial.add
                 scan.vanished = { [receipts] revisions in
                     for each in revisions {
                         try receipts.add(key: Self.receiptKey(keyspace, each, rank: 0))
@@ -157,6 +161,7 @@ package final class RevertPlan {
         }
         try steps.add(key: step.sortKey[...], value: step.encoded[...])
         try step.addUndoneVersions(to: undone)
+        try partial.add(step)
         phases.insert(step.phase)
         counts[step.action, default: 0] += 1
         workspace.progress("comparing records with the cluster", steps.count, of: 0)
@@ -192,6 +197,9 @@ package final class RevertPlan {
             while let (step, value) = try await results.next() { try take(step, value) }
         } while batch.count == concurrency
     }
+
+    /// The number of transactions that the plan undoes in part.
+    package func partialTransactions() throws -> Int { try partial.count() }
 
     /// In key order.
     package func forEach(_ body: (Step) async throws -> Void) async throws {

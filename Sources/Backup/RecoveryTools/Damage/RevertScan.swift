@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import NHSRecords
 import Primitives
@@ -43,7 +44,7 @@ final class RevertScan {
     /// Otherwise this receives their revisions, whose receipts are to go.
     var vanished: (([Int64]) throws -> Void)?
     /// Receives the selected records that get no step.
-    var units: RevertUnits?
+    var skipped: ((RevertPlan.Step) throws -> Void)?
 
     /// By the Subscription's id, the base URL in its cursor. Cursors precede resources in key order.
     private var bases: [Bytes: String] = [:]
@@ -144,7 +145,7 @@ final class RevertScan {
         history.last = row
         let put = endsLease ? previous : row
         history.leasedPut = put?.lease == LeaseID.none ? nil : put?.modRevision
-        if keyspace.isPlaced { history.transactions.append(TransactionKey(row)) }
+        history.transactions.append(TransactionKey(row))
         if keyspace.isFHIR {
             history.revisions.append(
                 row.transaction == nil
@@ -185,7 +186,9 @@ final class RevertScan {
         let isOutside = !last.key.starts(with: selection.prefix)
         // Other keys that start with `$` are the FHIR layer's own, such as delivery positions and export jobs.
         // Unique parameters are in force only while `$unique` exists.
-        let isRecord = !has("$", last) || last.isDeletion && last.key.elementsEqual("$unique".utf8)
+        let isRecord =
+            !has("$", last) || has("$ods/", last)
+            || last.isDeletion && last.key.elementsEqual("$unique".utf8)
         func tied(_ step: RevertPlan.Step) -> RevertPlan.Step {
             var step = step
             (step.transactions, step.keptTransactions) = (
@@ -194,15 +197,15 @@ final class RevertScan {
             step.isErased = newest.isExpunge
             return step
         }
-        func skip() {
-            units?.add(
+        func skip() throws {
+            try skipped?(
                 tied(
                     .init(
                         keyspace: keyspace, key: Bytes(last.key), action: .none, expected: 0,
                         isOutside: isOutside)))
         }
-        guard isRecord && !isOutside || has("$request/", last) else {
-            skip()
+        guard isRecord && !isOutside || has("$request/", last), !newest.isByRetention else {
+            try skip()
             return nil
         }
         let earlier = try history.before?.record().map {
@@ -217,7 +220,7 @@ final class RevertScan {
         // Created and deleted within the run, and not seen since.
         if last.isDeletion, action == .delete, !includesVanished {
             try vanished?(history.revisions)
-            skip()
+            try skip()
             return nil
         }
         var step = RevertPlan.Step(

@@ -84,7 +84,10 @@ extension RevertPlan {
         var isErased = false
 
         package var isWrite: Bool { action == .restore || action == .delete || action.isAmendment }
-        var isOfResource: Bool { keyspace.isFHIR && ResourceKey(key) != nil }
+        /// The directory of organisations is reverted in the same way.
+        var isOfResource: Bool {
+            keyspace.isFHIR && (ResourceKey(key) != nil || key.starts(with: "$ods/".utf8))
+        }
         var isOfSubscription: Bool { isOfResource && key.starts(with: "Subscription/".utf8) }
         var isOfReceipt: Bool { keyspace.isFHIR && key.starts(with: "$request/".utf8) }
 

@@ -1,10 +1,11 @@
 import Primitives
 import RecordModel
 
-/// The records of sharded keyspaces that a revert must undo together or not at all.
+/// The records that a revert must undo together or not at all.
 ///
 /// A record returns past all its selected versions at once, so transactions that share a record form a *unit*. A unit
-/// is binding if one of its transactions wrote to several groups.
+/// is binding if one of its transactions wrote to several groups. In a keyspace with such transactions all units are, because
+/// its writers cannot tell which keys share a shard. That excludes FHIR bases, where a forged order must go even if its Task stays.
 final class RevertUnits {
     private struct Node {
         var parent: Int
@@ -14,12 +15,16 @@ final class RevertUnits {
 
     private var indices: [KeyspaceID: [TransactionKey: Int]] = [:]
     private var nodes: [Node] = []
+    private let bindsAll: Bool
+
+    init(_ selection: RecordScope) { bindsAll = selection.requiresWholeTransactions }
 
     /// Those that may have a binding unit.
     static func keyspaces(of source: any RestoreSource, in selection: RecordScope) -> [KeyspaceID] {
         let sharded = Set(source.keyspaces.filter(\.hasLaterTransactions).map(\.id.whole))
         return selection.keyspaces(of: source).filter {
-            !selection.allowsPartialTransactions && sharded.contains($0.whole)
+            selection.requiresWholeTransactions
+                || !selection.allowsPartialTransactions && sharded.contains($0.whole)
         }
     }
 
@@ -33,9 +38,7 @@ final class RevertUnits {
         guard let first = step.transactions.first.map({ root(node($0, step.keyspace)) }) else {
             return
         }
-        if step.isOutside || ![.restore, .delete, .none].contains(step.action) {
-            nodes[first].isKept = true
-        }
+        if step.isKept { nodes[first].isKept = true }
         for key in step.transactions.dropFirst() {
             let other = root(node(key, step.keyspace))
             nodes[other].parent = first
@@ -61,7 +64,8 @@ final class RevertUnits {
     private func node(_ key: TransactionKey, _ keyspace: KeyspaceID) -> Int {
         if let known = indices[keyspace.whole]?[key] { return known }
         indices[keyspace.whole, default: [:]][key] = nodes.count
-        nodes.append(Node(parent: nodes.count, isBinding: key.isAcrossGroups))
+        let isBinding = bindsAll || key.isAcrossGroups || !keyspace.isFHIR
+        nodes.append(Node(parent: nodes.count, isBinding: isBinding))
         return nodes.count - 1
     }
 
@@ -76,8 +80,10 @@ final class RevertUnits {
 }
 
 extension RevertPlan.Step {
+    var isKept: Bool { isOutside || ![.restore, .delete, .none].contains(action) }
+
     /// An erasure holds no other record back. Subscriptions and definitions must return before the other resources.
-    fileprivate var belongsToUnit: Bool {
+    var belongsToUnit: Bool {
         !isErased
             && (!keyspace.isFHIR || isOfResource && !isOfSubscription && phase != .definitions)
     }

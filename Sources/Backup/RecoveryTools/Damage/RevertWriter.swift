@@ -148,11 +148,15 @@ final class RevertWriter: Sendable {
         steps: [Step], isWritten: Bool
     ) {
         var cause = RevertPlan.Action.keepTransaction
-        if !isKept, let session {
+        if !isKept, !steps[0].isOfResource, let session {
             guard case .conflict = try await session.write(steps.map(\.write)) else {
                 return (steps, true)
             }
-        } else if !isKept, let response = try await call(steps[0], with: steps.dropFirst()) {
+        } else if !isKept {
+            guard let response = try await call(steps[0], with: steps.dropFirst()) else {
+                throw BackupProblem(
+                    .refused, "reverting a FHIR transaction whole needs cluster level 4")
+            }
             if response.written { return (steps, true) }
             if response.duplicate { cause = .keepDuplicate }
         }
@@ -206,7 +210,9 @@ final class RevertWriter: Sendable {
             ResourceKey(step.key).flatMap { Resource.parse(record.value, as: $0, revision: .none) }
                 != nil
         }
-        if isResource != false, let response = try await call(step, vacating: vacating) {
+        if isResource != false || ResourceKey(step.key) == nil,
+            let response = try await call(step, vacating: vacating)
+        {
             return response
         }
         var response = Spine_V1_RevertResponse()

@@ -174,6 +174,8 @@ package struct RecordScope: Sendable {
     package var actors = ActorFilter()
     /// For a revert: treat each record by itself, also in a transaction across groups.
     package var allowsPartialTransactions = false
+    /// For a revert: undo every transaction whole or not at all.
+    package var requiresWholeTransactions = false
 
     package init(keyspace: KeyspaceID?, prefix: Bytes) {
         self.keyspace = keyspace

@@ -32,10 +32,10 @@ extension ImpactReport {
         try selection.check(source)
         let undone = TransactionSorter(scratch: workspace.scratch)
         let kept = TransactionSorter(scratch: workspace.scratch)
-        let units = RevertUnits()
+        let units = RevertUnits(selection)
         for keyspace in RevertUnits.keyspaces(of: source, in: selection) {
             let scan = try RevertScan(source, keyspace, undoing: period, selection)
-            scan.units = units
+            scan.skipped = units.add
             while let step = try await scan.next() { units.add(step) }
         }
         for keyspace in selection.keyspaces(of: source) {

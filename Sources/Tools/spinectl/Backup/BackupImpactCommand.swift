@@ -47,6 +47,8 @@ struct BackupImpactCommand: AsyncParsableCommand {
     @Flag(help: "For a restore or revert with the same option.") var allowPartialTransactions =
         false
 
+    @Flag(help: "For a revert with the same option.") var wholeTransactions = false
+
     @Option(help: "The most changes to print as a table or JSON. (default: 1000)")
     var limit: UInt?
 
@@ -61,6 +63,10 @@ struct BackupImpactCommand: AsyncParsableCommand {
         guard target.isGiven ? actors.names.isEmpty : exclusions.isEmpty else {
             throw ValidationError(
                 "--actor is for a revert, and --exclude and --exclude-actor are for a restore")
+        }
+        guard !wholeTransactions || from != nil && !allowPartialTransactions else {
+            throw ValidationError(
+                "--whole-transactions is for a revert without --allow-partial-transactions")
         }
         guard !csv || output.output == .table && limit == nil else {
             throw ValidationError("--csv prints every change: omit --output and --limit")
@@ -87,6 +93,7 @@ struct BackupImpactCommand: AsyncParsableCommand {
         var scope = try selection.selection(repository.connection)
         scope.actors = actors.filter
         scope.allowsPartialTransactions = allowPartialTransactions
+        scope.requiresWholeTransactions = wholeTransactions
         let (identities, workspace) = (try trust.identities(), trust.workspace)
         let keyspaces = scope.keyspace.map { [$0] }
         let start = from ?? (target.point == nil ? target.toTime : nil)
@@ -128,7 +135,7 @@ struct BackupImpactCommand: AsyncParsableCommand {
         try report.forEach { line in
             guard rows.count < limit else { return }
             let cells: [String] = [
-                line.patient ?? "", "\(line.time)", line.organisations.joined(separator: " "),
+                line.patient ?? "", "\(line.time)", report.named(line.organisations),
                 line.actor ?? "", line.keyspace, line.key,
                 line.description + (line.trusted ? "" : " [untrusted]"),
             ]

@@ -52,6 +52,9 @@ struct BackupRevertCommand: AsyncParsableCommand {
     @Flag(help: "Revert a record even if another of its transaction across groups is kept.")
     var allowPartialTransactions = false
 
+    @Flag(help: "Keep all records of any transaction of which one must be kept.")
+    var wholeTransactions = false
+
     @Option(help: "The most records of each kind to list.")
     var limit: UInt = 1_000
 
@@ -81,12 +84,17 @@ struct BackupRevertCommand: AsyncParsableCommand {
         var orphaned: Int
         var orphans: [Orphan]
         var heldSubscriptions: [String]
+        var partialTransactions: Int
     }
 
     private var expectedHash: String? { plan?.lowercased().filter { !$0.isWhitespace } }
 
     func validate() throws {
         guard from <= to else { throw ValidationError("--from is after --to") }
+        guard !wholeTransactions || !allowPartialTransactions else {
+            throw ValidationError(
+                "give --whole-transactions or --allow-partial-transactions, not both")
+        }
         _ = try repository.connection.backedUpKeyspace()
         if !dryRun { try repository.connection.requireNamedCluster() }
         guard expectedHash.map({ Hex.decode($0)?.count == 32 }) ?? true else {
@@ -99,6 +107,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
             var scope = try selection.selection(repository.connection)
             scope.actors = actors.filter
             scope.allowsPartialTransactions = allowPartialTransactions
+            scope.requiresWholeTransactions = wholeTransactions
             let selected = scope
             let identities = try trust.identities()
             let chain = try await trust.chain(
@@ -159,6 +168,12 @@ struct BackupRevertCommand: AsyncParsableCommand {
             )
         }
         try await plan.announce()
+        let partial = try plan.partialTransactions()
+        if partial > 0 {
+            trust.workspace.warn(
+                "the revert undoes only part of \(partial.counting("transaction")), whose other records are kept or outside --prefix; check those, or use --whole-transactions"
+            )
+        }
         var listed: [RevertPlan.Action: [Listed]] = [:]
         var hasSubscriptions = false
         func note(_ step: RevertPlan.Step) {
@@ -204,7 +219,8 @@ struct BackupRevertCommand: AsyncParsableCommand {
             unchanged: count(.none), holds: holds,
             records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] },
             amended: count(.switchOff, .uncancel, .restrict), receipts: plan.revertedReceipts,
-            orphaned: orphaned, orphans: orphans, heldSubscriptions: subscriptions)
+            orphaned: orphaned, orphans: orphans, heldSubscriptions: subscriptions,
+            partialTransactions: partial)
         if count(.keepTransaction) > 0 {
             trust.workspace.warn(
                 "the revert leaves \(count(.keepTransaction).counting("record")), because others of the same transactions are kept or outside --prefix; `backup revert --allow-partial-transactions` undoes them too"
