@@ -4,7 +4,7 @@
 set -eu
 
 OPTIMISED=" Primitives JSON Consensus MultiRaft ReplicatedLog RecordModel RecordStore StorageEngine RocksDBEngine \
-FHIRCore FHIRSchema FHIRPath FHIRSearch FHIRValidation FHIRDatabase FHIRServer ArgumentParser NIOCore NIOPosix "
+FHIRCore FHIRSchema FHIRPath FHIRSearch FHIRValidation ArgumentParser NIOCore NIOPosix "
 
 module=
 [[ ! " $* " =~ \ -module-name\ ([^ ]+) ]] || module="${BASH_REMATCH[1]}"
