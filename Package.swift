@@ -63,6 +63,7 @@ let package = Package(
         .executable(name: "simulate", targets: ["simulate"]),
         .library(name: "SpineClient", targets: ["SpineClient"]),
         .library(name: "SpineFHIR", targets: ["SpineFHIR"]),
+        .library(name: "SpineSigning", targets: ["SpineSigning"]),
         .library(name: "SpineTesting", targets: ["SpineTesting"]),
     ],
     traits: [
@@ -137,8 +138,7 @@ let package = Package(
             "NHSRecords",
             [
                 "RecordModel", "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch",
-                "FHIRValidation", "JSON",
-                "Primitives",
+                "FHIRValidation", "JSON", "Primitives", "FHIRSchema", "XMLReading",
             ]),
 
         // Edge ring: one door each to C libraries and to the wire.
@@ -266,7 +266,7 @@ let package = Package(
             [
                 "Coordination", "Transactions",
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
-                "FHIRCore", "FHIRDatabase", "FHIRServer", "Threading",
+                "FHIRCore", "FHIRDatabase", "FHIRServer", "NHSRecords", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
                 "Routing", nioCore, log, protobuf,
             ]),
@@ -311,7 +311,8 @@ let package = Package(
             dependencies: [
                 "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
-                "OutgoingHTTP", nioCore, nioHTTP1, log,
+                "OutgoingHTTP", "NHSRecords", "RocksDBEngine", "StorageEngine", nioCore, nioHTTP1,
+                log,
             ],
             swiftSettings: strict),
         .target(
@@ -335,6 +336,10 @@ let package = Package(
                 nioCore, nioHTTP1, tracing,
             ],
             swiftSettings: strict),
+        // Apart from SpineFHIR, whose users need no OpenSSL.
+        .target(
+            name: "SpineSigning", dependencies: ["Cryptography", "SpineFHIR"], swiftSettings: strict
+        ),
         .target(
             name: "FHIRDatabase",
             dependencies: [
@@ -348,7 +353,7 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
-                "AccessModel", "FHIRDatabase",
+                "AccessModel", "FHIRDatabase", "NHSRecords",
                 "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
@@ -404,6 +409,7 @@ let package = Package(
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
                 "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", nioHTTP1,
+                "Cryptography",
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -415,7 +421,7 @@ let package = Package(
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
                 "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP", "FHIRValidation",
-                "ProductVersion",
+                "ProductVersion", "NHSRecords",
             ],
             swiftSettings: strict),
 
@@ -443,7 +449,7 @@ let package = Package(
             name: "clientguide",
             dependencies: [
                 "SpineClient", "SpineTesting", arguments, log, metrics, metricsTesting, tracing,
-                memoryTracing, lifecycle, unixSignals, "SpineFHIR",
+                memoryTracing, lifecycle, unixSignals, "SpineFHIR", "SpineSigning",
             ],
             path: "Tests/Clients/Guide", swiftSettings: strict),
         .executableTarget(
@@ -500,7 +506,7 @@ let package = Package(
         test("FHIRPatchTests", ["FHIRPath", "FHIRValidation", "JSON"]),
         test("FHIRTerminologyTests", ["FHIRSchema", "FHIRTerminology", "JSON"]),
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
-        test("FHIRToolsTests", ["FHIRTools", "JSON", "Primitives"]),
+        test("FHIRToolsTests", ["FHIRTools", "JSON", "NHSRecords", "Primitives"]),
         test("XMLReadingTests", ["XMLReading"]),
         test("YAMLReadingTests", ["YAMLReading", "Primitives"]),
         test("FHIRCoreTests", ["FHIRCore", "JSON"]),
@@ -586,7 +592,7 @@ let folders: [String: Set<String>] = [
     "Backup": [
         "BackupRepository", "BoltFile", "ObjectStorage", "RecoveryTools", "SnapshotArchive",
     ],
-    "Client": ["SpineClient", "SpineFHIR", "SpineTesting"],
+    "Client": ["SpineClient", "SpineFHIR", "SpineSigning", "SpineTesting"],
     "Tools": [
         "Diagnosis", "FHIRTools", "OperatorTools", "simulate", "spinectl",
     ],
@@ -619,7 +625,7 @@ if Context.environment["SPINE_PART"] == "computing" {
 if Context.environment["SPINE_PART"] == "programs" {
     package.targets.removeAll {
         $0.path?.hasPrefix("Sources/") != true && $0.type != .plugin || computing.contains($0.name)
-            || $0.name == "SpineTesting" || $0.name == "SpineFHIR"
+            || ["SpineTesting", "SpineFHIR", "SpineSigning"].contains($0.name)
     }
     package.products.removeAll { !["spined", "spinectl"].contains($0.name) }
 }

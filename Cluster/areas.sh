@@ -43,6 +43,7 @@ etcd-snapshot             -       online Tests/Clients/etcd_snapshot_test.py
 etcdctl                   -       apart  Tests/Clients/etcdctl_test.py
 example                   build   online Tests/Clients/example_test.py
 fhir-client               -       apart  Tests/Clients/fhir_client_test.py
+fhir-client-services      -       apart  Tests/Clients/fhir_client_services_test.py
 fhir-keys                 -       apart  Tests/Clients/fhir_keys_test.py
 flags                     -       apart  Tests/Clients/flags_test.py
 gateway                   -       apart  Tests/Clients/gateway_test.py
@@ -105,6 +106,9 @@ fhir-cli                  -       apart  Tests/FHIR/cli_test.py
 fhir-clients              -       online Tests/FHIR/clients_test.py
 fhir-export               -       apart  Tests/FHIR/export_test.py
 fhir-http                 -       apart  Tests/FHIR/http_test.py
+fhir-migrate              -       apart  Tests/FHIR/migrate_test.py
+fhir-operations           -       apart  Tests/FHIR/operations_test.py
+questionnaires            -       apart  Tests/FHIR/questionnaire_test.py
 fhir-upgrade              -       apart  Tests/FHIR/index_upgrade_test.py
 fhir-reindex              -       apart  Tests/FHIR/reindex_test.py
 fhir-hooks                -       apart  Tests/FHIR/subscriptions_test.py
@@ -129,6 +133,12 @@ alert-runbook             -       apart  Tests/Monitoring/runbook_test.py
 monitoring                -       apart  Tests/Monitoring/scrape_test.py
 requests                  -       apart  Tests/Monitoring/requests_test.py
 eps                       -       apart  Tests/NHS/eps_test.py
+eps-safety                -       apart  Tests/NHS/eps_safety_test.py
+eps-published             -       apart  Tests/NHS/eps_published_test.py
+eps-supplier              -       apart  Tests/NHS/eps_supplier_test.py
+eps-signatures            -       apart  Tests/NHS/signatures_test.py
+nhs-retention             -       apart  Tests/NHS/retention_test.py
+ods                       -       apart  Tests/NHS/ods_test.py
 eps-access                -       apart  Tests/NHS/eps_access_test.py
 eps-failover              -       apart  Tests/NHS/eps_failover_test.py
 nhs-access                -       apart  Tests/NHS/access_test.py

@@ -39,7 +39,9 @@ extension ShardWriter {
             over: nil)
         note(Effect.expunge, Int64(count))
         expunged[key] = state.revision
-        auditEvents.append(.expunged(revision: state.revision, versions: count))
+        if actor != retentionActor {
+            auditEvents.append(.expunged(revision: state.revision, versions: count))
+        }
         return count
     }
 
@@ -120,3 +122,6 @@ extension ShardWriter {
         return recent.count + (isOlderPutVisible ? 1 : 0)
     }
 }
+
+/// The actor of expunges by a retention rule, which logs its own totals. No caller's name can have a control character.
+package let retentionActor = "spine:retention\u{1F}retention"
