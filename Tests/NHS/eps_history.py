@@ -196,7 +196,9 @@ def history_of(view):
     group, = e.resources(view, "RequestGroup")
     steps = [(kind_of(action), action["code"][0]["coding"][0]["code"],
               action["participant"][0]["extension"][0]["valueReference"]["identifier"]["value"]) for action in group["action"][1]["action"]]
-    return steps, e.part(group, "PrescriptionStatusHistory", "status")["valueCoding"]["code"]
+    now, = [part["valueCoding"]["code"] for each in group["extension"] if each["url"].endswith("PrescriptionStatusHistory")
+            for part in each["extension"] if part["url"] == "status"]
+    return steps, now
 
 
 def check_history(prescription, told, views):

@@ -1,0 +1,290 @@
+import FHIRCore
+import Foundation
+import JSON
+import Testing
+
+@testable import NHSRecords
+
+@Suite struct LifeCycleTests {
+    @Test func everyStateOfThreeIssuesAndTwoPharmaciesIsSafe() throws {
+        let outcomes = try Explorer(issues: [3], reports: [[.dispensed], [.notDispensed]]).run()
+        #expect(outcomes == ["R-0001", "R-0002", "R-0004", "R-0006", "R-0010"])
+    }
+
+    @Test(.enabled(if: ProcessInfo.processInfo.environment["SPINE_TEST_LARGE"] != nil))
+    func soIsEveryStateWithPartialSuppliesAndClaimsOrTwoItems() throws {
+        let whole = Explorer(
+            issues: [3], reports: [[.dispensed], [.notDispensed], [.partial]], claims: true)
+        let two = Explorer(
+            issues: [3, 2], reports: [[.dispensed, .notDispensed], [.notDispensed, .dispensed]])
+        let outcomes = try whole.run().union(two.run())
+        #expect(outcomes == ["R-0001", "R-0002", "R-0003", "R-0004", "R-0006", "R-0010"])
+    }
+
+    @Test func theExplorerFindsACancellationThatOverlooksALaterIssue() {
+        var explorer = Explorer(issues: [3], reports: [[.dispensed]])
+        explorer.apply = { state, sent in
+            let isWaiting = state.currentIssue(at: sent.time).status.isWaiting
+            return try state.apply(sent).map { isWaiting ? .done : $0 }
+        }
+        let found = #expect(throws: Explorer.Violation.self) { try explorer.run() }
+        #expect(found?.text.contains("can still supply") == true)
+    }
+
+    @Test func theManualDrawsTheTable() throws {
+        let labels: [LifeCycle.Event: String] = [
+            .open: "previous issue finished", .download: "release again", .giveBack: "return",
+            .dispenseSome: "dispense part", .dispenseAll: "dispense all",
+            .dispenseNone: "dispense nothing", .withdrawFirst: "withdraw the only",
+            .withdrawLater: "withdraw the latest", .amendClaim: "amend claim",
+        ]
+        let statuses = LifeCycle.Status.allCases.filter { $0 != .postDated }
+        var lines: [String] = statuses.map { "\($0): \($0.rawValue) \($0.display)" }
+        lines += ["[*] --> toBeDispensed: first issue", "[*] --> futureIssue: later issues"]
+        for from in LifeCycle.Status.allCases {
+            for to in LifeCycle.Status.allCases {
+                let events: [String] = LifeCycle.Event.allCases
+                    .filter { LifeCycle.table[from]?[$0] == to }.map { labels[$0] ?? "\($0)" }
+                if !events.isEmpty {
+                    lines.append("\(from) --> \(to): \(events.joined(separator: ", "))")
+                }
+            }
+        }
+        let diagram = "```mermaid\nstateDiagram-v2\n  \(lines.joined(separator: "\n  "))\n```"
+        let root = (0..<4).reduce(URL(fileURLWithPath: #filePath)) { url, _ in
+            url.deletingLastPathComponent()
+        }
+        let page = try String(contentsOfFile: root.path + "/docs/reference/eps.md", encoding: .utf8)
+        let isDrawn = page.contains(diagram)
+        #expect(isDrawn, "Replace the diagram in docs/reference/eps.md with:\n\(diagram)")
+    }
+}
+
+/// Sends every message in every state that can be reached, breadth first. The invariants use only what the prescriber
+/// and the pharmacies have sent and been told. An issue has at most two standing notifications.
+private struct Explorer {
+    typealias Report = [LifeCycle.ItemStatus]
+
+    enum Action {
+        case release, download, giveBack, withdraw, claim
+        case notify(Report, amends: Bool)
+        case cancel(item: Int)
+    }
+
+    /// One issue, as its pharmacy knows it.
+    struct Copy: Hashable {
+        var pharmacy: String?
+        /// The items that its release showed as still to be supplied.
+        var items: Set<Int> = []
+        var reports: [Report] = []
+        var isClaimed = false
+        /// The items that were not supplied when the prescriber was told that they are cancelled.
+        var forbidden: Set<Int> = []
+
+        var isFinished: Bool { reports.last?.contains(.partial) == false }
+        func canSupply(_ item: Int) -> Bool { items.contains(item) && !isFinished }
+        func hasSupplied(_ item: Int) -> Bool { reports.contains { $0[item] != .notDispensed } }
+    }
+
+    struct Knowledge: Hashable {
+        var copies = [Copy(), Copy(), Copy()]
+        var cancelled: Set<Int> = []
+        /// The server's view, so that two states which differ only there are both explored.
+        var statuses: [LifeCycle.Status] = []
+        var isQueued = true
+    }
+
+    struct Violation: Error { let text: String }
+
+    /// Of each item.
+    let issues: [Int]
+    let reports: [Report]
+    var claims = false
+    var apply: (inout Prescription, Prescription.Received) throws -> LifeCycle.Cancellation? = {
+        try $0.apply($1)
+    }
+    private let now: Int64 = 1_750_000_000_000
+    private let id = PrescriptionClient.id(1)
+
+    /// - Returns: the outcomes of the cancellations.
+    func run() throws -> Set<String> {
+        let order = PrescriptionMessage.Order(
+            patient: "P", nominated: "B", course: Prescription.repeatDispensing,
+            items: issues.enumerated().map { .init(id: "\($0)", issues: $1) })
+        var queue = [(Prescription(order, id: id, received(.order(order), "GP")), Knowledge())]
+        var (seen, outcomes, moves) = (Set<Knowledge>(), Set<String>(), moves())
+        moves += issues.indices.map { (.cancel(item: $0), "GP", 0) }
+        while !queue.isEmpty {
+            let level = queue
+            queue = []
+            for (state, known) in level {
+                for (action, sender, issue) in moves {
+                    guard let sent = message(action, sender, issue, known) else { continue }
+                    var (next, learnt) = (state, known)
+                    let result = Result { try apply(&next, sent) }
+                    do {
+                        guard case .success(let outcome) = result else {
+                            try require(
+                                next.steps.count == state.steps.count, "a refusal changes nothing")
+                            try require(
+                                !isOwed(action, sender, issue, known), "the patient gets each issue"
+                            )
+                            continue
+                        }
+                        if let outcome { outcomes.insert(outcome.rawValue) }
+                        try learn(action, sent.message, outcome, next, &learnt)
+                    } catch {
+                        let path = state.steps.map { "\($0.organisation) \($0.kind) \($0.issue)" }
+                        throw Violation(
+                            text: "\(error): \(sender) \(action) \(issue + 1) after \(path)")
+                    }
+                    learnt.statuses = (1...3).map { next.issue($0, at: now).status }
+                    learnt.isQueued = next.awaitedBy != nil
+                    if seen.insert(learnt).inserted { queue.append((next, learnt)) }
+                }
+            }
+        }
+        print("Explored \(seen.count) states of the life cycle")
+        return outcomes
+    }
+
+    private func require(_ holds: Bool, _ invariant: String) throws {
+        if !holds { throw Violation(text: invariant) }
+    }
+
+    /// Whether a refusal would keep a medicine from the patient.
+    private func isOwed(_ action: Action, _ sender: String, _ issue: Int, _ known: Knowledge)
+        -> Bool
+    {
+        let copy = known.copies[issue]
+        switch action {
+        case .cancel, .download: return true
+        case .release:
+            guard let first = known.copies.first(where: { !$0.isFinished }) else { return false }
+            return first.pharmacy == nil && !known.cancelled.contains(0)
+        case .giveBack: return copy.pharmacy == sender && copy.reports.isEmpty
+        case .notify(let report, amends: false):
+            return copy.pharmacy == sender && report[0] == .dispensed && copy.canSupply(0)
+                && !copy.forbidden.contains(0)
+        default: return false
+        }
+    }
+
+    /// Checks an accepted message.
+    private func learn(
+        _ action: Action, _ message: PrescriptionMessage, _ outcome: LifeCycle.Cancellation?,
+        _ state: Prescription, _ known: inout Knowledge
+    ) throws {
+        let sender = message.organisation
+        switch action {
+        case .cancel(let item):
+            let able: [String?] = known.copies.filter { $0.canSupply(item) }.map(\.pharmacy)
+            if let first = able.first {
+                try require(
+                    outcome == .markedWithDispenser || outcome == .markedActive,
+                    "the prescriber learns that a pharmacy can still supply the item")
+                let others: [String?] = state.warnings(
+                    of: message, order: nil, earlier: [], zone: .utc
+                )
+                .map { String($0.text.prefix(1)) }
+                try require(
+                    state.holder(concernedBy: message, at: now)?.organisation == first
+                        && others == Array(able.dropFirst()), "and learns each such pharmacy")
+            }
+            known.cancelled.insert(item)
+            for issue in 0..<3 where outcome == .done && !known.copies[issue].hasSupplied(item) {
+                known.copies[issue].forbidden.insert(item)
+            }
+        case .release, .download:
+            let step = state.steps[state.steps.count - 1]
+            let (issue, items) = (
+                step.issue - 1, Set(issues.indices.filter { step.items[$0].isOpen })
+            )
+            let copy = known.copies[issue]
+            if case .release = action, copy.pharmacy == sender, !copy.isFinished { return }
+            try require(copy.pharmacy == nil, "an issue is handed out once")
+            try require(known.copies[..<issue].allSatisfy(\.isFinished), "issues go out in order")
+            try require(
+                !items.isEmpty
+                    && items
+                        == Set(issues.indices.filter { issue < issues[$0] }).subtracting(
+                            known.cancelled),
+                "a release has exactly the items that are ordered and not cancelled")
+            (known.copies[issue].pharmacy, known.copies[issue].items) = (sender, items)
+        default: try learn(action, sender, &known.copies[(message.issue ?? 1) - 1])
+        }
+    }
+
+    private func learn(_ action: Action, _ sender: String, _ copy: inout Copy) throws {
+        try require(copy.pharmacy == sender, "only the pharmacy that released an issue acts on it")
+        try require(!copy.isClaimed, "a claim is final")
+        switch action {
+        case .giveBack:
+            try require(copy.reports.isEmpty, "a supplied issue is not returned")
+            (copy.pharmacy, copy.items) = (nil, [])
+        case .withdraw: try require(copy.reports.popLast() != nil, "a withdrawal undoes a report")
+        case .notify(let report, let amends):
+            if amends { try learn(.withdraw, sender, &copy) }
+            for item in report.indices where report[item] != .notDispensed {
+                try require(
+                    copy.canSupply(item), "an item is supplied once in an issue that has it")
+                try require(!copy.forbidden.contains(item), "nothing new is supplied after R-0001")
+            }
+            copy.reports.append(report)
+        default:
+            try require(copy.isFinished, "only a finished issue is claimed")
+            copy.isClaimed = true
+        }
+    }
+
+    private func moves() -> [(Action, String, Int)] {
+        var actions: [Action] = claims ? [.giveBack, .withdraw, .claim] : [.giveBack, .withdraw]
+        for report in reports {
+            actions += [.notify(report, amends: false), .notify(report, amends: true)]
+        }
+        var all: [(Action, String, Int)] = [
+            (.release, "A", 0), (.release, "B", 0), (.download, "B", 0),
+        ]
+        for action in actions {
+            for issue in 0..<3 { all += [(action, "A", issue), (action, "B", issue)] }
+        }
+        return all
+    }
+
+    private func message(_ action: Action, _ sender: String, _ issue: Int, _ known: Knowledge)
+        -> Prescription.Received?
+    {
+        let count = known.copies[issue].reports.count
+        var sent = received(.release, sender)
+        sent.message.issue = issue + 1
+        switch action {
+        case .release: break
+        case .download:
+            guard known.isQueued else { return nil }
+            sent.message.prescription = nil
+        case .giveBack: sent.message.content = .giveBack
+        case .withdraw: sent.message.content = .withdraw(notification: "\(count)")
+        case .claim: sent.message.content = .claim(.init(items: []))
+        case .cancel(let item): sent.message.content = .cancel(item: "\(item)", reason: "0001")
+        case .notify(let report, let amends):
+            let number = amends ? count : count + 1
+            guard number < 2 || !report.contains(.partial) else { return nil }
+            let event: LifeCycle.Event =
+                report.contains(.partial)
+                ? .dispenseSome : report.contains(.dispensed) ? .dispenseAll : .dispenseNone
+            sent.message.id = "\(number)"
+            sent.message.content = .dispense(
+                .init(event: event, items: report.enumerated().map { ("\($0)", $1) }),
+                replaces: amends ? "\(count)" : nil)
+        }
+        return sent
+    }
+
+    private func received(_ content: PrescriptionMessage.Content, _ sender: String)
+        -> Prescription.Received
+    {
+        let message = PrescriptionMessage(
+            body: .null, content: content, prescription: id, organisation: sender, patient: "P")
+        return .init(message, request: .init(key: "k", digest: "d", bundle: "b"), time: now)
+    }
+}
