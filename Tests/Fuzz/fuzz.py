@@ -1,4 +1,4 @@
-"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR, backup or YAML parsers.
+"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR, document, backup or YAML parsers.
 
 Only the modules under test and the harness are instrumented. They are linked against the rest of
 an existing debug build, so NIO and BoringSSL are not compiled again and that build is not changed.
@@ -13,12 +13,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import fuzz_documents
 import fuzz_fhir
 import fuzz_recovery
 import fuzz_yaml
 
 ROOT = Path(__file__).resolve().parents[2]
-INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288}
+INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288, "documents": 8192}
 SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
 
 
@@ -53,7 +54,7 @@ def build(debug: Path, fuzzer: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="Cluster/run fuzz", description=__doc__)
     parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
-    parser.add_argument("--target", choices=("http2", "fhir", "recovery", "yaml"), default="http2",
+    parser.add_argument("--target", choices=("http2", "fhir", "documents", "recovery", "yaml"), default="http2",
                         help="what to fuzz")
     parser.add_argument("--minutes", type=float, default=10, help="run time; 0 only builds")
     parser.add_argument("--dir", type=Path, default=ROOT / ".build" / "fuzz",
@@ -74,6 +75,9 @@ def main() -> int:
         if options.target == "fhir":
             fuzz_fhir.write_seeds(folder / "corpus")
             fuzz_fhir.build(options.bin, fuzzer)
+        elif options.target == "documents":
+            fuzz_fhir.write_seeds(folder / "corpus", fuzz_documents.SEEDS)
+            fuzz_fhir.build(options.bin, fuzzer, fuzz_documents.INSTRUMENTED, fuzz_documents.HARNESS, "spinectl")
         elif options.target == "recovery":
             fuzz_recovery.write_seeds(folder / "corpus")
             fuzz_fhir.build(options.bin, fuzzer, fuzz_recovery.INSTRUMENTED, fuzz_recovery.HARNESS, "spinectl")

@@ -91,8 +91,8 @@ SEEDS = {
 }
 
 
-def write_seeds(corpus: Path) -> None:
-    for selector, (target, inputs) in enumerate(SEEDS.items()):
+def write_seeds(corpus: Path, seeds: dict[str, list[str]] = SEEDS) -> None:
+    for selector, (target, inputs) in enumerate(seeds.items()):
         for number, text in enumerate(inputs):
             (corpus / f"seed-{target}-{number}").write_bytes(bytes([selector]) + text.encode())
 

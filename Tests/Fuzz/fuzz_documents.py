@@ -1,0 +1,34 @@
+"""The libFuzzer target for signatures, ODS's files, other servers' histories, and Questionnaires."""
+
+import base64
+import json
+import runpy
+
+from fuzz_fhir import PATIENT, ROOT, RX
+
+INSTRUMENTED = ("NHSRecords", "FHIRProfiles", "FHIRTools")
+HARNESS = ("Tests/FuzzDocuments/LibFuzzerEntry.swift",)
+
+FORMS = runpy.run_path(str(ROOT / "Tests/FHIR/questionnaire_cases.py"))
+SIGNATURE = (
+    '<Signature xmlns="http://www.w3.org/2000/09/xmldsig#"><SignedInfo>'
+    '<CanonicalizationMethod Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"/>'
+    '<SignatureMethod Algorithm="http://www.w3.org/2001/04/xmldsig-more#rsa-sha256"/><Reference><Transforms>'
+    '<Transform Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"/></Transforms>'
+    '<DigestMethod Algorithm="http://www.w3.org/2001/04/xmlenc#sha256"/><DigestValue>AAAA</DigestValue></Reference></SignedInfo>'
+    "<SignatureValue>AAAA</SignatureValue><KeyInfo><X509Data><X509Certificate>AAAA</X509Certificate></X509Data></KeyInfo></Signature>")
+PHARMACY = "FA001,A,Y1,QAA,1 ROAD,,,,,LS1 1AA,20100101,,A,1,P001,20100101,,0113,,,,0,,QAA,,,"
+VERSION = {"resourceType": "Patient", "id": "a", "meta": {"versionId": "1", "lastUpdated": "2024-01-01T09:00:00.5+01:00"}}
+DELETION = {"fullUrl": "http://old.example/fhir/Patient/a", "request": {"method": "DELETE", "url": "Patient/a/_history/2"},
+            "response": {"etag": 'W/"2"', "lastModified": "2024-02-01T00:00:00Z"}}
+LINES = f"{json.dumps(VERSION)}\r\n{PATIENT}\n"
+
+# The position of a target is the first byte of its inputs.
+SEEDS = {
+    "signature": [SIGNATURE, json.dumps(RX.order())],
+    "directory": [PHARMACY, '"' + PHARMACY.replace(",", '","') + '"\r\n', PHARMACY.replace(",", ";"), "name:contains=road&active=true&_count=5",
+                  "eventType=pds-change-of-gp-1 AND registeredgpodscode=Y99999"],
+    "history": [LINES, json.dumps({"resourceType": "Bundle", "type": "history", "entry": [DELETION, {"resource": VERSION}]}, indent=1),
+                json.dumps({"resourceType": "Binary", "contentType": "application/fhir+ndjson", "data": base64.b64encode(LINES.encode()).decode()})],
+    "questionnaire": [json.dumps(FORMS["pair"]("urn:q:1", form, response)) for form, *cases in FORMS["RULES"] for response, _ in cases],
+}
