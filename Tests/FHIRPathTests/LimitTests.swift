@@ -50,6 +50,23 @@ import Testing
         #expect(message(text, steps: 10_000, on: patient) == "no error")
     }
 
+    @Test(arguments: [
+        "entry.all(fullUrl in %resource.entry.fullUrl)",
+        "entry.all(%resource.entry.fullUrl contains fullUrl)",
+        "entry.all(fullUrl.subsetOf(%resource.entry.fullUrl))",
+        "entry.all(fullUrl.exclude(%resource.entry.fullUrl).empty())",
+        "entry.all(fullUrl.resolve().id = resource.id)",
+    ])
+    func aLookupForEachItemTakesLinearSteps(text: String) throws {
+        let entries: [String] = (0..<500).map {
+            #"{"fullUrl":"urn:e:\#($0)","resource":{"resourceType":"Basic","id":"b\#($0)"}}"#
+        }
+        let bundle = try resource(
+            #"{"resourceType":"Bundle","entry":[\#(entries.joined(separator: ","))]}"#)
+        #expect(message(text, steps: 25_000, on: bundle) == "no error")
+        #expect(outcome(text, on: bundle) == "true")
+    }
+
     @Test func deepInputFitsASmallStack() throws {
         @Sendable func nested(_ open: String, _ core: String, _ close: String, _ count: Int)
             -> String

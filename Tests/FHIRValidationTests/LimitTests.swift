@@ -45,27 +45,65 @@ import Testing
         #expect(codes == [[], [.tooCostly], [.tooCostly]])
     }
 
-    /// obs-7 compares each component's code with all codes of the observation.
-    @Test func anInvariantThatIsTooCostlyRejects() {
-        let long = String(repeating: "a", count: 100_000)
-        let components = Array(
-            repeating: ["code": ["coding": [["code": "b"]]]] as JSONValue, count: 2_000)
-        let result = validator.validate([
-            "resourceType": "Observation", "status": "final", "valueString": "a",
-            "code": ["coding": [["code": .string(long)]]], "component": .array(components),
-        ])
+    private static func observation(_ count: Int, coding: (Int) -> String) throws -> JSONValue {
+        let own = (0..<count).map(coding).joined(separator: ",")
+        let components = (count..<2 * count).map { "{'code':{'coding':[\(coding($0))]}}" }.joined(
+            separator: ",")
+        return try json(
+            "{'resourceType':'Observation','status':'final','valueString':'a','code':{'coding':[\(own)]},'component':[\(components)]}"
+        )
+    }
+
+    /// Codings that differ only in a number have one digest, so obs-7 compares each pair.
+    private static func collidingCoding(_ number: Int) -> String {
+        "{'code':'a','extension':[{'url':'urn:e','valueInteger':\(number)}]}"
+    }
+
+    /// With `isBroken`, only the last item breaks the rule.
+    @Test(arguments: ["obs-7", "ig-1", "ig-2"]) func invariantsTakeLinearSteps(rule: String) throws
+    {
+        func steps(_ count: Int, isBroken: Bool = false) throws -> Int {
+            func list(_ item: (Int) -> String) -> String {
+                (1...count).map(item).joined(separator: ",")
+            }
+            var resource = try Self.observation(count) {
+                "{'code':'1:\(isBroken ? $0 % (2 * count - 1) : $0)'}"
+            }
+            if rule != "obs-7" {
+                let uses = list {
+                    let isWrong = isBroken && $0 == count
+                    let link =
+                        rule == "ig-1"
+                        ? "'groupingId':'g\(isWrong ? 0 : $0)'"
+                        : "'fhirVersion':['\(isWrong ? "3.0.1" : "4.0.1")']"
+                    return "{'reference':{'display':'r'},\(link)}"
+                }
+                let (versions, groups) = (
+                    list { _ in "'4.0.0'" }, list { "{'id':'g\($0)','name':'n'}" }
+                )
+                resource = try json(
+                    "{'resourceType':'ImplementationGuide','url':'urn:g','name':'Guide','status':'draft','packageId':'p','fhirVersion':[\(versions),'4.0.1'],'definition':{'grouping':[\(groups)],'resource':[\(uses)]}}"
+                )
+            }
+            let budget = ValidationBudget()
+            let named: [Bool] = validator.validate(resource, budget: budget).errors.map {
+                $0.message.contains("\(rule) is not met")
+            }
+            #expect(named == (isBroken ? [true] : []))
+            return budget.used
+        }
+        let (few, many) = try (steps(100, isBroken: true), steps(1_000))
+        #expect(many < 11 * few)
+    }
+
+    @Test func anInvariantThatIsTooCostlyRejects() throws {
+        let result = validator.validate(try Self.observation(1_000, coding: Self.collidingCoding))
         #expect(result.errors.map(\.code) == [.tooCostly])
     }
 
     /// Few elements, but obs-7 takes many FHIRPath steps for them.
-    @Test func invariantsCountTowardsTheBudget() {
-        let components = Array(
-            repeating: ["code": ["coding": [["code": "b"]]]] as JSONValue, count: 100)
-        let observation: JSONValue = [
-            "resourceType": "Observation", "status": "final", "valueString": "a",
-            "code": ["coding": [["code": .string(String(repeating: "a", count: 16_000))]]],
-            "component": .array(components),
-        ]
+    @Test func invariantsCountTowardsTheBudget() throws {
+        let observation = try Self.observation(100, coding: Self.collidingCoding)
         let budget = ValidationBudget(limit: 20_000)
         _ = validator.validate(observation, budget: budget)
         let next = validator.validate(observation, budget: budget)

@@ -76,13 +76,60 @@ extension Evaluator {
         default:
             let (tested, members) = function == .supersetOf ? (other, input) : (input, other)
             try set.insert(contentsOf: members, &budget)
-            var kept = Items()
-            for item in tested where try set.contains(item, &budget) != (function == .exclude) {
-                kept.append(item)
-            }
-            if function == .exclude { return kept }
-            if function == .intersect { return try setFunction(.distinct, kept, Items()) }
-            return Items(boolean: kept.count == tested.count)
+            return try compare(function, tested, with: set)
         }
+    }
+
+    private mutating func compare(_ function: Function, _ tested: Items, with set: ItemSet)
+        throws(FHIRPathError) -> Items
+    {
+        var kept = Items()
+        for item in tested where try set.contains(item, &budget) != (function == .exclude) {
+            kept.append(item)
+        }
+        if function == .exclude { return kept }
+        if function == .intersect { return try setFunction(.distinct, kept, Items()) }
+        return Items(boolean: kept.count == tested.count)
+    }
+
+    /// Runs a step that looks for items in a cached collection, at a cost that does not depend on its size.
+    /// Rules such as obs-7 and ig-1 do so once for each item of another collection.
+    ///
+    /// - Parameter position: advanced if the next step has run too.
+    /// - Returns: nil for any other step.
+    mutating func searchCache(_ steps: Steps, at position: inout Int, _ input: Items)
+        throws(FHIRPathError) -> Items?
+    {
+        switch steps[position] {
+        case .call(let call)
+        where call.function == .intersect || call.function == .exclude || call.function == .subsetOf:
+            guard let set = try cachedSet(call.arguments[0].cacheSlot) else { return nil }
+            return try compare(call.function, input, with: set)
+        case .binary(.in, let right):
+            guard let set = try cachedSet(right.cacheSlot) else { return nil }
+            return try test(.in, input, in: set)
+        case .cached(let slot, _) where position + 1 < steps.count:
+            guard case .binary(.contains, let right) = steps[position + 1],
+                let set = try cachedSet(slot)
+            else { return nil }
+            position += 1
+            return try test(.contains, run(right), in: set)
+        default: return nil
+        }
+    }
+
+    private mutating func test(_ operation: Operator, _ one: Items, in set: ItemSet)
+        throws(FHIRPathError) -> Items
+    {
+        guard let item = try one.single(for: operation.label) else { return Items() }
+        return Items(boolean: try set.contains(item, &budget))
+    }
+
+    private mutating func cachedSet(_ slot: Int?) throws(FHIRPathError) -> ItemSet? {
+        guard let slot, let items = cache[slot] else { return nil }
+        if let known = cachedSets[slot] { return known }
+        let set = try ItemSet(indexing: items, &budget)
+        cachedSets[slot] = set
+        return set
     }
 }

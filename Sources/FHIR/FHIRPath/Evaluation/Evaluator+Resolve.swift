@@ -2,6 +2,9 @@ import FHIRSchema
 import JSON
 
 extension Evaluator {
+    /// Beyond it, the indexes are dropped and built again.
+    private static let indexedOwnersMax = 64
+
     /// The target of a Reference or URL: a contained resource, an entry of the enclosing Bundle
     /// (R4 "Bundle", resolving references), or else the result of the hook.
     mutating func resolve(_ item: FHIRPathValue) throws(FHIRPathError) -> FHIRNode? {
@@ -12,10 +15,8 @@ extension Evaluator {
             // A contained resource may be the context without a link to its container.
             let root = source === resource ? rootResource : source
             if reference == "#" { return root }
-            let id = JSONValue.string(String(reference.dropFirst()))
-            let contained = root?.children(named: "contained") ?? Items()
-            try budget.charge(contained.count)
-            return contained.first { $0.json["id"] == id }?.node
+            guard let root, root.type.name != "Bundle" else { return nil }
+            return try items(named: String(reference.dropFirst()), in: root).first?.node
         }
         // The source is the resource of an entry, or the Bundle itself.
         let entry = source?.parent?.type.name == "Bundle.entry" ? source?.parent : nil
@@ -44,13 +45,27 @@ extension Evaluator {
                 sourceURL.split(separator: "/", omittingEmptySubsequences: false).dropLast(2)
                 + parts
         }
-        let url = JSONValue.string(parts.joined(separator: "/"))
-        let entries = bundle.children(named: "entry")
+        let entries = try items(named: parts.joined(separator: "/"), in: bundle)
         try budget.charge(entries.count)
         let entry = entries.first {
-            $0.json["fullUrl"] == url
-                && (version == nil || $0.json["resource"]?["meta"]?["versionId"] == version)
+            version == nil || $0.json["resource"]?["meta"]?["versionId"] == version
         }
         return entry?.node?.children(named: "resource").first?.node
+    }
+
+    /// A Bundle's entries with a fullUrl, or another resource's contained ones with an id.
+    private mutating func items(named name: String, in owner: FHIRNode) throws(FHIRPathError)
+        -> [FHIRPathValue]
+    {
+        let identity = ObjectIdentifier(owner)
+        if targets[identity] == nil {
+            let (element, key) =
+                owner.type.name == "Bundle" ? ("entry", "fullUrl") : ("contained", "id")
+            let all = owner.children(named: element)
+            try budget.charge(all.count)
+            if targets.count >= Self.indexedOwnersMax { targets = [:] }
+            targets[identity] = (owner, Dictionary(grouping: all) { $0.json[key]?.string })
+        }
+        return targets[identity]?.byName[name] ?? []
     }
 }

@@ -15,7 +15,11 @@ struct Evaluator {
     var focus: Items
     var index: Int?
     var total: Items?
-    private var cache: [Int: Items] = [:]
+    private(set) var cache: [Int: Items] = [:]
+    /// The cached collections that have been searched more than once.
+    var cachedSets: [Int: ItemSet] = [:]
+    /// For `resolve()`: a resource's entries or contained resources, by name. Keeping the owner keeps its identity unique.
+    var targets: [ObjectIdentifier: (owner: FHIRNode, byName: [String?: [FHIRPathValue]])] = [:]
 
     init(context: FHIRNode?, environment: FHIRPathEnvironment) {
         self.context = context
@@ -31,7 +35,11 @@ struct Evaluator {
         var items = focus
         var position = 0
         while position < steps.count {
-            items = try apply(steps[position], to: items)
+            if !cache.isEmpty, let found = try searchCache(steps, at: &position, items) {
+                items = found
+            } else {
+                items = try apply(steps[position], to: items)
+            }
             try budget.charge(1 + items.count)
             try items.checkSize()
             position += 1

@@ -9,6 +9,16 @@ struct ItemSet {
     /// The indices of `items` by digest; empty while the set is small.
     private var buckets: [Int: [Int]] = [:]
 
+    init() {}
+
+    /// Only for `contains`: it hashes even a few items, and keeps duplicates.
+    init(indexing all: FHIRPathCollection, _ budget: inout StepBudget) throws(FHIRPathError) {
+        items = all
+        for index in all.indices {
+            buckets[try Self.digest(all[index], &budget), default: []].append(index)
+        }
+    }
+
     mutating func insert(
         contentsOf added: FHIRPathCollection, _ budget: inout StepBudget
     ) throws(FHIRPathError) {
@@ -51,7 +61,7 @@ struct ItemSet {
         return hasher.finalize()
     }
 
-    /// Leaves out the values that can be equal with different text: dates, times and quantities.
+    /// Times count by their moment, and numbers are left out: both can be equal with different text.
     private static func digest(ofTextIn json: JSONValue, _ budget: inout StepBudget)
         throws(FHIRPathError) -> Int
     {
@@ -67,11 +77,14 @@ struct ItemSet {
                     pending.append(member.value)
                 }
             case .string(let text):
-                if text.utf8.first?.isDigit == true, text.utf8.contains(UInt8(ascii: ":")) {
-                    continue
-                }
                 var hasher = Hasher()
-                hasher.combine(text)
+                if text.utf8.first?.isDigit == true, text.utf8.contains(UInt8(ascii: ":")),
+                    let time = Temporal(text, as: .dateTime) ?? Temporal(text, as: .time)
+                {
+                    hasher.combine(time.localSeconds - (time.offsetMinutes ?? 0) * 60)
+                } else {
+                    hasher.combine(text)
+                }
                 sum &+= hasher.finalize()
             default: break
             }

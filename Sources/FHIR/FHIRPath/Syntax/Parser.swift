@@ -85,9 +85,10 @@ struct Parser {
 
     /// Keeps `%resource.descendants()` inside `where()` from running once per item.
     private mutating func caching(_ steps: Steps) -> Steps {
-        guard steps.count > 1, steps.isIndependentOfFocus else { return steps }
+        let count = steps.independentCount
+        guard count > 1 else { return steps }
         cacheSlots += 1
-        return [.cached(slot: cacheSlots, steps)]
+        return [Step.cached(slot: cacheSlots, Array(steps[..<count]))] + steps[count...]
     }
 
     private mutating func operand() throws(FHIRPathError) -> Steps {

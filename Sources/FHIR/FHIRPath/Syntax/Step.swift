@@ -77,20 +77,28 @@ enum Operator: String, Sendable {
 
 extension Steps {
     /// Whether the result is the same for every `$this`, `$index` and `$total`.
-    var isIndependentOfFocus: Bool {
+    var isIndependentOfFocus: Bool { !isEmpty && independentCount == count }
+
+    /// The number of leading steps of which that is true.
+    var independentCount: Int {
         switch first {
         case .literal, .cached: break
-        case .variable(.index), .variable(.total): return false
+        case .variable(.index), .variable(.total): return 0
         case .variable: break
-        default: return false
+        default: return 0
         }
-        return allSatisfy { step in
+        return prefix { step in
             switch step {
             case .subscripted(let steps), .binary(_, let steps): steps.isIndependentOfFocus
             case .call(let call): call.arguments.allSatisfy(\.isIndependentOfFocus)
             default: true
             }
-        }
+        }.count
+    }
+
+    /// The slot, if the only step is a cached one.
+    var cacheSlot: Int? {
+        if count == 1, case .cached(let slot, _) = self[0] { slot } else { nil }
     }
 
     var literal: FHIRPathCollection? {
