@@ -15,6 +15,8 @@ package final class DatabaseMetrics: Sendable {
     package let emergencyRequests = Count()
     /// This member's replicas that have recovery holds.
     package let groupsWithHolds = Count()
+    /// Active SearchParameters with a path that selects nothing, in this member's bases.
+    package let faultyParameters = Count()
     /// Requests, by the rule that each has overridden.
     package let overrides = DatabaseMetrics.countsByRule()
     /// Requests that a rule would have refused or redacted, had the policy been enforced.

@@ -52,6 +52,16 @@ package struct FHIRPathExpression: Sendable {
     /// The strict check: throws if the expression names an element that cannot exist for an input
     /// of this type, depends on an undefined order, or gives `iif()` a criterion that is not Boolean.
     package func check(against type: TypeDefinition) throws(FHIRPathError) {
-        try StrictChecker(context: type).check(steps)
+        _ = try StrictChecker(context: type).check(steps, on: [type])
+    }
+
+    /// Throws if the expression names an element, type or variable that can never select anything.
+    ///
+    /// - Parameter input: the possible types of the input; nil if they are unknown.
+    /// - Returns: the same for the result.
+    package func checkPaths(on input: [TypeDefinition]?, in resource: TypeDefinition)
+        throws(FHIRPathError) -> [TypeDefinition]?
+    {
+        try StrictChecker(context: resource, checksPaths: true).check(steps, on: input)
     }
 }

@@ -22,9 +22,19 @@ struct StrictChecker {
     }
 
     let context: TypeDefinition
+    /// Rejects only the steps that can never select anything, and also where any type is possible.
+    var checksPaths = false
 
-    func check(_ steps: Steps) throws(FHIRPathError) {
-        _ = try infer(steps, Inferred([context]))
+    /// - Parameter input: nil if its types are unknown.
+    /// - Returns: the types of the result, if they are known.
+    func check(_ steps: Steps, on input: [TypeDefinition]?) throws(FHIRPathError)
+        -> [TypeDefinition]?
+    {
+        try infer(steps, Inferred(input)).types
+    }
+
+    private func anyOf(_ roots: String...) -> Inferred {
+        Inferred(checksPaths ? roots.compactMap { Schema.r4.type(named: $0) } : nil)
     }
 
     private func infer(_ steps: Steps, _ focus: Inferred) throws(FHIRPathError) -> Inferred {
@@ -53,7 +63,11 @@ struct StrictChecker {
     private func inferLeaf(_ step: Step, _ input: Inferred) throws(FHIRPathError) -> Inferred {
         switch step {
         case .literal(let items): return Inferred(system: items.first?.systemType)
-        case .variable(.context): return Inferred([context])
+        case .variable(.context):
+            return checksPaths ? anyOf("Element", "Resource") : Inferred([context])
+        case .variable(.rootResource): return anyOf("Resource")
+        case .variable(.named(let name)) where checksPaths:
+            throw FHIRPathError(.semantic, "unknown variable %\(name)")
         case .variable(.resource) where context.kind == .resource: return Inferred([context])
         case .isType: return Inferred(system: .boolean)
         case .sign: return input
@@ -61,11 +75,17 @@ struct StrictChecker {
             let isPossible = input.types?.contains {
                 $0.isSubtype(of: type) || type.isSubtype(of: $0)
             }
-            guard isPossible != false else {
+            // One expression may serve several resource types.
+            let isForOther = checksPaths && type.kind == .resource && input.types?.first === context
+            guard isPossible != false || isForOther else {
                 throw FHIRPathError(.semantic, "the input is \(names(input)), not \(type.name)")
             }
             return Inferred([type])
         case .ofType(let type):
+            if checksPaths, let types = input.types, !types.contains(where: type.maySelect) {
+                let name: String = type.fhir?.name ?? "System.\(type.system?.name ?? "")"
+                throw FHIRPathError(.semantic, "the input is \(names(input)), never \(name)")
+            }
             var result = Inferred(type.system == nil ? type.fhir.map { [$0] } : nil)
             if type.fhir != nil, input.types != nil { result.types = type.fhir.map { [$0] } }
             result.isOrdered = input.isOrdered
@@ -103,7 +123,7 @@ struct StrictChecker {
         var item = input
         item.isOrdered = true
         // The argument of repeat() also applies to its own results.
-        if call.function == .repeat { item = Inferred() }
+        if call.function == .repeat { item = anyOf("Element", "Resource") }
         var arguments: [Inferred] = []
         for (position, steps) in call.arguments.enumerated() {
             let usesOuterFocus =
@@ -123,11 +143,15 @@ struct StrictChecker {
             return input
         case .where, .single, .distinct, .intersect, .exclude, .trace, .checkModifiers: return input
         case .select: return arguments[0]
+        case .repeat where checksPaths: return arguments[0]
+        case .resolve: return anyOf("Resource")
+        case .iif where checksPaths:
+            return arguments[1].merged(with: arguments[arguments.count - 1])
         case .union, .combine: return input.merged(with: arguments[0])
         case .extension: return try member("extension", of: input)
         case .children, .descendants:
-            var result = Inferred()
-            result.isOrdered = false
+            var result = anyOf("Element", "Resource")
+            result.isOrdered = checksPaths
             return result
         case .iif:
             guard arguments[0].system ?? .boolean == .boolean,
@@ -148,6 +172,15 @@ struct StrictChecker {
 
     private func names(_ input: Inferred) -> String {
         (input.types ?? []).prefix(4).map(\.name).joined(separator: " or ")
+    }
+}
+
+extension TypeSpecifier {
+    /// As `selects`, for an element of the declared type.
+    fileprivate func maySelect(_ declared: TypeDefinition) -> Bool {
+        guard let fhir else { return false }
+        if declared.isAbstract, fhir.isSubtype(of: declared) { return true }
+        return fhir.kind == .primitive ? declared === fhir : declared.isSubtype(of: fhir)
     }
 }
 

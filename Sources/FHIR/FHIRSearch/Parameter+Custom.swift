@@ -16,10 +16,9 @@ extension Parameter {
             if let problem = UniqueParameter.problem(withDefinition: resource, specs) {
                 return problem
             }
-            let parameters = try specs.map { try Parameter(custom: $0) }
-            let canMatch = parameters.flatMap(\.paths).contains { $0.elementTypes?.isEmpty != true }
-            return parameters.isEmpty || canMatch
-                ? nil : "its expression names no element of its base types"
+            if let fault = specs.first?.pathFault { return fault }
+            for spec in specs { _ = try Parameter(custom: spec) }
+            return nil
         } catch {
             return (error as? SearchError)?.message
                 ?? "its expression is not valid FHIRPath: \(error)"
@@ -57,6 +56,7 @@ extension Parameter {
         spec.isUnique = UniqueParameter.isAsked(by: resource)
         if kind == .composite { spec.components = try components(of: resource) }
         let bases = resource["base"]?.array?.compactMap(\.string) ?? []
+        spec.bases = bases
         let types = Schema.r4.resourceTypes.filter { type in
             bases.contains { type.isSubtype(of: $0) }
         }

@@ -21,6 +21,7 @@ package final class Parameter: Sendable {
     let leadingElements: UInt64
     let components: [(kind: Kind, paths: [Path])]
     let hasReferenceComponent: Bool
+    let spec: ParameterSpec
 
     init(_ spec: ParameterSpec, id: Bytes) throws(FHIRPathError) {
         type = spec.type
@@ -30,6 +31,7 @@ package final class Parameter: Sendable {
         targets = spec.targets
         isPhonetic = spec.isPhonetic
         self.id = id
+        self.spec = spec
         let root = Schema.r4.resourceType(named: spec.type)
         paths = try Path.compile(spec.expression, for: spec.type, on: root)
         leadingElements = paths.reduce(0) { elements, path in
@@ -91,8 +93,7 @@ package final class Parameter: Sendable {
         {
             var paths: [Path] = []
             for operand in operands(of: text) {
-                let root = String(operand.drop { $0 == "(" }.prefix { $0.isLetter })
-                if root != type, Schema.r4.resourceType(named: root) != nil { continue }
+                if let root = root(of: operand), root.name != type { continue }
                 var (text, referenceType) = (lenient(operand), String?.none)
                 if let filter = text.firstRange(of: ".where(resolve() is "), text.hasSuffix(")"),
                     text[filter.upperBound...].dropLast().allSatisfy(\.isLetter)
@@ -111,6 +112,11 @@ package final class Parameter: Sendable {
                         isSingle: isSingle(text, in: type)))
             }
             return paths
+        }
+
+        /// The resource type with which an operand starts.
+        static func root(of operand: String) -> TypeDefinition? {
+            Schema.r4.resourceType(named: String(operand.drop { $0 == "(" }.prefix { $0.isLetter }))
         }
 
         private static func isSingle(_ path: String, in type: String) -> Bool {
@@ -146,7 +152,7 @@ package final class Parameter: Sendable {
         }
 
         /// Splits at each `|` outside parentheses and quotes.
-        private static func operands(of text: String) -> [String] {
+        static func operands(of text: String) -> [String] {
             var (operands, depth, isQuoted, isEscaped) = ([""], 0, false, false)
             for character in text {
                 if character == "'", !isEscaped { isQuoted.toggle() }
@@ -162,7 +168,7 @@ package final class Parameter: Sendable {
         }
 
         /// R4 applies `as` to collections, which FHIRPath forbids; it means `ofType`.
-        private static func lenient(_ operand: String) -> String {
+        static func lenient(_ operand: String) -> String {
             var text = operand.replacing(".as(DateTime)", with: ".as(dateTime)").replacing(
                 ".as(", with: ".ofType(")
             if text.hasPrefix("("), let cast = text.firstRange(of: " as "),
@@ -192,6 +198,8 @@ struct ParameterSpec: Hashable, Sendable {
     var isPhonetic = false
     /// It does not affect the terms, so `json` and `digest` leave it out.
     var isUnique = false
+    /// `SearchParameter.base`, which they leave out too.
+    var bases: [String] = []
 
     var json: JSONValue {
         [

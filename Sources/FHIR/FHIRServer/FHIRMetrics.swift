@@ -161,6 +161,10 @@ package final class FHIRMetrics: Sendable {
                 "Bases and partitions on this member that have recovery holds.",
                 database.groupsWithHolds.value),
             .gauge(
+                "spine_fhir_faulty_search_parameters",
+                "Active SearchParameters with a path that selects nothing.",
+                database.faultyParameters.value),
+            .gauge(
                 "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
                 inFlight.value),
             MetricLine(

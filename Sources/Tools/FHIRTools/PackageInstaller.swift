@@ -63,7 +63,18 @@ package struct PackageInstaller {
                     {
                         value = try profiles.addingSnapshot(to: value)
                     }
-                    try store(value, type, key, name, &summary)
+                    do {
+                        try store(value, type, key, name, &summary)
+                    } catch let error as Rejection
+                        where error.cause.contains("cannot be active: a path selects nothing")
+                    {
+                        // Published packages have such faults, and only their publishers can correct them.
+                        try store(value.setting("status", to: "draft"), type, key, name, &summary)
+                        notify(
+                            Notice(
+                                .warning, document.origin,
+                                "stored as a draft, which searches cannot use: \(error.cause)"))
+                    }
                 } catch let error as Rejection {
                     notify(Notice(.error, document.origin, error.cause))
                 } catch let error as ProfileError {

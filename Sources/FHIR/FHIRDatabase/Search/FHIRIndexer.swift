@@ -4,6 +4,7 @@ import Logging
 import Primitives
 import RecordModel
 import RecordStore
+import Synchronization
 
 /// Keeps the search index complete. It runs on every node: the leader proposes the steps, and the others only follow
 /// the index's definition.
@@ -13,6 +14,12 @@ package struct FHIRIndexer: Sendable {
 
     private let partition: Partition
     private let logger: Logger
+    private let faults = Faults()
+
+    /// This replica's share of `faultyParameters`, and the index generation for which it was counted.
+    private final class Faults: Sendable {
+        let counted = Mutex<(count: Int, generation: UInt64?)>((0, nil))
+    }
 
     package init(records: any RecordService, settings: DatabaseSettings, logger: Logger) {
         partition = Database(records: records, settings: settings).passingHolds.replica
@@ -26,6 +33,7 @@ package struct FHIRIndexer: Sendable {
         let gauge = partition.db.settings.metrics.groupsWithHolds
         var counted = 0 { didSet { gauge.add(counted - oldValue) } }
         defer { counted = 0 }
+        defer { report(faults: 0, in: nil) }
         while !Task.isCancelled {
             let status = records.status
             // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
@@ -40,6 +48,13 @@ package struct FHIRIndexer: Sendable {
                         || lease?.latest(db, ageMax: Self.definitionInterval) !== definitions
                 }
             }
+        }
+    }
+
+    private func report(faults count: Int, in generation: UInt64?) {
+        faults.counted.withLock {
+            partition.db.settings.metrics.faultyParameters.add(count - $0.count)
+            $0 = (count, generation)
         }
     }
 
@@ -63,6 +78,13 @@ package struct FHIRIndexer: Sendable {
             partition.caches.hasHolds = try $0.reader.hasHolds()
             if $0.isIndexed, $0.partitions == nil {
                 try partition.caches.uniqueParameters(in: $0, rereading: true)
+            }
+            if partition.number == PartitionLayout.first,
+                let generation = $0.definition?.generation,
+                generation != faults.counted.withLock({ $0.generation }),
+                let count = try $0.countParameterFaults()
+            {
+                report(faults: count, in: generation)
             }
             return status.isLeader
                 ? try Reindexing.nextCommand(

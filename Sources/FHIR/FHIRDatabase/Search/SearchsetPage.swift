@@ -68,6 +68,13 @@ package struct SearchsetPage: Sendable, HoldsRecords {
         warning = try IgnoredParameters(unknown, isStrict: asked.isStrict, codes: codes).warning
         ignored = Set(unknown)
         shape = try ResultShape(asked.items, types: types)
+        guard case .resources = asked.target, let type = types.first else { return }
+        let used = Set(asked.items.map { String($0.name.prefix { $0 != ":" && $0 != "." }) })
+        for code in used.sorted() where try view.parameter(code, of: type)?.hasPathFault == true {
+            notices.append(
+                "This result may be wrong: the SearchParameter '\(code)' has a path that selects nothing. GET $reindex names it"
+            )
+        }
     }
 
     init(_ asked: SearchsetRequest, matches: [Resource], ignored: Set<QueryItem>, warning: String?)

@@ -42,6 +42,15 @@ extension FHIRService {
             let resource = try sent ?? readInstance(call, in: view).rendered
             if let type = call.type { _ = try KeptResource.checked(resource, type: type) }
             issues = Validation.validator.validate(resource, budget: budget).issues.map(\.enforced)
+            if resource["resourceType"] == "SearchParameter",
+                let problem = Parameter.problem(withDefinition: resource)
+            {
+                issues.append(
+                    ValidationIssue(
+                        mode == "create" || mode == "update" ? .error : .warning, .processing,
+                        at: "SearchParameter",
+                        "It cannot be active on this server: \(problem)."))
+            }
             if mode == "update",
                 resource["id"] == nil || call.id.map({ resource["id"] != .string($0) }) == true
             {

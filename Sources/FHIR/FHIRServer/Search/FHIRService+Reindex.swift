@@ -1,4 +1,5 @@
 import FHIRDatabase
+import FHIRSearch
 import JSON
 
 extension FHIRService {
@@ -13,14 +14,19 @@ extension FHIRService {
         let (visited, records): (Int, Int) = (
             parts.map(\.visited).reduce(0, +), parts.map(\.records).reduce(0, +)
         )
-        let progress: JSONValue = [
+        var progress: [JSONValue] = [
             ["name": "status", "valueCode": .string(status)],
             ["name": "searchable", "valueBoolean": .bool(parts.allSatisfy(\.isSearchable))],
             ["name": "visited", "valueDecimal": .number("\(visited)")],
             ["name": "records", "valueDecimal": .number("\(records)")],
         ]
+        if parts.allSatisfy(\.isSearchable) {
+            for fault in try await db.withView({ try $0.parameterFaults() }) {
+                progress.append(["name": "faulty-parameter", "valueString": .string(fault)])
+            }
+        }
         return FHIRAnswer(
             status: restarts ? 202 : 200,
-            body: ["resourceType": "Parameters", "parameter": progress])
+            body: ["resourceType": "Parameters", "parameter": .array(progress)])
     }
 }

@@ -1,0 +1,96 @@
+import FHIRPath
+import FHIRSchema
+
+/// Finds the paths of a SearchParameter that can never select a value, such as misspelt ones.
+///
+/// Only writes are refused for them. A stored definition keeps its other paths, and its index.
+extension ParameterSpec {
+    private typealias Types = [TypeDefinition]?
+
+    /// Of the whole definition, for all its base types. `spinectl` recognises the first words.
+    var pathFault: String? {
+        do throws(FHIRPathError) {
+            var inputs: [(base: TypeDefinition, types: Types)] = []
+            for name in Set(bases).sorted() {
+                guard let base = Schema.r4.type(named: name), base.kind == .resource else {
+                    throw FHIRPathError(
+                        .semantic, "the base '\(name.prefix(64))' is not a resource type")
+                }
+                inputs.append((base, [base]))
+            }
+            let elements = try Self.check(expression, "the expression", on: inputs)
+            for (number, component) in components.enumerated() {
+                _ = try Self.check(component.expression, "component[\(number)]", on: elements)
+            }
+            return nil
+        } catch {
+            return error.kind == .semantic
+                ? "a path selects nothing: \(error)"
+                : "its expression is not valid FHIRPath: \(error)"
+        }
+    }
+
+    /// Each operand of the union must fit a base type, unless it starts with another type. Each base type needs an operand.
+    private static func check(
+        _ text: String, _ place: String, on inputs: [(base: TypeDefinition, types: Types)]
+    )
+        throws(FHIRPathError) -> [(base: TypeDefinition, types: Types)]
+    {
+        var results: [String: [Types]] = [:]
+        for operand in Parameter.Path.operands(of: text) {
+            let root = Parameter.Path.root(of: operand)
+            let applicable = inputs.filter { root?.isSubtype(of: $0.base) != false }
+            guard !applicable.isEmpty else { continue }
+            let path = try FHIRPathExpression(Parameter.Path.lenient(operand))
+            var errors: [FHIRPathError] = []
+            for (base, types) in applicable {
+                do throws(FHIRPathError) {
+                    let found = try path.checkPaths(on: types, in: base)
+                    results[base.name, default: []].append(found)
+                } catch { errors.append(error) }
+            }
+            if errors.count == applicable.count {
+                throw FHIRPathError(.semantic, "in \(place), \(errors[0])")
+            }
+        }
+        if let missed = inputs.first(where: { results[$0.base.name] == nil }) {
+            throw FHIRPathError(
+                .semantic, "no operand of \(place) is for the base \(missed.base.name)")
+        }
+        return inputs.map { input in
+            let found: [Types] = results[input.base.name] ?? []
+            var seen: Set<Int> = []
+            let all: [TypeDefinition] = found.flatMap { $0 ?? [] }.flatMap(valueTypes).filter {
+                seen.insert($0.index).inserted
+            }
+            return (input.base, found.contains { $0 == nil } ? nil : all)
+        }
+    }
+
+    /// An extension stands for its value.
+    private static func valueTypes(of type: TypeDefinition) -> [TypeDefinition] {
+        type.name == "Extension" ? type.element(named: "value")?.types.map(\.type) ?? [] : [type]
+    }
+}
+
+extension SearchView {
+    /// One line for each active SearchParameter that has a path which selects nothing.
+    package func parameterFaults() throws -> [String] {
+        var seen: Set<[String]> = []
+        return try customSpecs(code: nil).filter {
+            seen.insert([$0.url, $0.code, $0.expression]).inserted
+        }
+        .compactMap { spec in spec.pathFault.map { "'\(spec.code)' (\(spec.url)): \($0)" } }
+    }
+
+    /// Their number; nil until the index has the current definitions.
+    package func countParameterFaults() throws -> Int? {
+        if definition?.specs.isEmpty == true { return 0 }
+        return try isIndexed && indexesCurrentParameters() ? parameterFaults().count : nil
+    }
+
+}
+
+extension Parameter {
+    package var hasPathFault: Bool { isCustom && spec.pathFault != nil }
+}
