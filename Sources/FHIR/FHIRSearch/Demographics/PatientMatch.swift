@@ -32,6 +32,10 @@ package struct PatientMatch: Sendable {
     private let birthDate: String?
     private let birthOrder: JSONValue?
     private let identifiers: [String: Set<String>]
+    /// By system, the values to search for.
+    private var spellings: [String: Set<String>] = [:]
+    /// As search values.
+    private let families: [String]
     /// One for each name.
     private let traces: [Trace]
 
@@ -80,19 +84,33 @@ package struct PatientMatch: Sendable {
             (trace.family, trace.given, trace.isFuzzy) = (name.family, name.given, true)
             return trace
         }
+        let names: [String] = (patient["name"]?.array ?? []).compactMap { $0["family"]?.string }
+        families = names.map {
+            String($0.drop { !$0.isLetter }.prefix { $0.isLetter || "'’".contains($0) })
+        }.filter { !$0.isEmpty }
+        for identifier in listed {
+            let system = identifier["system"]?.string ?? ""
+            spellings[system, default: []].formUnion(
+                EntryErrors.spellings(of: identifier["value"]?.string ?? "", system: system))
+        }
+    }
+
+    package var hasMistypedNumber: Bool {
+        identifiers[NHSNumber.system]?.allSatisfy(NHSNumber.isValid) == false
     }
 
     /// The best first.
     package func candidates(in view: SearchView) throws -> [Candidate] {
         var criteria: [Criterion] = []
         if !identifiers.isEmpty, let parameter = Parameter.standard("identifier", of: "Patient") {
-            let tests: [ValueTest] = identifiers.flatMap { system, values in
+            let tests: [ValueTest] = spellings.flatMap { system, values in
                 values.map { view.parser(parameter).token(system: system, code: $0) }
             }
             criteria.append(view.criterion(parameter, .any(of: tests)))
         }
-        if let birthDate, !traces.isEmpty,
-            let born = try view.criterion("birthdate", birthDate, of: "Patient")
+        let dates: [String] = [birthDate, birthDate.flatMap(EntryErrors.swapped)].compactMap(\.self)
+        if !dates.isEmpty, !traces.isEmpty,
+            let born = try view.criterion("birthdate", dates.joined(separator: ","), of: "Patient")
         {
             criteria.append(born)
         }
@@ -102,14 +120,24 @@ package struct PatientMatch: Sendable {
             (identifiers[NHSNumber.system] ?? []).map { Bytes("Patient/\($0)".utf8) }
         ).subtracting(hits.map(\.key))
         hits += try view.findAll("Patient", [.keys(numbered)])
-        for hit in hits {
-            guard let candidate = try graded(hit.resource(in: view), view) else { continue }
+        func add(_ hit: Hit) throws {
+            guard let candidate = try graded(hit.resource(in: view), view) else { return }
             found.append(candidate)
             bytes += candidate.patient.record.value.count
             guard bytes <= view.limits.includedBytesMax else {
                 throw SearchError(
                     .tooCostly, "$match has too many candidates. Give more of the name")
             }
+        }
+        try hits.forEach(add)
+        // These dates have about 30 times as many patients, so they come last, and need the family name.
+        if let birthDate, !families.isEmpty, !traces.isEmpty,
+            found.allSatisfy({ $0.grade == .possible }),
+            let born = try view.criterion(
+                "birthdate", EntryErrors.mistyped(birthDate).joined(separator: ","), of: "Patient"),
+            let named = try view.criterion("family", families.joined(separator: ","), of: "Patient")
+        {
+            try view.findAll("Patient", [born, named]).forEach(add)
         }
         // Merged records are one candidate, with the best of their scores.
         found = Array(
@@ -140,7 +168,15 @@ package struct PatientMatch: Sendable {
             identifiers[system].map { !$0.isDisjoint(with: values) }
         }
         let sharesIdentifier = comparable.contains(true)
-        guard sharesIdentifier || hasNumberAsID || name != nil && !traces.isEmpty else {
+        // It makes a candidate, and still counts as a conflict.
+        let hasLikeIdentifier = held.contains { system, values in
+            !Set(values.map(EntryErrors.compact)).isDisjoint(
+                with: (identifiers[system] ?? []).map(EntryErrors.compact))
+        }
+        guard
+            sharesIdentifier || hasNumberAsID
+                || name != nil && (!traces.isEmpty || hasLikeIdentifier)
+        else {
             return nil
         }
         var survivor = patient
@@ -205,7 +241,7 @@ package struct PatientMatch: Sendable {
         for identifier in patient["identifier"]?.array ?? [] {
             guard let system = identifier["system"]?.string, let value = identifier["value"]?.string
             else { continue }
-            values[system, default: []].insert(value)
+            values[system, default: []].insert(EntryErrors.canonical(value, system: system))
         }
         return values
     }

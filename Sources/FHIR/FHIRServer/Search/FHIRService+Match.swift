@@ -47,6 +47,12 @@ extension FHIRService {
                 !onlyCertain || $0.grade == .certain
             }
             var answer = FHIRAnswer(status: 200)
+            if view.holdReads?.hasWithheld == true {
+                answer.warning = HoldScreen.notice
+            } else if match.hasMistypedNumber {
+                answer.warning =
+                    "The NHS number is mistyped: it needs ten digits, with a correct check digit"
+            }
             var entries: [JSONValue] = []
             for candidate in found.prefix(min(count, limits.pageEntriesMax)) {
                 audit?.noteRead(candidate.patient)
