@@ -1,0 +1,103 @@
+import JSON
+
+/// Decides which Observations measure the same thing, for `$lastn`. The codings of one Observation are translations, and
+/// that is transitive. A wrong join hides a result, while a wrong split only shows an older one, so doubt splits.
+struct ObservationKinds {
+    private struct Code: Hashable {
+        /// One patient's results never displace another's.
+        var subject: String
+        /// nil for a text.
+        var system: String?
+        var code: String
+    }
+
+    private static let snomed = "http://snomed.info/sct"
+    private static let standardSystems: Set<String?> = [snomed, "http://loinc.org"]
+    /// The ends of the names, in any FHIR version, of systems whose codes name no test.
+    private static let placeholderSystems = [
+        "nullflavor", "2.16.840.1.113883.5.1008", "data-absent-reason", "observation-category",
+    ]
+    /// In any system. `NA` and `NI` are left out: they are also sodium and nickel.
+    private static let placeholderWords: Set = [
+        "unk", "unknown", "oth", "other", "unmapped", "misc", "n/a", "",
+    ]
+    /// Unknown, other, laboratory test, comment note, investigation result, and GP2GP's transfer-degraded entries.
+    private static let placeholderConcepts: Set = [
+        "261665006", "74964007", "15220000", "364712009", "37331000000100", "24641000000107",
+        "196411000000103", "196431000000106", "196441000000102",
+    ]
+    /// An Observation with more is grouped by its text, because each pair of codings is compared.
+    private static let codingsMax = 32
+
+    private var observations: [(codes: Set<Code>, text: Code?)] = []
+
+    /// - Returns: the Observation's index in `groups()`.
+    mutating func add(_ concept: JSONValue, subject: String) -> Int {
+        var (codes, text): (Set<Code>, String?) = ([], concept["text"]?.string)
+        for coding in concept["coding"]?.array ?? [] {
+            guard let code = coding["code"]?.string else { continue }
+            let system = coding["system"]?.string ?? ""
+            if !Self.isPlaceholder(code, in: system) {
+                codes.insert(Code(subject: subject, system: system, code: code))
+            }
+            // The text counts only if no code does, and then a code's display says no more.
+            if coding["display"]?.string == text { text = nil }
+        }
+        let named: Code? = text.flatMap {
+            Self.isPlaceholder($0, in: "") ? nil : Code(subject: subject, code: $0)
+        }
+        observations.append((codes.count > Self.codingsMax ? [] : codes, named))
+        return observations.count - 1
+    }
+
+    /// The group of each Observation, by union-find.
+    func groups() -> [Int] {
+        var (parents, last) = (Array(observations.indices), [Code: Int]())
+        func root(of start: Int) -> Int {
+            var index = start
+            while parents[index] != index {
+                parents[index] = parents[parents[index]]
+                index = parents[index]
+            }
+            return index
+        }
+        let broad = broadCodes()
+        for (index, observation) in observations.enumerated() {
+            var codes = observation.codes.filter { !broad.contains($0) }
+            if codes.isEmpty, let text = observation.text { codes = [text] }
+            for code in codes {
+                guard let other = last.updateValue(index, forKey: code) else { continue }
+                let joined = root(of: other)
+                parents[joined] = index
+            }
+        }
+        return observations.indices.map(root)
+    }
+
+    /// The codes whose Observations differ in another system, as a panel's do. Local codes cannot overrule standard ones.
+    private func broadCodes() -> Set<Code> {
+        var common: [Code: [String?: Set<Code>]] = [:]
+        var broad: Set<Code> = []
+        for codes in Set(observations.map(\.codes)) {
+            for (system, translations) in Dictionary(grouping: codes, by: \.system) {
+                for code in codes
+                where Self.standardSystems.contains(system)
+                    || !Self.standardSystems.contains(code.system)
+                {
+                    let shared =
+                        common[code]?[system]?.intersection(translations) ?? Set(translations)
+                    common[code, default: [:]][system] = shared
+                    if shared.isEmpty { broad.insert(code) }
+                }
+            }
+        }
+        return broad
+    }
+
+    private static func isPlaceholder(_ code: String, in system: String) -> Bool {
+        let name = system.lowercased()
+        return placeholderWords.contains(code.lowercased())
+            || placeholderSystems.contains { name.hasSuffix($0) }
+            || system == snomed && placeholderConcepts.contains(code)
+    }
+}
