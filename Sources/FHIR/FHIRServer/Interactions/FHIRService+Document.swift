@@ -5,8 +5,22 @@ import FHIRSearch
 import JSON
 import RecordModel
 
+extension DocumentContents {
+    fileprivate var warning: String? {
+        guard !incomplete.isEmpty else { return nil }
+        let names: [String] = incomplete.sorted().prefix(10).map {
+            "\(resources[$0].key.type)/\(resources[$0].key.id)"
+        }
+        let more =
+            incomplete.count > names.count ? " and \(incomplete.count - names.count) more" : ""
+        return
+            "The document leaves out resources that are named in \(names.joined(separator: ", "))\(more). "
+            + "Each has no literal reference, is not on this server, is another patient's, or you may not read it"
+    }
+}
+
 extension FHIRService {
-    /// `Composition/id/$document`. The document is complete, or the request fails.
+    /// `Composition/id/$document`. It fails without the targets of the Composition's literal references, and warns of other gaps.
     func document(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
         try call.allow(only: ["persist"])
         guard try call.queryItems().allSatisfy({ $0.value == "false" }) else {
@@ -35,10 +49,20 @@ extension FHIRService {
             let identifier: JSONValue = [
                 "system": "urn:ietf:rfc:3986", "value": .string("urn:uuid:" + randomResourceID()),
             ]
-            answer.body = [
+            var bundle = JSONObject([
                 "resourceType": "Bundle", "identifier": identifier, "type": "document",
                 "timestamp": .string(Self.instantNow), "entry": .array(entries),
-            ]
+            ])
+            if let warning = contents.warning {
+                // A document cannot hold an OperationOutcome, and a header does not travel with it.
+                let tag: JSONValue = [
+                    "system": "urn:spine:document", "code": "incomplete",
+                    "display": .string(warning),
+                ]
+                bundle.set("meta", to: ["tag": [tag]], after: "resourceType")
+                answer.warning = warning
+            }
+            answer.body = .object(bundle)
             return answer
         }
     }
