@@ -31,6 +31,8 @@ package struct ExportJob: Sendable {
     var linked: [String] = []
     /// It also has the late revisions of `time` above each revision. It needs cluster level 4.
     var isAtMoment = false
+    /// A Group's members count only within their periods. Checkpoints count patients, so it needs cluster level 4.
+    var usesPeriods = false
 
     package var key: Bytes { Self.keyPrefix + id.utf8 }
 
@@ -44,6 +46,7 @@ package struct ExportJob: Sendable {
         if !revisions.isEmpty { object["revisions"] = .array(revisions.map { .string("\($0)") }) }
         if !linked.isEmpty { object["linked"] = .array(linked.map { .string($0) }) }
         if isAtMoment { object["moment"] = true }
+        if usesPeriods { object["periods"] = true }
         if let owner { object["owner"] = .string(owner) }
         if let group { object["group"] = .string(group) }
         if let firstRevision { object["firstRevision"] = .string("\(firstRevision.rawValue)") }
@@ -93,6 +96,6 @@ extension ExportJob {
             revisions: (json["revisions"]?.array ?? []).compactMap {
                 EntityTag.version($0.string ?? "")
             }, linked: (json["linked"]?.array ?? []).compactMap(\.string),
-            isAtMoment: json["moment"] == true)
+            isAtMoment: json["moment"] == true, usesPeriods: json["periods"] == true)
     }
 }

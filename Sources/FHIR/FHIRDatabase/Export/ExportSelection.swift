@@ -21,16 +21,21 @@ package struct ExportSelection: Sendable {
         self.job = job
         parameters = try ExportParameters(
             job.items, isSystemLevel: job.isSystemLevel, zone: view.zone)
-        let members = try Everything(db: db, type: "Group", id: job.group).namedPatients(in: view)
-        if let members, let outsider = parameters.patients?.subtracting(members).min() {
-            throw FHIRFailure(
-                400, .value, "patient: Patient/\(outsider) is not an active member of the Group")
-        }
+        let members = try db.members(
+            ofGroup: job.group, at: job.usesPeriods ? Int64(clamping: job.time) : nil, in: view)?
+            .patients
+        if let members { try Self.check(parameters.patients, areAmong: members) }
         patients = (parameters.patients ?? members)?.union(job.linked)
         ownPatients = (patients ?? []).filter {
             view.partitions?.layout.home(of: $0) == view.partitions?.own
         }.sorted()
         confinedTypes = Set(parameters.types.filter(view.isConfined))
+    }
+
+    static func check(_ listed: Set<String>?, areAmong members: Set<String>) throws {
+        guard let outsider = listed?.subtracting(members).min() else { return }
+        throw FHIRFailure(
+            400, .value, "patient: Patient/\(outsider) is not an active member of the Group")
     }
 
     /// Whether a version passes `_since`. A late revision may not, although it follows the job's `firstRevision`.

@@ -34,12 +34,12 @@ package struct Exports: Sendable {
         if db.settings.partitioned != nil {
             (job.revisions, job.isAtMoment) = (revisions, isAtMoment)
         }
+        job.usesPeriods = group != nil && db.clusterLevel >= .four
+        let members = try await currentMembers(for: &job, listed: listed)
         var merged: String?
         if db.clusterLevel >= .four, listed != nil || group != nil {
             (job.linked, merged) = try await db.withView(base: base) { view in
-                let named =
-                    try listed ?? Everything(db: db, type: "Group", id: group).namedPatients(
-                        in: view) ?? []
+                let named = listed ?? members?.patients ?? []
                 return try (
                     view.patientRecords.linked(to: named).subtracting(named).sorted(),
                     parameters.since.flatMap {
@@ -55,6 +55,7 @@ package struct Exports: Sendable {
             let first = try await db.call(StartExportCall(job: job), in: PartitionLayout.first)
             let warnings: [String] = [
                 first.warning ?? others.compactMap(\.warning).first, merged,
+                listed == nil ? members?.warning : nil,
                 db.policy?.exportWarning(files: first.files),
             ].compactMap(\.self)
             return (id, warnings.isEmpty ? nil : warnings.joined(separator: ". "))
@@ -63,6 +64,44 @@ package struct Exports: Sendable {
             if all.count > 1 { _ = try? await cancel(id) }
             throw error
         }
+    }
+
+    /// Members of release 0.3.0 disregard periods, so below cluster level 4 the job gets parameters with the same effect.
+    private func currentMembers(for job: inout ExportJob, listed: Set<String>?) async throws
+        -> GroupMembers?
+    {
+        guard job.group != nil else { return nil }
+        let found: (members: GroupMembers?, items: [QueryItem]) = try await db.withView(
+            base: job.base
+        ) { [job] view in
+            var members = try db.members(
+                ofGroup: job.group, at: Int64(clamping: job.time), in: view)
+            guard !job.usesPeriods, let current = members?.patients,
+                try db.members(ofGroup: job.group, at: nil, in: view)?.patients != current
+            else { return (members, job.items) }
+            try ExportSelection.check(listed, areAmong: current)
+            guard listed == nil else { return (members, job.items) }
+            // The parameter takes only stored Patients.
+            let keys = current.sorted().map { KeptResource.key("Patient", $0) }
+            try view.prefetch(keys)
+            let stored = try view.unscreened { try keys.filter { try view.resource($0) != nil } }
+            if stored.count < keys.count {
+                let gap =
+                    "Below cluster level 4, this result leaves out the members that have no Patient here that you may read"
+                let both: String = members?.warning.map { "\($0). \(gap)" } ?? gap
+                members?.warning = both
+            }
+            let nobody =
+                job.items.filter { $0.name != "_since" } + [
+                    QueryItem(name: "_since", value: "9000-01-01T00:00:00Z")
+                ]
+            let named = stored.map {
+                QueryItem(name: "patient", value: String(decoding: $0, as: UTF8.self))
+            }
+            return (members, named.isEmpty ? nobody : job.items + named)
+        }
+        job.items = found.items
+        return found.members
     }
 
     /// The revision of each partition, and a time since which a later export misses nothing.

@@ -35,11 +35,14 @@ struct Everything: Sendable {
             {
                 merged = try view.patientRecords.mergeWarning(for: named, since: since.lower)
             }
+            let gap =
+                try type == "Group" ? db.members(ofGroup: id, at: view.now, in: view)?.warning : nil
+            let warnings: [String] = [gap, merged].compactMap(\.self)
             return (
                 found.filter { types?.contains($0.key.type) != false },
                 isDisputed
                     ? "Resources that are filed only by this patient's NHS number are left out, because a different Patient has it too"
-                    : merged
+                    : warnings.isEmpty ? nil : warnings.joined(separator: ". ")
             )
         }
     }
@@ -100,14 +103,17 @@ struct Everything: Sendable {
         }
     }
 
-    /// The instance's id, or the ids of a Group's active patients; nil at the level of a type or the system.
-    func namedPatients(in view: SearchView) throws -> Set<String>? {
+    /// The instance's id, or the ids of a Group's current patients; nil at the level of a type or the system.
+    private func namedPatients(in view: SearchView) throws -> Set<String>? {
         guard let id else { return nil }
-        let resource = try db.instance(type, id, in: view)
-        guard type == "Group" else { return [resource.key.id] }
-        let members = (resource.tree["member"]?.array ?? []).filter { $0["inactive"] != true }
-        return Set(
-            try members.flatMap { try view.patientRecords.patients(named: $0["entity"] ?? .null) })
+        guard type == "Group" else { return [try db.instance(type, id, in: view).key.id] }
+        return try db.members(ofGroup: id, at: view.now, in: view)?.patients
     }
+}
 
+extension Database {
+    func members(ofGroup id: String?, at time: Int64?, in view: SearchView) throws -> GroupMembers?
+    {
+        try id.map { try GroupMembers(of: instance("Group", $0, in: view), at: time, in: view) }
+    }
 }

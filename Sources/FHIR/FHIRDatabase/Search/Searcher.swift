@@ -16,6 +16,7 @@ struct Searcher: Sendable {
             asked.paging.token == nil ? try await db.refuseUndoneTimes(in: asked.items) : []
         var page = try await checkedPage(asked)
         page.notices += notices
+        page.caveat = page.caveat ?? WithheldProbe.caveat(for: asked.target, in: db)
         return page
     }
 

@@ -38,6 +38,14 @@ struct WithheldProbe: Sendable {
         searcher = Searcher(db: db.acting(for: db.unscreened.access))
     }
 
+    /// For the forms of `$everything` that have no probe. It does not depend on the data.
+    static func caveat(for target: SearchTarget, in db: Database) -> String? {
+        guard case .everything(let type, let id) = target, type != "Patient" || id == nil,
+            RecordPolicy.decide(db.access.policy, .read, .init(label: .restricted)) != .allow
+        else { return nil }
+        return "The record policy leaves out any resources that are labelled as restricted"
+    }
+
     /// - Parameter found: nil if the probe has failed, which must not fail the user's search.
     static func notices(_ found: SearchsetPage?) -> [String] {
         if let found, found.matches.isEmpty, found.next == nil { return [] }

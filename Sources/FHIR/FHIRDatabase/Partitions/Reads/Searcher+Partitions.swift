@@ -117,7 +117,8 @@ extension Searcher {
 
         var (page, read) = try await ViewRunner(db, at: search.snapshot).run(
             ViewOptions(base: asked.base)
-        ) { view in
+        ) { [now = token.now] view in
+            view.now = Int64(now)
             var page = try SearchsetPage(
                 asked, types: replies[0].types, unknown: replies[0].unknown, view)
             var including = Search(view, types: [])
