@@ -26,6 +26,7 @@ struct FHIRRequest: Sendable {
     var ifModifiedSince: Int64?
     var prefer = Preferences()
     var body: Body = .none
+    var provenance: SentProvenance?
     /// The response is the whole resource in compact JSON, so a read may set `FHIRAnswer.text`.
     var takesStoredText = false
     /// What full URLs start with, without a slash at the end.

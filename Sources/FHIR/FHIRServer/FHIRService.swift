@@ -42,6 +42,13 @@ struct FHIRService: Sendable {
         let ignored = try request.ignoredParameters()
         var answer = try await dispatch(request)
         answer.warning = answer.warning ?? ignored.warning
+        if let dropped = request.provenance?.warning {
+            answer.warning = answer.warning.map { "\($0). \(dropped)" } ?? dropped
+            if !answer.findings.isEmpty {
+                answer.findings.append(
+                    ValidationIssue(.warning, .processing, at: "Provenance", dropped))
+            }
+        }
         return answer
     }
 
@@ -71,7 +78,9 @@ struct FHIRService: Sendable {
     }
 
     func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
-        try await db.commit(
+        var writes = writes
+        writes.provenance = writes.provenance ?? request.provenance
+        return try await db.commit(
             writes, base: request.base,
             wantsWarnings: request.prefer.returning == .operationOutcome,
             subscriptions: subscriptionRules)
@@ -95,6 +104,15 @@ struct FHIRService: Sendable {
             answer.warning = "A profile in meta.profile was not checked; $validate gives the cause"
         } else if answer.findings.contains(where: \.isTolerated) {
             answer.warning = "Stored although it breaks a rule of R4; $validate names the rule"
+        } else if answer.findings.contains(where: \.isAboutQuestionnaire) {
+            answer.warning =
+                "The answers were not checked against the Questionnaire; $validate gives the cause"
+        }
+        // A bundle's entry shows the findings in place of the warning.
+        if !answer.findings.isEmpty,
+            let text = committed.warnings[resource.key] ?? committed.warning
+        {
+            answer.findings.append(ValidationIssue(.warning, .processing, at: resource.type, text))
         }
         answer.warning =
             committed.warnings[committed.resources[number].key] ?? committed.warning

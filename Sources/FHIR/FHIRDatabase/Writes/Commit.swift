@@ -104,6 +104,9 @@ struct Commit: Sendable {
         }
         for resource in writes.resources { try resource.checkNoMask() }
         writes.compares += try await SubscriptionQuota(db: db, rules: subscriptions).check(writes)
+        if let provenance = given.provenance {
+            try await ProvenanceRule(db: db, base: base).add(provenance, to: &writes)
+        }
         return (sent, writes, broken)
     }
 

@@ -21,8 +21,9 @@ struct ReferentialIntegrity: Sendable {
             let (written, deleted) = (Set(writes.resources.map(\.key)), Set(writes.deletions))
             var existing: Set<Bytes> = []
             for resource in writes.resources {
+                let past = Self.pastTargets(of: resource.tree).intersection(deleted)
                 for key in IndexDefinition.referencedKeys(in: .object(resource.tree))
-                where !written.contains(key) && !existing.contains(key) {
+                where !written.contains(key) && !existing.contains(key) && !past.contains(key) {
                     // A hidden target counts as missing, or the outcome would show that it exists.
                     let target = try view.confined(to: key == ownPatient ? nil : view.confinement) {
                         try view.resource(key)
@@ -39,14 +40,12 @@ struct ReferentialIntegrity: Sendable {
                     existing.insert(key)
                 }
             }
+            let changed = written.union(deleted)
+            var pastTargets: [Bytes: Set<Bytes>] = [:]
             for key in writes.deletions {
-                let referrers = try view.confined(to: nil) {
-                    try view.resource(key) == nil
-                        ? [] : view.referrers(of: key, limit: written.count + deleted.count + 1)
-                }
-                if let other = referrers.first(where: {
-                    !written.contains($0.key) && !deleted.contains($0.key)
-                }) {
+                if let other = try view.confined(
+                    to: nil, { try Self.referrer(of: key, except: changed, &pastTargets, in: view) }
+                ) {
                     let name = try view.resource(other.key) == nil ? "another resource" : other.name
                     throw FHIRFailure(
                         409, .businessRule,
@@ -75,5 +74,38 @@ struct ReferentialIntegrity: Sendable {
         }
         writes.observed += compares
         writes.guards += guards
+    }
+
+    /// A resource that prevents the deletion of a key.
+    ///
+    /// - Parameter known: `pastTargets`, by the key of each Provenance that has been read.
+    private static func referrer(
+        of key: Bytes, except changed: Set<Bytes>, _ known: inout [Bytes: Set<Bytes>],
+        in view: SearchView
+    ) throws -> Hit? {
+        guard try view.resource(key) != nil else { return nil }
+        var limit = changed.count + 1
+        while true {
+            let hits = try view.referrers(of: key, limit: limit)
+            for hit in hits where !changed.contains(hit.key) {
+                if known[hit.key] == nil, hit.name.hasPrefix("Provenance/") {
+                    known[hit.key] = pastTargets(of: try hit.resource(in: view).tree)
+                }
+                if known[hit.key]?.contains(key) != true { return hit }
+            }
+            if hits.count < limit { return nil }
+            limit *= 8
+        }
+    }
+
+    /// The resources that a Provenance names only as versioned targets. A version stays readable after a deletion.
+    private static func pastTargets(of resource: JSONObject) -> Set<Bytes> {
+        guard resource["resourceType"] == "Provenance", let targets = resource["target"]?.array
+        else { return [] }
+        var rest = resource
+        rest["target"] = .array(
+            targets.filter { $0["reference"]?.string?.contains("/_history/") != true })
+        return Set(IndexDefinition.referencedKeys(in: .array(targets))).subtracting(
+            IndexDefinition.referencedKeys(in: .object(rest)))
     }
 }

@@ -34,6 +34,8 @@ package struct WriteSet: Sendable {
     package var liftsHoldsOf: [Bytes: Revision]?
     /// For a replay, by key. A partition whose keys agree uses theirs, so that its original revision stays known.
     var authors: [Bytes: Authorship] = [:]
+    /// It is stored with these writes as its targets.
+    package var provenance: SentProvenance?
     /// Set within `Database.withNewIDs`.
     package var ids: NewIDs?
 

@@ -46,7 +46,9 @@ struct FHIRResponder: HTTPResponder {
     }
 
     func respond(to request: Request, context: Context) async throws -> Response {
-        var response = await current.dispatch(request, context: context)
+        var response = await RequestArrival.$current.withValue(RequestArrival()) {
+            await current.dispatch(request, context: context)
+        }
         response.headers[.cacheControl] = Self.cacheControl
         if service.settings.isShuttingDown() { response.headers[.connection] = "close" }
         return response
@@ -136,6 +138,11 @@ struct FHIRResponder: HTTPResponder {
         } catch {
             response = encoder.response(error)
         }
+        if facadeOperation != nil || interaction == .expunge, head.fields[.provenance] != nil {
+            response.headers.append(
+                HTTPField(
+                    name: .warning, value: #"299 - "This operation does not store X-Provenance""#))
+        }
         upload.conclude(&response, to: head)
         let (status, duration) = (response.status.code, ContinuousClock.now - start)
         if let facadeOperation {
@@ -222,6 +229,10 @@ struct FHIRResponder: HTTPResponder {
         request.prefer = Preferences(
             header: head.fields[.prefer] ?? "",
             isStrictByDefault: service.settings.isStrictByDefault)
+        if method != .get, let text = head.fields[.provenance] {
+            let resource = Result { () throws(FHIRFailure) in try RequestHead.provenance(text) }
+            request.provenance = SentProvenance(resource, isRequired: request.prefer.isStrict)
+        }
         return request
     }
 

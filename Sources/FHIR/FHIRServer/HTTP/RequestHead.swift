@@ -1,12 +1,14 @@
 import FHIRCore
 import FHIRDatabase
 import HTTPTypes
+import JSON
 import NIOCore
 
 extension HTTPField.Name {
     /// FHIR R4 "RESTful API", conditional create.
     static let ifNoneExist = Self("If-None-Exist")!
     static let prefer = Self("Prefer")!
+    static let provenance = Self("X-Provenance")!
     /// RFC 7234 §5.5.
     static let warning = Self("Warning")!
     static let requestID = Self("X-Request-Id")!
@@ -61,6 +63,27 @@ struct RequestHead: Sendable {
 
     /// NIO's decoder replaces bytes that are not UTF-8 with U+FFFD. A client that means U+FFFD can percent-encode it.
     static func hasLostBytes(_ text: String) -> Bool { text.unicodeScalars.contains("\u{FFFD}") }
+
+    /// The resource in `X-Provenance`. Its `recorded` defaults to the present.
+    static func provenance(_ text: String) throws(FHIRFailure) -> JSONValue {
+        if hasLostBytes(text) { throw .notUTF8("The header") }
+        let json: JSONValue
+        do { json = try JSONParser.parse(Array(text.utf8)) } catch {
+            throw FHIRFailure(
+                400, .structure,
+                "It must be one resource in JSON: \(FHIRFailure(wrapping: error).diagnostics)"
+            )
+        }
+        guard var tree = json.object, tree["resourceType"] == "Provenance",
+            tree["target"] == nil || tree["target"]?.array?.isEmpty == true
+        else {
+            throw FHIRFailure(
+                400, .value,
+                "It must be a Provenance without 'target', which the server fills in")
+        }
+        if tree["recorded"] == nil { tree["recorded"] = .string(FHIRService.instantNow) }
+        return .object(tree)
+    }
 
     /// Whether the path is the mount or lies below it.
     func isUnder(_ mount: String) -> Bool {

@@ -38,9 +38,23 @@ extension FHIRService {
 
     /// Each entry by itself, some at a time, in no order: what fails is told in its own answer.
     private func batch(_ sent: [JSONValue], _ request: FHIRRequest) async -> [JSONValue] {
+        var provenance = request.provenance?.resource
+        if case .success(let json)? = provenance,
+            json.serialized().count * sent.count > limits.bodyBytesMax
+        {
+            provenance = .failure(
+                FHIRFailure(
+                    413, .tooCostly,
+                    "Its copies exceed \(limits.bodyBytesMax) bytes. Split the batch"))
+        }
         let entries = sent.enumerated().map { index, entry in
-            Result { () throws(FHIRFailure) in
-                try BundleEntry(entry, index: index, base: request.base, prefer: request.prefer)
+            Result { () throws(FHIRFailure) -> BundleEntry in
+                var parsed = try BundleEntry(
+                    entry, index: index, base: request.base, prefer: request.prefer)
+                parsed.request.provenance = provenance.map {
+                    SentProvenance($0, isRequired: request.prefer.isStrict)
+                }
+                return parsed
             }
         }
         let names = EntryNames(entries.compactMap { try? $0.get() }.filter(\.createsResource))

@@ -62,6 +62,12 @@ extension FHIRService {
                 (writes, order) = try plan.writes()
             }
             writes.ids = source
+            writes.provenance = request.provenance
+            if case .success(var json)? = request.provenance?.resource {
+                let unresolved = plan.resolver.resolve(&json, fullURL: nil).first
+                writes.provenance?.resource =
+                    unresolved.map { .failure(.unresolved(reference: $0)) } ?? .success(json)
+            }
             let committed = order.isEmpty ? nil : try await commit(writes, request)
             // What the plan was made from has changed: it is made anew.
             if committed?.succeeded == false { return nil }
