@@ -1,4 +1,4 @@
-"""Unique parameters, the time zone, $match and resumed exports, through forwarding, a failover and a restore."""
+"""Unique parameters, the time zone, $match, X-Provenance and resumed exports, through forwarding, a failover and a restore."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -32,6 +32,9 @@ def assert_rules_hold(server):
     assert search(server, "Patient?death-date=2024-06-01") == ["ada"]
     matches = expect(200, server.post("Patient/$match", numbered("any", "ada")))["entry"]
     assert [(entry["resource"]["id"], entry["search"]["score"]) for entry in matches] == [("ada", 1)]
+    [provenance] = (entry["resource"] for entry in expect(200, server.get("Provenance?target=Patient/ada"))["entry"])
+    assert provenance["agent"] == [{"who": {"display": "Siân"}}]
+    assert expect(200, server.get(provenance["target"][0]["reference"])) == matches[0]["resource"]
 
 
 def test_the_rules_of_a_base_hold_at_every_member(sites, clusters, spinectl, folder):
@@ -46,7 +49,8 @@ def test_the_rules_of_a_base_hold_at_every_member(sites, clusters, spinectl, fol
         for number in range(0, sized(4, 40), 2):
             assert race(site.nodes, number, {}) == [201] + [409] * 7
             assert race(site.nodes, number + 1, {"If-None-Exist": f"identifier=urn:n|{number + 1}"}) == [200] * 7 + [201]
-    expect(201, server.put("Patient/ada", numbered("ada", "ada", deceasedDateTime="2024-05-31T23:30:00Z")))
+    header = {"X-Provenance": '{"resourceType":"Provenance","agent":[{"who":{"display":"Siân"}}]}'.encode()}
+    expect(201, server.put("Patient/ada", numbered("ada", "ada", deceasedDateTime="2024-05-31T23:30:00Z"), **header))
     for number in range(3):
         photo = {"contentType": "image/png", "data": "AAAA" * 150_000}
         expect(201, server.put(f"Patient/big{number}", patient(f"big{number}", "Oak", photo=[photo])))
