@@ -88,6 +88,10 @@ def message_id(sent: JSON) -> str:
     return str((found[0] if isinstance(found, list) else found)["value"])
 
 
+def first_item(order: JSON) -> Any:
+    return next(entry["resource"] for entry in order["entry"] if entry["resource"]["resourceType"] == "MedicationRequest")
+
+
 def nominated_release(pharmacy: str) -> JSON:
     return {"resourceType": "Parameters", "parameter": [
         {"name": "owner", "resource": organisation(pharmacy)}, {"name": "status", "valueCode": "accepted"},
@@ -99,8 +103,7 @@ def released(response: JSON) -> list[tuple[str, int]]:
     passed = next(part["resource"] for part in response["parameter"] if part["name"] == "passedPrescriptions")
     found = []
     for entry in passed.get("entry", []):
-        item = next(each["resource"] for each in entry["resource"]["entry"]
-                    if each["resource"]["resourceType"] == "MedicationRequest")
+        item = first_item(entry["resource"])
         issued = [part["valueInteger"] for based in item.get("basedOn", []) for repeat in based.get("extension", [])
                   for part in repeat["extension"] if part["url"] == "numberOfRepeatsIssued"]
         found.append((item["groupIdentifier"]["value"], issued[0] + 1 if issued else 1))
@@ -130,6 +133,10 @@ class Prescription:
     repeats: int = 0
     """Issues after the first. More than 0 makes it repeat dispensing."""
     start: str = field(default_factory=lambda: now()[:10])
+    days: int = 28
+    """The supply of one issue. With 7, the second issue reaches nominated downloads as soon as it opens."""
+    _begun: set[tuple[str, int]] = field(default_factory=set, repr=False, compare=False)
+    """Each item and issue with a partial supply, after which only the rest is dispensed."""
 
     def order(self) -> JSON:
         urls, people = self._people()
@@ -164,6 +171,9 @@ class Prescription:
         resources = {site: organisation(pharmacy)}
         for item, outcome in zip(self.items, outcomes, strict=False):
             request: JSON = self._item(item, None) | {"id": "item"}
+            if outcome == PARTIAL:
+                self._begun.add((item, issue))
+            amount = {PARTIAL: 7, DISPENSED: 21 if (item, issue) in self._begun else 28}.get(outcome, 0)
             if self.repeats:
                 request["basedOn"] = [{"extension": self._repeat(issue - 1), "display": "The order"}]
             resources[f"urn:uuid:{new_id()}"] = {
@@ -174,7 +184,7 @@ class Prescription:
                 "medicationCodeableConcept": request["medicationCodeableConcept"], "subject": self._subject(),
                 "performer": [{"actor": {"reference": "#role"}}], "authorizingPrescription": [{"reference": "#item"}],
                 "type": concept(NHS + "CodeSystem/medicationdispense-type", outcome),
-                "quantity": request["dispenseRequest"]["quantity"], "whenHandedOver": now()}
+                "quantity": request["dispenseRequest"]["quantity"] | {"value": amount}, "whenHandedOver": now()}
         return message("dispense-notification", pharmacy, resources, replaces)
 
     def withdraw(self, pharmacy: str, notification: str, issue: int = 1) -> JSON:
@@ -219,7 +229,7 @@ class Prescription:
         code, name = MEDICINES[self.items.index(item) % len(MEDICINES)]
         supply: JSON = {"validityPeriod": {"start": self.start}, "numberOfRepeatsAllowed": self.repeats,
                         "quantity": {"value": 28, "unit": "tablet", "system": SNOMED, "code": "428673006"},
-                        "expectedSupplyDuration": {"value": 28, "unit": "day", "system": "http://unitsofmeasure.org",
+                        "expectedSupplyDuration": {"value": self.days, "unit": "day", "system": "http://unitsofmeasure.org",
                                                    "code": "d"}}
         if self.nominated:
             supply["performer"] = {"identifier": identifier("ods-organization-code", self.nominated)}

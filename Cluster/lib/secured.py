@@ -7,11 +7,17 @@ import ssl
 import subprocess
 import urllib.request
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from .backups import endpoints, make_signing_key
 from .cluster import LocalCluster, Node
+from .processes import wait_until
 from .spinectl import Spinectl
+
+# Only a cluster that verifies signatures needs the package cryptography.
+if TYPE_CHECKING:
+    from .signing import Signer
 
 KEYSPACES = ("default", "fhir")
 # The role `records` may read and write both keyspaces. The others are built in.
@@ -101,6 +107,28 @@ class SecuredCluster(LocalCluster):
         """A JWT that is valid for so many seconds."""
         words = ["fhir", "token", "--signing-key", self.fhir_key, "--scope", scope, "--subject", subject, "--lifetime", seconds]
         return Spinectl(self.binaries).ok(*words).stdout.strip()
+
+    def verify_signatures(self) -> None:
+        """Trusts an invented authority for prescribers. Does nothing after `enable_access_control`, which may require approvals."""
+        root = self.ctl("root")
+        if (self.secrets / "ready").exists() or root.json("auth", "status", *self.connection)["enabled"]:
+            return
+        from .signing import Authority
+
+        authority, lists = Authority.create(self.secrets / "eps"), (self.secrets / "eps" / "revoked.pem").resolve()
+        authority.issue()
+        write_secret(lists, authority.revocation_list().decode())
+        wait_until("cluster level 4", lambda: root.json("upgrade", "status", *self.connection)["level"] >= 4, 120, pause=0.2)
+        for setting in (("eps-authorities", authority.certificate), ("eps-revocation-lists", quote(str(lists))), ("eps-refuse", "signer")):
+            root.ok("settings", "set", *setting, *self.connection)
+
+    def prescriber(self) -> "Signer | None":
+        """None without `verify_signatures`."""
+        if not (self.secrets / "eps").exists():
+            return None
+        from .signing import Authority
+
+        return Authority.create(self.secrets / "eps").issue()
 
     def enable_access_control(self, users: dict[str, list[str]] | None = None, auditing: str = "all",
                               limits: bool = True, two_person: bool = True) -> None:

@@ -63,6 +63,24 @@ import Testing
         ([#"spine_state_untrusted{keyspace="fhir"}"#: 1], "critical replicas n2 integrity"),
         ([#"spine_setting_disagrees{setting="eps-base"}"#: 1], "critical members n2 install"),
         ([#"spine_setting_disagrees{setting="encryption"}"#: 1], "critical members n2 encryption"),
+        ([#"spine_setting_risky{risk="a, b"}"#: 1], "warning members - install"),
+        (["spine_eps_signatures_enforced": 0], nil),
+        (
+            [
+                "spine_eps_signatures_enforced": 0,
+                #"spine_eps_signature_checks_total{result="unverified"}"#: 1,
+            ], "warning authentication - signatures"
+        ),
+        (["spine_eps_revocation_lists_failing": 1], "critical certificates n2 signatures"),
+        (
+            ["spine_eps_authority_expiry_timestamp_seconds": now],
+            "critical certificates - signatures"
+        ),
+        (
+            ["spine_eps_revocation_list_expiry_timestamp_seconds": 0],
+            "warning certificates n2 signatures"
+        ),
+        (["spine_fhir_faulty_search_parameters": 1], "warning keyspaces - upgrades"),
         (["spine_keyspaces_not_restored": 1], "warning keyspaces - recovery"),
         (
             [#"spine_transaction_in_doubt_seconds{keyspace="a.2",decider="a.1"}"#: 9],

@@ -8,7 +8,8 @@ package struct NHSFacades {
     package var nrlBase: String = FHIRBase.builtInName
     package var epsBase: String = FHIRBase.builtInName
     package var scrBase: String = FHIRBase.builtInName
-    package var epsRecoveryHours = 168
+    package var odsBase: String = FHIRBase.builtInName
+    package var eps = EPSSettings()
 
     package init() {}
 
@@ -19,9 +20,11 @@ package struct NHSFacades {
             EventsAPI(base: pdsBase),
             SummaryAPI(base: scrBase),
             LocatorAPI(side: .producer, base: nrlBase), LocatorAPI(side: .consumer, base: nrlBase),
-            PrescriptionsAPI(side: .prescribing, base: epsBase),
-            PrescriptionsAPI(side: .dispensing, base: epsBase, recoveryHours: epsRecoveryHours),
+            PrescriptionsAPI(side: .prescribing, base: epsBase, settings: eps),
+            PrescriptionsAPI(side: .dispensing, base: epsBase, settings: eps),
+            PrescriptionsAPI(side: .combined, base: epsBase, settings: eps),
             TrackerAPI(base: epsBase),
+            DirectoryAPI(base: odsBase), DirectoryImportAPI(base: odsBase),
         ]
     }
 }

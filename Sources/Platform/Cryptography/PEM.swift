@@ -17,6 +17,40 @@ enum PEM {
         }
     }
 
+    /// The DER of every block with this label, or the file itself if it is DER. Accepts what `KeyText.decoded` does.
+    static func objects(_ label: String, in file: Bytes) throws(KeyError) -> [Bytes] {
+        // A SEQUENCE with a length of several bytes, which no text starts with.
+        if file.count > 1, file[0] == 0x30, 0x81...0x84 ~= file[1] { return [file] }
+        let parts = Bytes(KeyText.decoded(file).utf8).split(separator: UInt8(ascii: "-"))
+        var objects: [Bytes] = []
+        for index in parts.indices where parts[index].elementsEqual("BEGIN \(label)".utf8) {
+            guard index + 2 < parts.count, parts[index + 2].elementsEqual("END \(label)".utf8),
+                let der = Base64.standard.decode(
+                    leniently: String(decoding: parts[index + 1], as: UTF8.self)), !der.isEmpty
+            else { throw KeyError("\(label) \(objects.count + 1) is cut short or not base64") }
+            objects.append(der)
+        }
+        guard !objects.isEmpty else { throw KeyError("it has no \(label) in PEM or DER") }
+        return objects
+    }
+
+    /// nil unless the bytes are exactly one object.
+    static func decode(
+        whole der: Bytes,
+        _ d2i: (
+            UnsafeMutablePointer<OpaquePointer?>?, UnsafeMutablePointer<UnsafePointer<UInt8>?>?, Int
+        ) -> OpaquePointer?, free: (OpaquePointer?) -> Void
+    ) -> OpaquePointer? {
+        der.withUnsafeBufferPointer { buffer in
+            var cursor = buffer.baseAddress
+            let object = d2i(nil, &cursor, buffer.count)
+            ERR_clear_error()
+            if cursor == buffer.baseAddress?.advanced(by: buffer.count) { return object }
+            free(object)
+            return nil
+        }
+    }
+
     static func write(_ writer: (OpaquePointer) -> Int32) throws(CryptoError) -> String {
         let output = BIO_new(BIO_s_mem())
         defer { BIO_free(output) }

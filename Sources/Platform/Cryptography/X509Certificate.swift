@@ -1,12 +1,19 @@
 import COpenSSL
 import Primitives
 
-/// An X.509 certificate that is being issued, or that issues others.
-package final class X509Certificate {
+/// An X.509 certificate that is issued, issues others or is verified. It is unchanged after `init`.
+package final class X509Certificate: @unchecked Sendable {
     /// An extension's name and value, as x509v3_config(5) writes them.
     package typealias Extension = (name: String, value: String)
 
-    private let certificate: OpaquePointer
+    let certificate: OpaquePointer
+
+    package init?(der: Bytes) {
+        guard let certificate = PEM.decode(whole: der, d2i_X509, free: X509_free) else {
+            return nil
+        }
+        self.certificate = certificate
+    }
 
     package init?(pem: Bytes) {
         let certificate = PEM.read(pem) { PEM_read_bio_X509($0, nil, { _, _, _, _ in -1 }, nil) }

@@ -90,7 +90,7 @@ extension AccessController {
             guard !audit.isFull || entry.worksWithoutQuorum else { throw .auditUnavailable }
             if entry.needsApproval, admission.snapshot.policy.twoPerson.isEnabled {
                 record.outcome =
-                    "approved by " + (try await useApproval(of: record, content: content))
+                    "approved by " + (try await useApproval(of: record, content: content, entry))
                 admission.markApproved()
             }
         } catch {
@@ -109,7 +109,8 @@ extension AccessController {
     }
 
     /// - Returns: the approver.
-    private func useApproval(of record: AuditEntry, content: Bytes) async throws(AccessDenial)
+    private func useApproval(of record: AuditEntry, content: Bytes, _ entry: EntryPoint)
+        async throws(AccessDenial)
         -> String
     {
         do {
@@ -122,7 +123,7 @@ extension AccessController {
                 contentDigest: try Crypto.sha256(content))
             // An approver must see all of what they sign.
             guard record.detail.utf8.count <= Self.summaryBytesMax,
-                content.count <= Self.summaryBytesMax
+                content.count <= Self.summaryBytesMax || entry.isFingerprinted
             else {
                 throw AccessDenial.permissionDenied(
                     .approvalOfLargeRequest(bytesMax: Self.summaryBytesMax))

@@ -185,6 +185,7 @@ extension EntryPoint {
         (
             MethodPath.Settings.set,
             EntryPoint(administer, Spine_V1_SetSettingRequest.self, approved: true)
+                .showingFingerprints
         ),
         (
             MethodPath.Settings.restore,

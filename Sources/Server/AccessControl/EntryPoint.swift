@@ -32,6 +32,8 @@ package struct EntryPoint: Sendable {
     var auditing = Auditing.none
     /// While the two-person rule is on.
     var needsApproval = false
+    /// `describe` identifies all of the request by hashes, so a large one can be approved.
+    var isFingerprinted = false
     /// Served with this member's copy of the policy when no quorum confirms it.
     var worksWithoutQuorum = false
     /// The request as text, without secrets or record contents.

@@ -4,7 +4,7 @@ import RecordStore
 
 /// What a restored cluster must know to read its records as the source did (docs/reference/settings.md).
 package struct ClusterSettings: Hashable, Sendable {
-    /// Named like the flags of `spined`.
+    /// Named like the flags of `spined`, where there is one.
     package enum Name: String, CaseIterable, Sendable {
         case pdsBase = "pds-base"
         case nrlBase = "nrl-base"
@@ -13,15 +13,48 @@ package struct ClusterSettings: Hashable, Sendable {
         case timeZone = "fhir-time-zone"
         case baseURL = "fhir-base-url"
         case encryption
+        case odsBase = "ods-base"
+        case epsRefuse = "eps-refuse"
+        case epsRetention = "eps-retention"
+        case receiptRetention = "receipt-retention"
+        case epsAuthorities = "eps-authorities"
+        case epsRevocationLists = "eps-revocation-lists"
+        case epsSignaturesFrom = "eps-signatures-from"
+        case epsSignatureAlgorithm = "eps-signature-algorithm"
 
-        package static let bases: [Name] = [.pdsBase, .nrlBase, .epsBase, .scrBase]
+        package static let bases: [Name] = [.pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase]
 
         package var defaultValue: String {
             switch self {
-            case .pdsBase, .nrlBase, .epsBase, .scrBase: KeyspaceID.fhir.name
+            case .pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase: KeyspaceID.fhir.name
             case .timeZone: "UTC"
-            case .baseURL: ""
+            case .baseURL, .epsRefuse, .epsAuthorities, .epsRevocationLists, .epsSignaturesFrom: ""
+            case .epsRetention, .receiptRetention: "forever"
+            case .epsSignatureAlgorithm: "RS256"
             case .encryption: "off"
+            }
+        }
+
+        /// Only `settings set` changes the others, so no member can depart from them.
+        package var hasFlag: Bool { storesDefault || self == .baseURL || self == .encryption }
+        /// Whether records that were written under the default would be misread under another value.
+        package var storesDefault: Bool { Self.bases.contains(self) || self == .timeZone }
+        package var bytesMax: Int { self == .epsAuthorities ? 32 << 10 : ClusterSettings.bytesMax }
+
+        /// A value as logs, metrics and tables show it.
+        package func abbreviating(_ value: String) -> String {
+            guard self == .epsAuthorities, !value.isEmpty else { return value }
+            let count = value.split(separator: ",").count
+            return "\(count) certificate\(count == 1 ? "" : "s")"
+        }
+
+        /// The harm that a valid value can do.
+        package func risk(of value: String) -> String? {
+            switch (self, (ClusterSettings.seconds(value) ?? .max) / 86_400) {
+            case (.receiptRetention, ..<1): "is under a day, and a later retry is applied again"
+            case (.epsRetention, ..<30):
+                "is under 30 days, and a removed prescription cannot be tracked or corrected"
+            default: nil
             }
         }
 
@@ -32,6 +65,7 @@ package struct ClusterSettings: Hashable, Sendable {
     package static let originsPrefix = Bytes("fhir-origins/".utf8)
     private static let prefix = Bytes("settings/".utf8)
     private static let notRestoredPrefix = Bytes("not-restored/".utf8)
+    private static let bytesMax = 2_048
     private static let linesMax = 10_000
 
     package var values: [Name: String] = [:]
@@ -49,8 +83,17 @@ package struct ClusterSettings: Hashable, Sendable {
     /// The settings that do not have their default.
     package var chosen: [Name] { Name.allCases.filter { self[$0] != $0.defaultValue } }
 
-    package static func isValue(_ text: String) -> Bool {
-        text.utf8.count <= 2_048 && text.utf8.allSatisfy { 0x21...0x7E ~= $0 }
+    /// Of a duration such as `90d`; nil for other text, and above 100 years.
+    package static func seconds(_ text: String) -> Int64? {
+        let units: [Character?: Int64] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
+        guard let unit = units[text.last], let count = Int64(text.dropLast()), count > 0,
+            count <= 36_525 * 86_400 / unit
+        else { return nil }
+        return count * unit
+    }
+
+    package static func isValue(_ text: String, of name: Name? = nil) -> Bool {
+        text.utf8.count <= name?.bytesMax ?? bytesMax && text.utf8.allSatisfy { 0x21...0x7E ~= $0 }
     }
 }
 
@@ -70,7 +113,9 @@ extension ClusterSettings {
         for line in lines {
             let words = line.split(separator: " ", omittingEmptySubsequences: false).map(
                 String.init)
-            guard words.count == 2, Self.isValue(words[1]) else { return nil }
+            guard words.count == 2, Self.isValue(words[1], of: Name(rawValue: words[0])) else {
+                return nil
+            }
             if let name = Name(rawValue: words[0]), values[name] == nil {
                 values[name] = words[1]
             } else if words[0] == "not-restored", let group = KeyspaceID(nameOrShard: words[1]),
@@ -109,7 +154,7 @@ extension ClusterSettings {
             let lines = record.value.split(separator: 0x0A).map {
                 String(decoding: $0, as: UTF8.self)
             }
-            origins.formUnion(lines.filter(Self.isValue))
+            origins.formUnion(lines.filter { Self.isValue($0) })
         }
     }
 

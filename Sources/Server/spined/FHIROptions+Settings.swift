@@ -1,4 +1,5 @@
 import ArgumentParser
+import Cryptography
 import FHIRCore
 import FHIRDatabase
 import FHIRServer
@@ -12,6 +13,7 @@ extension FHIROptions {
     func flags(isEncrypted: Bool) -> ClusterSettings {
         let given: [ClusterSettings.Name: String?] = [
             .pdsBase: pdsBase, .nrlBase: nrlBase, .epsBase: epsBase, .scrBase: scrBase,
+            .odsBase: odsBase,
             .timeZone: fhirTimeZone, .baseURL: fhirBaseUrl, .encryption: isEncrypted ? "on" : nil,
         ]
         var flags = ClusterSettings()
@@ -22,7 +24,7 @@ extension FHIROptions {
     /// - Returns: the value in its normal form.
     @Sendable static func check(_ name: ClusterSettings.Name, _ text: String) throws -> String {
         switch name {
-        case .pdsBase, .nrlBase, .epsBase, .scrBase:
+        case .pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase:
             if KeyspaceID(name: text)?.isFHIR == true { return text }
             throw ValidationError("expected fhir or fhir-NAME")
         case .timeZone:
@@ -37,25 +39,70 @@ extension FHIROptions {
         case .encryption:
             if ["on", "off"].contains(text) { return text }
             throw ValidationError("expected on or off")
+        case .epsRefuse:
+            let rules = Set(text.split(separator: ",").map(String.init))
+            if text == "all" || rules.isSubset(of: EPSSettings.rules) {
+                return rules.sorted().joined(separator: ",")
+            }
+            throw ValidationError(
+                "expected all, or some of \(EPSSettings.rules.joined(separator: ","))")
+        case .epsRetention, .receiptRetention:
+            if text == "forever" || ClusterSettings.seconds(text) != nil { return text }
+            throw ValidationError(
+                "expected forever, or up to 100 years in s, m, h or d, such as 90d")
+        case .epsAuthorities:
+            if !text.isEmpty { _ = try TrustedAuthorities(text: text) }
+            return text
+        case .epsRevocationLists:
+            if text.isEmpty || text.hasPrefix("/") { return text }
+            throw ValidationError(
+                "expected the absolute path of a file or directory on every member")
+        case .epsSignaturesFrom:
+            if text.isEmpty || DateInterval(text, zone: .utc) != nil { return text }
+            throw ValidationError("expected a time such as 2026-03-01T00:00:00Z")
+        case .epsSignatureAlgorithm:
+            if ["RS256", "RS1"].contains(text) { return text }
+            throw ValidationError("expected RS256 or RS1")
         }
     }
 
     /// - Parameter used: has passed `check`.
-    func update(to used: ClusterSettings, origins: (_ baseURL: String?) -> OriginPolicy)
+    func update(
+        to used: ClusterSettings, signatures: SignatureState,
+        origins: (_ baseURL: String?) -> OriginPolicy
+    )
         -> SettingsUpdates.Update
     {
         var services = NHSFacades()
         (services.pdsBase, services.nrlBase) = (used[.pdsBase], used[.nrlBase])
         (services.epsBase, services.scrBase) = (used[.epsBase], used[.scrBase])
-        services.epsRecoveryHours = Int(epsRecoveryWindow)
+        (services.odsBase, services.eps) = (used[.odsBase], EPSSettings(used))
+        services.eps.recoveryHours = Int(epsRecoveryWindow)
+        services.eps.signatures = signatures
         let url: String? = used[.baseURL].isEmpty ? nil : used[.baseURL]
         let (facades, zone, policy) = (
             services.all(), LocalZone(named: used[.timeZone]) ?? .utc, origins(url)
         )
+        let retention = ServiceRetention(
+            prescriptions: ClusterSettings.seconds(used[.epsRetention]),
+            receipts: ClusterSettings.seconds(used[.receiptRetention]))
         return {
+            $0.database.retention = retention
             ($0.facades, $0.database.zone, $0.database.baseURL, $0.origins) = (
                 facades, zone, url, policy
             )
         }
+    }
+}
+
+extension EPSSettings {
+    /// - Parameter used: has passed `FHIROptions.check`.
+    init(_ used: ClusterSettings) {
+        self.init()
+        let named = used[.epsRefuse].split(separator: ",").map(String.init)
+        refused = Set(named == ["all"] ? Self.rules : named)
+        authorities = try? TrustedAuthorities(text: used[.epsAuthorities])
+        signaturesFrom = (DateInterval(used[.epsSignaturesFrom], zone: .utc)?.lower ?? 0) / 1_000
+        preparesSHA1 = used[.epsSignatureAlgorithm] == "RS1"
     }
 }

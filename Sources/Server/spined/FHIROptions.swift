@@ -99,10 +99,15 @@ struct FHIROptions: ParsableArguments {
         transform: FHIROptions.baseName)
     var scrBase: String?
     @Option(
+        help:
+            "The FHIR base that holds the directory of organisations. (default: the cluster's setting, or fhir)",
+        transform: FHIROptions.baseName)
+    var odsBase: String?
+    @Option(
         help: ArgumentHelp(
             "How long after a restore EPS releases older prescriptions with a warning, and accepts notifications and claims whose release was lost.",
             valueName: "hours"))
-    var epsRecoveryWindow = UInt16(NHSFacades().epsRecoveryHours)
+    var epsRecoveryWindow = UInt16(EPSSettings().recoveryHours)
     @OptionGroup var tokens: FHIRTokenOptions
 
     private static func baseName(_ text: String) throws -> String {
@@ -122,6 +127,7 @@ struct FHIROptions: ParsableArguments {
     /// Without the settings that the cluster stores.
     var settings: FHIRServerSettings {
         var settings = FHIRServerSettings(softwareVersion: ProductVersion.number)
+        settings.softwareCommit = ProductVersion.commit
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.proxies = fhirTrustedProxies ?? TrustedProxies()
         settings.validation = fhirValidation

@@ -287,11 +287,16 @@ struct Spined: AsyncParsableCommand {
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
         let follower = await SettingsFollower(
             store: store, flags: fhirOptions.flags(isEncrypted: configuration.encryption != nil),
-            logger: logger, check: FHIROptions.check)
-        node.addMetrics { follower.metrics() }
+            logger: logger, check: FHIROptions.check, admit: RevocationFiles.admit)
+        let revocations = await RevocationWatcher(follower: follower, logger: logger)
+        let watching = Task { await revocations.run() }
+        defer { watching.cancel() }
+        node.addMetrics { follower.metrics() + revocations.metrics() }
         let update: @Sendable (ClusterSettings) -> SettingsUpdates.Update = {
             [fhirOptions, origins] used in
-            fhirOptions.update(to: used) { origins.policy(node, access: access, fhirBaseURL: $0) }
+            fhirOptions.update(to: used, signatures: revocations.signatures) {
+                origins.policy(node, access: access, fhirBaseURL: $0)
+            }
         }
         var fhirSettings = fhirOptions.settings
         update(follower.used)(&fhirSettings)

@@ -47,6 +47,7 @@ extension Examination {
     }
 
     mutating func checkCertificates() {
+        checkSigningAuthorities()
         let metric = "spine_certificate_expiry_timestamp_seconds"
         for (member, metrics) in scrapedMembers() {
             let urls = member.clientURLs + member.peerURLs + [member.endpoint.value ?? ""]
@@ -56,11 +57,10 @@ extension Examination {
             for certificate in metrics[metric] {
                 let left = certificate.value - facts.now
                 guard left < Self.certificateWarningSeconds else { continue }
-                let time = Words.duration(left)
                 report(
                     left < Self.certificateCriticalSeconds ? .critical : .warning, member.name,
                     "the \(certificate.labels["use"] ?? "TLS") certificate of \(member.name) "
-                        + (left > 0 ? "expires in \(time)" : "expired \(time) ago"),
+                        + Self.expiry(in: left),
                     action: "Issue a new certificate and replace the files.", .rotate)
             }
         }
@@ -88,6 +88,7 @@ extension Examination {
         checkAuditLog()
         checkIssuers()
         checkRecordPolicy()
+        checkSignaturesAreVerified()
         if facts.scrapes.contains(where: { $0.value("spine_auth_exposed_signing_keys") ?? 0 > 0 }) {
             report(
                 .warning, nil,

@@ -1,4 +1,5 @@
-/// The stored settings, and the keyspaces that a restore has left out. Earlier releases have neither metric.
+/// The stored settings, custom search parameters, and the keyspaces that a restore has left out.
+/// Earlier releases lack the metrics.
 extension Examination {
     mutating func checkSettings() {
         var (used, reported) = ([String: Set<String>](), Set<String>())
@@ -24,6 +25,12 @@ extension Examination {
                 }
             }
         }
+        let risks: [String] = facts.scrapes.flatMap { $0["spine_setting_risky"] }.map {
+            "\($0.labels["setting"] ?? "") \($0.labels["risk"] ?? "")"
+        }
+        for risk in Set(risks).sorted() {
+            report(.warning, nil, risk, action: "Raise it with `spinectl settings set`.", .install)
+        }
         for (name, values) in used.sorted(by: { $0.key < $1.key })
         where values.count > 1 && !reported.contains(name) {
             report(
@@ -31,6 +38,18 @@ extension Examination {
                 "the members disagree on \(name): \(Words.list(values.sorted().map { "\"\($0)\"" }))",
                 action: "Give every member the same flags.", .install)
         }
+    }
+
+    mutating func checkSearchParameters() {
+        let metric = "spine_fhir_faulty_search_parameters"
+        guard facts.scrapes.flatMap({ $0[metric] }).contains(where: { $0.value > 0 }) else {
+            return
+        }
+        report(
+            .warning, nil, "an active SearchParameter has a path that selects nothing",
+            action:
+                "Searches miss those values, and they are not kept unique. `GET $reindex` on each FHIR base names it. Correct its expression.",
+            .upgrades)
     }
 
     mutating func checkNotRestored() {

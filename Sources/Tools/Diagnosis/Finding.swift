@@ -10,7 +10,7 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
 /// A page of the operations manual.
 package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case install, upgrades, rotate, alerts, backup, space, clocks, stalls, zones, integrity
-    case membership, recovery, tls, audit, keyspaces, encryption
+    case membership, recovery, tls, audit, keyspaces, encryption, signatures
     case replaceNode = "replace-node"
     case loseZone = "lose-zone"
     case loseQuorum = "lose-quorum"

@@ -94,6 +94,7 @@ extension Examination {
         case .keyspaces:
             checkKeyspaces()
             checkNotRestored()
+            checkSearchParameters()
             checkTransactions()
         case .members:
             checkMembers()

@@ -55,9 +55,11 @@ extension OnlineRestore {
                 found.value != value || !found.disagreements.isEmpty
             {
                 workspace.warn(ClusterSettings.clearTextWarning)
-            } else if hasBase, [.timeZone, .baseURL].contains(name), found.value != value {
+            } else if hasBase, [.timeZone, .baseURL].contains(name) || !name.hasFlag,
+                found.value != value
+            {
                 workspace.warn(
-                    "the backup has \(found.name) \(value), and this cluster keeps \(found.value.debugDescription)"
+                    "the backup has \(found.name) \(name.abbreviating(value)), and this cluster keeps \(name.abbreviating(found.value).debugDescription)"
                 )
             }
         }
@@ -74,6 +76,10 @@ extension OnlineRestore {
             if name == .encryption {
                 workspace.warn(
                     "\(ClusterSettings.clearTextWarning) on \(isLost ? "each member without a key" : members); start the members with --encryption-key-file"
+                )
+            } else if isLost, !name.hasFlag {
+                workspace.warn(
+                    "settings are restored only at cluster level 4: finish the upgrade, then set \(name.rawValue) again (\(name.abbreviating(settings[name])))"
                 )
             } else if isLost {
                 workspace.warn(

@@ -12,6 +12,8 @@ import WireProtocol
 package final class SettingsFollower: Sendable {
     /// Gives the value in its normal form, or throws why this member cannot use it.
     package typealias Check = @Sendable (ClusterSettings.Name, String) throws -> String
+    /// Throws why an operator's change of one setting, which results in these, would not work here. May block.
+    package typealias Admit = @Sendable (ClusterSettings.Name, ClusterSettings) throws -> Void
 
     static let interval: Duration = .milliseconds(200)
 
@@ -24,15 +26,20 @@ package final class SettingsFollower: Sendable {
 
     let store: any Store
     let check: Check
+    let admit: Admit
     private let flags: ClusterSettings
     private let logger: Logger
     private let state: Mutex<State>
 
     /// - Parameter store: without access control.
-    package init(store: any Store, flags: ClusterSettings, logger: Logger, check: @escaping Check)
+    package init(
+        store: any Store, flags: ClusterSettings, logger: Logger, check: @escaping Check,
+        admit: @escaping Admit
+    )
         async
     {
         (self.store, self.flags, self.logger, self.check) = (store, flags, logger, check)
+        self.admit = admit
         var used = ClusterSettings()
         for name in ClusterSettings.Name.allCases { used.values[name] = flags[name] }
         state = Mutex(State(used: used))
@@ -98,7 +105,9 @@ package final class SettingsFollower: Sendable {
                     next.used.values[name] = try check(name, wanted)
                     logger.notice(
                         "using the cluster's setting",
-                        metadata: ["setting": "\(name.rawValue)", "value": "\(wanted)"])
+                        metadata: [
+                            "setting": "\(name.rawValue)", "value": "\(name.abbreviating(wanted))",
+                        ])
                 } catch { advice = "it cannot use the stored value: \(error)" }
             }
             let disputed = cluster.disagrees(next.used[name], on: name) ? stored : nil
@@ -124,14 +133,7 @@ package final class SettingsFollower: Sendable {
                         key: SettingsState.flagsKey(of: store.member), value: Bytes(flags.text.utf8)
                     )))
         }
-        for (name, value) in cluster.adoptions {
-            let absent = Compare(range: .key(name.key), relation: .equal, target: .version(0))
-            operations.append(
-                .txn(
-                    TxnRequest(
-                        compares: [absent],
-                        success: [.put(PutRequest(key: name.key, value: Bytes(value.utf8)))])))
-        }
+        operations += cluster.adoptions.map { $0.putIfAbsent($1) }
         // The record of a member that is not listed would never be read back.
         guard !operations.isEmpty, known.members.contains(store.member) else { return }
         _ = try await store.write(TxnRequest(success: operations), .system)
@@ -168,6 +170,11 @@ package final class SettingsFollower: Sendable {
         func label(_ name: String, _ value: String) -> String {
             "\(name)=\"\(value.filter { $0 != "\"" && $0 != "\\" })\""
         }
+        let risks: [String] = ClusterSettings.Name.allCases.compactMap { name in
+            name.risk(of: state.used[name]).map {
+                "\(label("setting", name.rawValue)),\(label("risk", $0))"
+            }
+        }
         return MetricLine.text([
             MetricLine(
                 name: "spine_setting_disagrees",
@@ -175,11 +182,15 @@ package final class SettingsFollower: Sendable {
                 type: "gauge",
                 samples: ClusterSettings.Name.allCases.map { name in
                     let labels = [
-                        label("setting", name.rawValue), label("used", state.used[name]),
-                        label("stored", state.cluster.stored[name]),
+                        label("setting", name.rawValue),
+                        label("used", name.abbreviating(state.used[name])),
+                        label("stored", name.abbreviating(state.cluster.stored[name])),
                     ]
                     return (labels.joined(separator: ","), state.reported[name] == nil ? "0" : "1")
                 }),
+            MetricLine(
+                name: "spine_setting_risky", help: "1 for a setting whose value can do harm.",
+                type: "gauge", samples: risks.map { ($0, "1") }),
             .gauge(
                 "spine_keyspaces_not_restored", "Keyspaces and shards that a restore has left out.",
                 state.cluster.stored.notRestored.count),

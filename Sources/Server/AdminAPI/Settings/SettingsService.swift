@@ -6,6 +6,7 @@ import RecordModel
 import Routing
 import StoreAPI
 import SwiftProtobuf
+import Threading
 import WireProtocol
 
 /// `spine.v1.Settings` (docs/reference/settings.md).
@@ -79,9 +80,9 @@ package struct SettingsService: StoreService {
 
     private func checked(_ name: ClusterSettings.Name, _ value: String) throws(EtcdError) -> String
     {
-        guard ClusterSettings.isValue(value) else {
+        guard ClusterSettings.isValue(value, of: name) else {
             throw .malformed(
-                "\(name.rawValue): expected up to 2048 ASCII characters without spaces")
+                "\(name.rawValue): expected up to \(name.bytesMax) ASCII characters without spaces")
         }
         do { return try follower.check(name, value) } catch {
             throw .malformed("\(name.rawValue): \(error)")
@@ -105,13 +106,23 @@ package struct SettingsService: StoreService {
                 throw EtcdError.unknownKeyspace(value)
             }
         }
+        var result = try await follower.read(linearizable: true).state.stored
+        result.values[name] = value
+        do { try await offload { [result] in try follower.admit(name, result) } } catch {
+            throw EtcdError.precondition("\(name.rawValue): \(error)")
+        }
         store.auditRequest("change of the setting \(name.rawValue)", context)
         // Without a record, encryption is noted again once the members have keys.
         let operation: Operation =
             name == .encryption && value == name.defaultValue
             ? .deleteRange(DeleteRangeRequest(range: .key(name.key)))
             : .put(PutRequest(key: name.key, value: Bytes(value.utf8)))
-        _ = try await store.write(TxnRequest(success: [operation]), context)
+        var operations = [operation]
+        // Waiting prescriptions may have signatures that were never meant to verify here.
+        if name == .epsAuthorities, !value.isEmpty {
+            operations.append(ClusterSettings.Name.epsSignaturesFrom.putIfAbsent("\(store.now)"))
+        }
+        _ = try await store.write(TxnRequest(success: operations), context)
         try await awaitMembers()
     }
 

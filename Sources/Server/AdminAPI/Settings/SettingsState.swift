@@ -33,12 +33,12 @@ struct SettingsState: Sendable {
     }
 
     /// The values to store. A flag never replaces a stored value, and one member's mistake never becomes everybody's.
-    /// A base URL and encryption can be added later, so their defaults are not stored.
+    /// The default of a setting that can be added later is not stored.
     var adoptions: [Name: String] {
         var found: [Name: String] = [:]
         for name in Name.allCases where stored.values[name] == nil {
             let value = prevailing(name)
-            if value != name.defaultValue || ![.baseURL, .encryption].contains(name) {
+            if value != name.defaultValue || name.storesDefault {
                 found[name] = value
             }
         }
@@ -70,5 +70,14 @@ struct SettingsState: Sendable {
             }
         }
         return state
+    }
+}
+
+extension ClusterSettings.Name {
+    func putIfAbsent(_ value: String) -> Operation {
+        .txn(
+            TxnRequest(
+                compares: [Compare(range: .key(key), relation: .equal, target: .version(0))],
+                success: [.put(PutRequest(key: key, value: Bytes(value.utf8)))]))
     }
 }

@@ -29,7 +29,7 @@ struct CertificateAuthority {
     /// An existing CA. Blocks: reads the files.
     init(certificateFile: String, keyFile: String, now: Date) throws(CertificateToolsError) {
         let certificate = try Self.read(
-            certificateFile, "a certificate", parse: X509Certificate.init)
+            certificateFile, "a certificate", parse: X509Certificate.init(pem:))
         let key = try Self.read(keyFile, "an unencrypted private key", parse: PrivateKey.init)
         guard certificate.belongs(to: key) else {
             throw CertificateToolsError("\(keyFile) is not the key of \(certificateFile)")

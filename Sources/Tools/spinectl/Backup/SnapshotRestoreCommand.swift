@@ -214,7 +214,9 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             !source.keyspaces[$0].isClosed && (states.isEmpty || states[$0] != RestoreState.none)
         }.map { restored[$0] }
         let settings: [String] =
-            source.settings.map { all in all.chosen.map { "\($0.rawValue) \(all[$0])" } } ?? []
+            source.settings.map { all in
+                all.chosen.map { "\($0.rawValue) \($0.abbreviating(all[$0]))" }
+            } ?? []
         let settingsNote: String? =
             settings.isEmpty ? nil : "the backup's settings: \(settings.joined(separator: ", "))"
         let holds: Int = source.keyspaces.reduce(0) { $0 + $1.holds.count }

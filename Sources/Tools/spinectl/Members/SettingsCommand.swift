@@ -1,5 +1,8 @@
 import ArgumentParser
+import Cryptography
+import Foundation
 import SpineClient
+import StoreAPI
 import WireProtocol
 
 /// The settings that decide what stored data means: docs/reference/settings.md.
@@ -42,7 +45,8 @@ struct SettingsCommand: AsyncParsableCommand {
         }
         var rows: [[String]] = settings.map {
             [
-                $0.name, $0.value,
+                $0.name,
+                ClusterSettings.Name(rawValue: $0.name)?.abbreviating($0.value) ?? $0.value,
                 $0.disagreements.map { "\($0.member) (\($0.value))" }.joined(separator: ", "),
             ]
         }
@@ -77,7 +81,10 @@ struct SettingsSetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "set",
         abstract: "Change a setting on every member that has no flag for it.",
-        examples: ["spinectl settings set eps-base fhir-eps"])
+        examples: [
+            "spinectl settings set eps-base fhir-eps",
+            "spinectl settings set eps-authorities authorities.pem",
+        ])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -85,14 +92,46 @@ struct SettingsSetCommand: AsyncParsableCommand {
     @Argument(help: "A name that `spinectl settings list` shows.")
     var name: String
 
-    @Argument(help: "As for the flag of spined with that name; on or off for encryption.")
+    @Argument(
+        help: "The new value (docs/reference/settings.md). For eps-authorities, a PEM or DER file.")
     var value: String
 
+    /// Only the file's certificates are sent, never a key beside them.
+    private func authorities() throws -> String {
+        let limit = 1 << 20
+        guard let file = try? FileHandle(forReadingAtPath: value)?.read(upToCount: limit + 1),
+            file.count <= limit
+        else { throw ValidationError("\(value) is not a readable file of 1 byte to 1 MiB") }
+        do { return try TrustedAuthorities.text(ofFile: [UInt8](file)) } catch {
+            throw ValidationError("\(value): \(error)")
+        }
+    }
+
     func run() async throws {
+        let isTrust = name == ClusterSettings.Name.epsAuthorities.rawValue
+        let value = isTrust && !value.isEmpty ? try authorities() : value
         try await connection.runOnCluster { client in
             let before = try await client.clusterSettings().settings.first { $0.name == name }?
                 .value
             try SettingsCommand.print(try await client.setClusterSetting(name, to: value), output)
+            if let risk = ClusterSettings.Name(rawValue: name)?.risk(of: value) {
+                complain("warning: \(name) \(risk)")
+            }
+            if isTrust, let before, before != value {
+                if value.isEmpty {
+                    complain("warning: EPS no longer verifies signatures")
+                } else if before.isEmpty {
+                    complain(
+                        "orders from before eps-signatures-from are released with a warning if their signature does not verify"
+                    )
+                } else if !Set(before.split(separator: ",")).isSubset(
+                    of: value.split(separator: ","))
+                {
+                    complain(
+                        "warning: an authority was removed. Prescriptions that depend on it can no longer be released"
+                    )
+                }
+            }
             if name.hasSuffix("-base"), let before, before != value {
                 complain(
                     "warning: no records were moved. The service no longer sees or protects those in \(before), opt-outs included. To go back: spinectl settings set \(name) \(before)"

@@ -1,0 +1,124 @@
+import Cryptography
+import FHIRCore
+import FHIRDatabase
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import Synchronization
+
+/// The verdict on a stored order's signature. It is never stored, because trust can change between two releases.
+struct SignatureCheck: Sendable {
+    /// The entries for `failedPrescriptions`; nil if the order may be released.
+    var failure: [JSONValue]?
+    var warnings: [String] = []
+
+    /// Adds the warnings to a released order.
+    func marking(_ order: JSONValue) -> JSONValue {
+        guard !warnings.isEmpty else { return order }
+        let meta: JSONValue = order["meta"] ?? [:]
+        let tag: JSONValue = [
+            "system": "urn:spine:signature", "code": "unconfirmed",
+            "display": .string(warnings.joined(separator: ". ")),
+        ]
+        return order.with("meta", meta.with("tag", items: meta.items("tag") + [tag]))
+    }
+}
+
+extension ResourceStore {
+    /// - Throws: a 503 if this member cannot check revocation. That says nothing about the prescription.
+    func checkSignature(
+        of order: Resource, _ prescription: Prescription, _ identity: PatientIdentity?,
+        _ settings: EPSSettings
+    ) throws(ServiceError) -> SignatureCheck {
+        let stored = JSONValue.object(order.tree)
+        switch try settings.verdict(on: stored, received: prescription.steps[0].time, milliseconds)
+        {
+        case .success(let warnings):
+            warnings.forEach(warn)
+            return SignatureCheck(warnings: warnings)
+        case .failure(let fault):
+            noteRead(order)
+            let text =
+                "The signature of \(prescription.id.text) is invalid: \(fault.reason). Do not dispense it. Ask the prescriber for a new prescription"
+            let meta: JSONValue = ["lastUpdated": order.rendered["meta"]?["lastUpdated"] ?? .null]
+            let whole = stored.with("meta", meta)
+            // Derived from the order's UUID, so that a retry gets the same bytes.
+            let id = "00000000\(order.key.id.dropFirst(8))"
+            let outcome = PrescriptionResponses.invalidSignature(of: whole, id: id, text)
+            let disclosed =
+                hidesLocation(of: identity)
+                ? PrescriptionResponses.withoutNomination(shown(whole, of: identity)) : whole
+            return SignatureCheck(failure: [outcome, disclosed], warnings: [text])
+        }
+    }
+}
+
+/// Times are in milliseconds.
+extension EPSSettings {
+    /// The response of `$prepare`. Nothing is stored, so any member can take the order.
+    func prepare(_ order: JSONValue, at time: Int64) throws(ServiceError) -> FacadeResponse {
+        let algorithm: XMLSignature.Algorithm = preparesSHA1 ? .rs1 : .rs256
+        let seconds = Int(time / 1_000)
+        do {
+            let digest = try SignedOrder(order).digest(algorithm, signedAt: seconds)
+            return FacadeResponse(
+                200, PrescriptionResponses.prepared(digest: digest, algorithm, at: seconds))
+        } catch { throw ServiceError(.invalidValue, "The order cannot be signed: \(error.reason)") }
+    }
+
+    /// Tells the prescriber what a release would find.
+    func signatureWarnings(forOrder order: JSONValue, receivedAt time: Int64) throws(ServiceError)
+        -> [String]
+    {
+        switch try verdict(on: order, received: time, time) {
+        case .success(let warnings): return warnings
+        case .failure(let fault):
+            let text = "The signature is invalid: \(fault.reason)"
+            if refused.contains(SignatureRule.signature.rawValue) {
+                throw ServiceError(.invalidValue, text)
+            }
+            return [
+                "\(text). No pharmacy can release this prescription. Cancel it and send a new one"
+            ]
+        }
+    }
+
+    fileprivate func verdict(on order: JSONValue, received: Int64, _ now: Int64)
+        throws(ServiceError) -> Result<[String], SignatureFault>
+    {
+        guard let authorities else {
+            signatures.unverified.add(1, ordering: .relaxed)
+            return .success([])
+        }
+        let verifier = SignatureVerifier(
+            authorities: authorities, lists: try revocationLists(),
+            requiresOwnCertificate: refused.contains(SignatureRule.signer.rawValue))
+        do {
+            return .success(
+                try verifier.verify(
+                    SignedOrder(order), received: Int(received / 1_000), now: Int(now / 1_000)))
+        } catch {
+            guard received < signaturesFrom, !error.isRevocation else {
+                signatures.invalid.add(1, ordering: .relaxed)
+                return .failure(error)
+            }
+            signatures.unverified.add(1, ordering: .relaxed)
+            return .success([
+                "The order arrived before signatures were enforced, and its signature is not verified: \(error.reason)"
+            ])
+        }
+    }
+
+    private func revocationLists() throws(ServiceError) -> [AuthorityRevocations]? {
+        switch signatures.lists.withLock({ $0 }) {
+        case .off: return nil
+        case .loaded(let lists): return lists
+        case .unreadable:
+            throw ServiceError(
+                .serviceUnavailable,
+                "This member cannot read the revocation lists that the setting eps-revocation-lists names"
+            )
+        }
+    }
+}

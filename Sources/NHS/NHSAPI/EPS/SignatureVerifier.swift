@@ -1,0 +1,99 @@
+import Cryptography
+import NHSRecords
+
+/// Decides whether an order is what a trusted prescriber signed (docs/operations/signatures.md).
+/// Times are in seconds since 1970.
+struct SignatureVerifier {
+    private static let clockSkewSeconds = 300
+    private static let rsaBitsMin = 2_048
+
+    let authorities: TrustedAuthorities
+    /// nil if the operator has named none.
+    let lists: [AuthorityRevocations]?
+    let requiresOwnCertificate: Bool
+
+    /// - Returns: warnings.
+    func verify(_ order: SignedOrder, received: Int, now: Int) throws(SignatureFault) -> [String] {
+        let (xml, signed) = try order.signature()
+        let certificates = xml.certificates.compactMap { X509Certificate(der: $0) }
+        guard let signer = certificates.first, certificates.count == xml.certificates.count else {
+            throw SignatureFault("X509Certificate is not a certificate")
+        }
+        guard try order.digest(xml.algorithm, signedAt: signed) == xml.digest else {
+            throw SignatureFault(
+                "the digest does not match: the order has changed since $prepare, or signature.when is not its timestamp"
+            )
+        }
+        guard signer.rsaBits >= Self.rsaBitsMin, signer.allowsSigning else {
+            throw SignatureFault("the certificate needs an RSA signing key of at least 2048 bits")
+        }
+        let info = xml.algorithm.signedInfo(digest: xml.digest)
+        guard signer.accepts(xml.value, of: info, hash: xml.algorithm.signatureHash) else {
+            throw SignatureFault(
+                "SignatureValue was not made with the certificate's key and \(xml.algorithm.rawValue)"
+            )
+        }
+        guard signed <= received + Self.clockSkewSeconds else {
+            throw SignatureFault("the time of signing is after the order arrived")
+        }
+        // The signer chooses the time of signing, so only the arrival shows that it was not back-dated.
+        var chain: [X509Certificate] = []
+        for (time, event) in [(signed, "was signed"), (received, "arrived")] {
+            do {
+                chain = try authorities.chain(
+                    of: signer, through: Array(certificates.dropFirst()), at: time)
+            } catch {
+                throw SignatureFault(
+                    "the certificate was not trusted when the order \(event) (\(error))")
+            }
+        }
+        return try checkRevocation(of: chain, at: max(signed, received), now: now)
+            + checkOwner(of: signer, order)
+    }
+
+    private func checkRevocation(of chain: [X509Certificate], at time: Int, now: Int)
+        throws(SignatureFault) -> [String]
+    {
+        guard let lists else { return [] }
+        for (depth, certificate) in chain.enumerated() {
+            let entries = lists.compactMap { $0.entry(for: certificate) }
+            guard entries.contains(where: { $0.isCompromise || $0.time <= time }) else { continue }
+            throw SignatureFault(
+                "the certificate\(depth == 0 ? "" : "'s authority") is revoked", isRevocation: true)
+        }
+        let isCurrent = chain.dropFirst().allSatisfy { issuer in
+            lists.contains { $0.isSigned(by: issuer) && !$0.isDelta && now <= $0.nextUpdate ?? now }
+        }
+        return isCurrent
+            ? [] : ["The signature's certificate was not checked against a current revocation list"]
+    }
+
+    /// A smartcard's common name is its holder's SDS user ID, an underscore and a name.
+    private func checkOwner(of signer: X509Certificate, _ order: SignedOrder) throws(SignatureFault)
+        -> [String]
+    {
+        let isOwn = order.isRequested(by: String(signer.commonName.prefix { $0 != "_" }))
+        if isOwn, signer.allowsNonRepudiation, !signer.isAuthority { return [] }
+        let reason =
+            isOwn
+            ? "the certificate is not a person's certificate for non-repudiation"
+            : "the certificate does not name the prescriber's SDS user ID"
+        if requiresOwnCertificate { throw SignatureFault(reason) }
+        return ["The signature verifies, but \(reason)"]
+    }
+}
+
+extension SignedOrder {
+    func digest(_ algorithm: XMLSignature.Algorithm, signedAt time: Int) throws(SignatureFault)
+        -> [UInt8]
+    {
+        let form = try canonicalForm(signedAt: time)
+        do { return try algorithm.signatureHash.digest(of: form) } catch {
+            throw SignatureFault("\(error)")
+        }
+    }
+}
+
+extension XMLSignature.Algorithm {
+    fileprivate var signatureHash: SignatureHash { self == .rs1 ? .sha1 : .sha256 }
+}

@@ -1,0 +1,62 @@
+/// The verification of prescribers' signatures. Release 0.3.0 has none of these metrics.
+extension Examination {
+    /// Lists are often issued daily, so an earlier warning would never clear.
+    private static let revocationWarningSeconds = 3_600.0
+
+    /// A cluster that does not use EPS has nothing to verify.
+    mutating func checkSignaturesAreVerified() {
+        let isExposed = facts.scrapes.contains {
+            let passed = $0.value("spine_eps_signature_checks_total", ["result": "unverified"]) ?? 0
+            return passed > 0 && $0.value("spine_auth_enabled") == 1
+                && $0.value("spine_eps_signatures_enforced") == 0
+        }
+        guard isExposed else { return }
+        report(
+            .warning, nil,
+            "EPS accepts unverified signatures, so a stolen token can forge a prescription",
+            action:
+                "Run `spinectl settings set eps-authorities FILE`, and check eps-signatures-from.",
+            .signatures)
+    }
+
+    mutating func checkSigningAuthorities() {
+        var expiries: [String: Double] = [:]
+        for member in facts.members {
+            guard let metrics = member.metrics.value else { continue }
+            for each in metrics["spine_eps_authority_expiry_timestamp_seconds"] {
+                expiries[each.labels["authority"] ?? ""] = each.value
+            }
+            if metrics.value("spine_eps_revocation_lists_failing") == 1 {
+                report(
+                    .critical, member.name, "\(member.name) cannot read EPS's revocation lists",
+                    action: "Its log names the file and the cause.", .signatures)
+                continue
+            }
+            for list in metrics["spine_eps_revocation_list_expiry_timestamp_seconds"] {
+                let left = list.value - facts.now
+                guard left < Self.revocationWarningSeconds else { continue }
+                report(
+                    left < 0 && list.value > 0 ? .critical : .warning, member.name,
+                    "on \(member.name), the revocation list of \"\(list.labels["authority"] ?? "")\" "
+                        + (list.value > 0 ? Self.expiry(in: left) : "is missing"),
+                    action: "Put the authority's current list at the path in eps-revocation-lists.",
+                    .signatures)
+            }
+        }
+        // An expired authority stays named, for the orders that were signed under it.
+        let hasValid = expiries.values.contains { $0 > facts.now }
+        for (name, expiry) in expiries.sorted(by: { $0.key < $1.key }) {
+            let left = expiry - facts.now
+            guard left < Self.certificateWarningSeconds, left > 0 || !hasValid else { continue }
+            report(
+                left < Self.certificateCriticalSeconds ? .critical : .warning, nil,
+                "the prescribers' authority \"\(name)\" \(Self.expiry(in: left))",
+                action: "Add its successor to eps-authorities.", .signatures)
+        }
+    }
+
+    static func expiry(in seconds: Double) -> String {
+        seconds > 0
+            ? "expires in \(Words.duration(seconds))" : "expired \(Words.duration(seconds)) ago"
+    }
+}
