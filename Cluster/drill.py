@@ -131,6 +131,7 @@ class Story:
         cluster = self.production
         cluster.start()
         cluster.wait_serving()
+        cluster.verify_signatures()
         cluster.enable_access_control(USERS, auditing="writes", limits=False, two_person=False)
         root = auth.connect(cluster.nodes[0].endpoint, cluster.login("root"))
         for role in TAMPERING_ROLES:
@@ -258,10 +259,12 @@ class Story:
 def play(options: argparse.Namespace, folder: Path) -> str:
     story = Story(options, folder)
     cluster = story.prepare()
-    forgery = Forgery(cluster, story.team)
+    signer = cluster.prescriber()
+    assert signer
+    forgery = Forgery(cluster, story.team, signer)
     forgery.play(lambda excluded: story.recover(folder / "forgery", cluster, ["--exclude", excluded]), say)
     import_patients(cluster, folder / "import", 6 if options.short else 500, options.data)
-    traffic = Traffic(cluster)
+    traffic = Traffic(cluster, signer)
     story.work(traffic, 3)
     say(f"3. A bulk import is done, and PDS, EPS, the SCR and the NRL have taken {len(traffic.writes)} writes.")
     originals = observations(cluster)

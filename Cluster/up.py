@@ -69,6 +69,7 @@ def bring_up(options):
             cluster.write_endpoints()
             cluster.wait_serving()
             if isinstance(cluster, SecuredCluster):
+                cluster.verify_signatures()
                 cluster.enable_access_control()
             is_new = options.sample and Sample(cluster).load()
         except BaseException:
@@ -94,6 +95,8 @@ def bring_up(options):
 def describe_access(cluster):
     print(f"\nUsers: root, {', '.join(EXAMPLE_USERS)}. Each has a file {cluster.credentials_file('USER')}")
     print(f"Two-person rule: sign approvals with --signing-key {cluster.approver_key}")
+    if signer := cluster.prescriber():
+        print(f"Prescriptions: sign them with {signer.key} and {signer.certificate}, as `Cluster/run prescribe` does")
     print_examples(cluster.examples())
 
 

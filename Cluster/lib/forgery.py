@@ -1,4 +1,4 @@
-"""The drill's first incident: prescriptions are forged with a stolen token, found, and reverted while the cluster serves."""
+"""The drill's first incident: a stolen token forges nothing. Forgeries with a stolen key are found and reverted while the cluster serves."""
 
 import itertools
 import random
@@ -10,12 +10,13 @@ from .backups import endpoints, wait_archived
 from .cluster import ClusterError
 from .prescriptions import CLAIM, DISPENSE, PRESCRIBE, RELEASE, TASK, Prescription
 from .secured import SecuredCluster
+from .signing import Authority, Signer
 from .spinectl import Spinectl
 from .traffic import task
 
 PRACTICES, PHARMACY = ("Y99991", "Y99992"), "FA123"
 ATTACKER_ADDRESS = "127.0.0.2"
-PATIENT = next(demographics.numbers("9990600000"))
+PATIENT, ACCOMPLICE = itertools.islice(demographics.numbers("9990600000"), 2)
 # The revert then deletes 8 records. From 10 on, the timeline would flag that before the drill's next incident.
 FORGED = 4
 
@@ -23,8 +24,8 @@ FORGED = 4
 class Forgery:
     """The recovery team is not told whose token was stolen, or when."""
 
-    def __init__(self, cluster: SecuredCluster, team: Spinectl) -> None:
-        self.cluster, self.team = cluster, team
+    def __init__(self, cluster: SecuredCluster, team: Spinectl, signer: Signer) -> None:
+        self.cluster, self.team, self.signer = cluster, team, signer
         self.stolen, self.other = random.sample(PRACTICES, 2)
         self.tokens = {code: cluster.fhir_token(f"spine/eps.prescriber:{code}", f"gp-{code}") for code in PRACTICES}
         self.pharmacy = services.Client(
@@ -32,11 +33,15 @@ class Forgery:
         self.serials = itertools.count(1)
         self.expected: dict[str, str] = {}  # The status that the tracker must show after the revert, by ID.
         self.forged: list[Prescription] = []
+        self.attempts = [Prescription(prescriptions.prescription_id(next(self.serials), self.stolen), ACCOMPLICE, self.stolen) for _ in range(3)]
 
     def play(self, recover: Callable[[str], Any], say: Callable[[str], None]) -> None:
         """`recover` takes the value of --exclude, and returns the report."""
+        self.try_without_key()
+        say("2. With only a prescriber's stolen token, an attacker invents a signature, copies a real one, and signs with a "
+            "certificate of their own. No pharmacy can release or dispense these orders.")
         real = self.attack()
-        say(f"2. With a prescriber's stolen token, an attacker forges {FORGED} prescriptions and cancels a real one, "
+        say(f"   With a prescriber's token and signing key, the attacker forges {FORGED} prescriptions and cancels a real one, "
             "while honest prescribing goes on.")
         actor, start, end, keys = self.find(self.forged[0])
         say(f"   A pharmacy downloads one and queries it. The audit log names {actor}, who wrote {len(keys)} records "
@@ -50,10 +55,28 @@ class Forgery:
             "pharmacy holds, which cannot be dispensed, and is returned and cancelled.")
         say("   The other forgeries cannot be released or tracked. The real prescription is dispensed, and all honest work is kept.")
 
+    def try_without_key(self) -> None:
+        client = services.Client(self.cluster.nodes, self.cluster.fhir_token(f"spine/eps.prescriber:{self.stolen}", "locum"))
+        invented, copied, own = (each.order() for each in self.attempts)
+        real = Prescription(prescriptions.prescription_id(next(self.serials), self.stolen), PATIENT, self.stolen)
+        seen = self.signer.signed(client, real.order())["entry"][-1]["resource"]["signature"][0]
+        copied["entry"][-1]["resource"]["signature"][0].update(when=seen["when"], data=seen["data"])
+        for order in (invented, copied, Authority.create(self.cluster.folder / "attacker").issue().signed(client, own)):
+            client.ok("POST", PRESCRIBE, order)
+        self.check_attempts(self.pharmacy)
+
+    def check_attempts(self, pharmacy: services.Client) -> None:
+        for each in self.attempts:
+            response = pharmacy.ok("POST", RELEASE, each.release(PHARMACY))
+            if prescriptions.released(response) or "Signature is invalid." not in str(response):
+                raise ClusterError(f"{each.id} was forged without a key, but its release returned {response}")
+            pharmacy.refused(DISPENSE, each.dispense(PHARMACY), "INVALID_STATE_TRANSITION")
+
     def order(self, practice: str, source: str | None = None) -> Prescription:
         prescription = Prescription(prescriptions.prescription_id(next(self.serials), practice), PATIENT, practice,
                                     nominated=PHARMACY)
-        services.Client(self.cluster.nodes, self.tokens[practice], source=source).ok("POST", PRESCRIBE, prescription.order())
+        client = services.Client(self.cluster.nodes, self.tokens[practice], source=source)
+        client.ok("POST", PRESCRIBE, self.signer.signed(client, prescription.order()))
         if source is None:
             self.expected[prescription.id] = services.READY
         return prescription
@@ -117,4 +140,6 @@ class Forgery:
         self.pharmacy.check_statuses(PATIENT, self.expected)
 
     def check_restored(self, restored: SecuredCluster) -> None:
-        services.Client(restored.nodes, restored.fhir_token("spine/eps.tracker")).check_statuses(PATIENT, self.expected)
+        pharmacy = services.Client(restored.nodes, restored.fhir_token(f"spine/eps.dispenser:{PHARMACY} spine/eps.tracker"))
+        pharmacy.check_statuses(PATIENT, self.expected)
+        self.check_attempts(pharmacy)

@@ -62,8 +62,10 @@ class Sample:
         client = self._client()
         for index in range(len(PEOPLE)):
             self._add_patient(client, index)
+        signer = self.cluster.prescriber() if isinstance(self.cluster, SecuredCluster) else None
         for index in range(len(PRESCRIPTIONS)):
-            self._add_prescription(client, index)
+            order = prescription(index).order()
+            self._add_prescription(client, index, signer.signed(client, order) if signer else order)
         for index, (patient, kind) in enumerate(POINTERS):
             client.ok("POST", NRL.format("producer"), pointers.pointer(NUMBERS[patient], kind),
                       ORGANISATION | {"X-Request-ID": fixed_id(f"pointer-{index}")})
@@ -143,10 +145,10 @@ class Sample:
             client.ok("PUT", f"/fhir/Patient/{number}", patient)
 
     @staticmethod
-    def _add_prescription(client: services.Client, index: int) -> None:
+    def _add_prescription(client: services.Client, index: int, order: JSON) -> None:
         each, goal = prescription(index), PRESCRIPTIONS[index][1]
         outcome = prescriptions.PARTIAL if goal == services.ACTIVE else prescriptions.DISPENSED
-        steps = {None: (PRESCRIBE, each.order()),
+        steps = {None: (PRESCRIBE, order),
                  services.READY: (PRESCRIBE, each.cancel()) if goal == services.CANCELLED else (RELEASE, each.release(PHARMACY)),
                  services.WITH_DISPENSER: (DISPENSE, each.dispense(PHARMACY, [outcome])),
                  services.DISPENSED: (CLAIM, each.claim(PHARMACY))}

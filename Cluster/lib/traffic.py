@@ -11,6 +11,7 @@ from .cluster import ClusterError
 from .prescriptions import CLAIM, DISPENSE, JSON, PRESCRIBE, RELEASE, TASK, Prescription
 from .sample import NRL, ORGANISATION, PDS, PHARMACY, PRACTICE, SCOPES
 from .secured import SecuredCluster
+from .signing import Signer
 
 RIVAL = "FB456"
 HONEST = "jwt:care"
@@ -69,8 +70,8 @@ def state(key: str, version: Any) -> str:
 class Traffic:
     """Each round registers a person, and takes the earlier ones one stage further. So at any moment, some are at each stage."""
 
-    def __init__(self, cluster: SecuredCluster) -> None:
-        self.nodes = cluster.nodes
+    def __init__(self, cluster: SecuredCluster, signer: Signer) -> None:
+        self.nodes, self.signer = cluster.nodes, signer
         self.client = services.Client(self.nodes, cluster.fhir_token(" ".join(SCOPES.values()), HONEST.removeprefix("jwt:")))
         self.numbers = demographics.numbers("9990700000")
         self.people: list[Person] = []
@@ -89,7 +90,7 @@ class Traffic:
             "resourceType": "Patient", "id": number, "identifier": [prescriptions.identifier("nhs-number", number)],
             "name": [demographics.name()], "gender": "female", "birthDate": "1970-01-01",
             "generalPractitioner": [demographics.practice(PRACTICE)]})
-        self._write(client, task(prescription), services.READY, "POST", PRESCRIBE, prescription.order())
+        self._write(client, task(prescription), services.READY, "POST", PRESCRIBE, self.signer.signed(client, prescription.order()))
         self._upload(client, person)
         # The first upload also stores the default permission.
         self.writes.append(replace(self.writes[-1], key=f"Consent/scr-{number}", state="permit"))

@@ -14,6 +14,7 @@ SERVICE = ROOT / "docs/examples/allergies/Sources/allergies/Allergies.swift"
 # `clientguide` contains the service, and runs it under the name `allergies`. example_test.py builds its package.
 WITHOUT_BUILDS = """
 Cluster/run() {
+    if [ "$1" = prescribe ]; then "$PYTHON" "$ROOT/Cluster/prescribe.py" "${@:2}" --bin "$BIN"; return; fi
     if [ "$1" = up ]; then set -- "$@" --bin "$BIN"; fi
     "$PYTHON" "$ROOT/Cluster/up.py" "$@"
 }
