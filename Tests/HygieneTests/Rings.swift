@@ -33,7 +33,7 @@ enum Rings {
         "NHSRecords": [
             "RecordModel", "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation",
             "JSON",
-            "Primitives",
+            "Primitives", "FHIRSchema", "XMLReading",
         ],
     ]
 
