@@ -4,7 +4,7 @@ import json
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from random import Random
 
@@ -14,6 +14,7 @@ from FHIR.subscriptions_test import Receiver
 from lib import otlp
 from lib.cluster import Node, free_base_port, http_get
 from lib.secured import SecuredCluster
+from lib.signing import Signer
 from lib.spinectl import Spinectl
 
 from .apis import TIME_ZONE
@@ -23,7 +24,7 @@ from .waiting import Failure, eventually
 
 VOTERS = 3
 # These are outside the model of reads and writes; the clients of the NHS's services check them. EPS shares PDS's base, and
-# the SCR has the other.
+# the SCR and the directory have the other.
 NHS_BASES = PDS_BASE, CARE_BASE = "fhir-pds", "fhir-care"
 SUBSCRIPTIONS_PER_CALLER = 2
 # The clients log in only once.
@@ -50,7 +51,7 @@ class Deployment(SecuredCluster):
         self.sick_disks = SickDisks(folder)
         self.wrap = self.sick_disks.wrap
         self.webhook = Receiver()
-        self.flags += ["--pds-base", PDS_BASE, "--scr-base", CARE_BASE, "--eps-base", PDS_BASE,
+        self.flags += ["--pds-base", PDS_BASE, "--scr-base", CARE_BASE, "--eps-base", PDS_BASE, "--ods-base", CARE_BASE,
                        "--fhir-subscription-hosts", self.webhook.address,
                        "--fhir-subscriptions-per-caller", str(SUBSCRIPTIONS_PER_CALLER)]
         self.chance = chance
@@ -134,6 +135,12 @@ class Deployment(SecuredCluster):
 
         for node in nodes:
             eventually(f"the health of {node.name}", partial(serves, node))
+
+    @cached_property
+    def signer(self) -> Signer:
+        signer = self.prescriber()
+        assert signer, "the cluster verifies no signatures"
+        return signer
 
     def add_storage_member(self) -> None:
         node = self.storage

@@ -17,7 +17,7 @@ from lib import summaries
 from NHS import eps_client, people
 
 from .deployment import CARE_BASE, PDS_BASE
-from .prescriptions import PHARMACIES
+from .prescriptions import PHARMACIES, signed
 from .rest import REST
 from .timing import PAUSE_SECONDS, POLL_SECONDS
 from .waiting import Failure, eventually, in_background, require
@@ -70,7 +70,7 @@ class Life:
         order = prescription.order()
         eps_client.resources(order, "Patient")[0]["address"] = address
         self.service.request("POST", summaries.UPLOAD, (201,), summary)
-        self.service.request("POST", rx.PRESCRIBE, body=order)
+        self.service.request("POST", rx.PRESCRIBE, body=signed(self.service, order))
         return Record(number, home, summaries.id_of(summary), prescription)
 
     def person(self, record: Record) -> list[Record]:

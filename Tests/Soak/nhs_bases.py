@@ -41,6 +41,10 @@ class BaseHistory:
         except grpc.RpcError as error:
             raise connections.classify(node, error) from None
 
+    def removed_after(self, moment: int) -> set[str]:
+        """The keys that retention removed. The feed may have lost their versions, with the time of their deletion."""
+        return {key for time, key, stored in self.changes if time > moment and not stored and key.startswith((TASK, "Bundle/"))}
+
     def state_at(self, moment: int) -> dict[str, Stored]:
         latest = {key: stored for time, key, stored in self.changes if time <= moment}
         return {key: stored for key, stored in latest.items() if stored}
@@ -73,7 +77,8 @@ def check_bases(histories: dict[str, BaseHistory], connections: Connections, nod
 
     for name, history in histories.items():
         expected, found = history.state_at(moment), resources(connections, node, name)
-        yield from (f"{key} in {name} differs from the source's" for key in sorted({*expected, *found}) if expected.get(key) != found.get(key))
+        yield from (f"{key} in {name} differs from the source's" for key in sorted({*expected, *found} - history.removed_after(moment))
+                    if expected.get(key) != found.get(key))
         urls = [f"{rx.TRACKER}/{quote(key.removeprefix(TASK).replace('.', '+'))}" for key in expected if key.startswith(TASK)][:3]
         urls += [f"/personal-demographics/FHIR/R4/{key}" for key in expected if key.startswith("Patient/")][:3]
         for url in urls:

@@ -1,10 +1,13 @@
 """A prescriber and two pharmacies that race. All they were told must fit the tracker and the life cycle."""
 
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from lib import signing
 from NHS.eps_client import EPS
 from NHS.eps_history import Traffic
+
+from .rest import REST
 
 if TYPE_CHECKING:
     from .world import World
@@ -15,6 +18,17 @@ ROLES = ["spine/eps.tracker", *(f"spine/eps.prescriber:{code}" for code in PRESC
 PAUSE_SECONDS = 4
 
 
+def signed(service: REST, order: Any) -> Any:
+    return service.deployment.signer.sign(order, service.request("POST", signing.PREPARE, body=signing.unsigned(order)))
+
+
+class SignedTraffic(Traffic):
+    service: REST
+
+    def _step(self, kind: str, prescription: Any, issue: int | None, code: str, message: Any, chance: Random) -> None:
+        super()._step(kind, prescription, issue, code, signed(self.service, message) if kind == "order" else message, chance)
+
+
 class Prescriptions:
     def __init__(self, world: "World", user: str, seed: int) -> None:
         """Starts the clients, as the user."""
@@ -22,7 +36,8 @@ class Prescriptions:
             world.insist("role", "add", role)
             world.insist("user", "grant-role", user, role)
         self.world = world
-        self.traffic = Traffic(self._connect, PHARMACIES, PRESCRIBERS, seed, PAUSE_SECONDS)
+        self.traffic = SignedTraffic(self._connect, PHARMACIES, PRESCRIBERS, seed, PAUSE_SECONDS)
+        self.traffic.service = REST(world.deployment, world.connections)
         self.traffic.start()
 
     def _connect(self, chance: Random, seconds: float) -> EPS:

@@ -38,8 +38,8 @@ def check_replay(world: World, cluster: SecuredCluster, connections: Connections
         review = list(csv.DictReader(file))
     for name, base in world.nhs_histories.items():
         final, found = base.state_at(NEVER), resources(connections, cluster.nodes[0], name)
-        # Nothing is excluded and these bases are never reverted, so only Subscriptions may stay behind.
-        yield from differences(name, final, found, {key for key in {*final, *found} if key.startswith("Subscription/")})
+        # Nothing is excluded and these bases are never reverted, so only Subscriptions may stay behind. A replay repeats no removal.
+        yield from differences(name, final, found, base.removed_after(moment) | {key for key in {*final, *found} if key.startswith("Subscription/")})
     for history in world.histories:
         if history.deleted[0] == NEVER and any(change.time <= moment for change in history.changes):
             listed = {model_key(history.name, row["record"].encode()) for row in review if row["keyspace"] == history.name}

@@ -18,6 +18,7 @@ from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
 from .ballast import BALLAST, Ballast
 from .connections import Connections, Unavailable
 from .deployment import NHS_BASES, Deployment
+from .housekeeping import Housekeeping
 from .lives import Lives
 from .model import History, format_time, now, parse_time
 from .nhs_bases import BaseHistory
@@ -100,6 +101,7 @@ class World:
         deployment.boot(deployment.voters)
         deployment.await_serving(deployment.nodes)
         deployment.add_storage_member()
+        deployment.verify_signatures()
         deployment.enable_access_control({USER: [ROLE], REVIEWER: []}, self.auditing, two_person=False)
         deployment.await_serving(deployment.nodes)
         self.insist("audit", "set", "--groups", self.audit_groups, "--durable" if self.is_audit_durable else "--no-durable")
@@ -112,6 +114,7 @@ class World:
         self.summary_records = SummaryRecords(self, USER)
         self.prescriptions = Prescriptions(self, USER, self.seed)
         self.lives = Lives(self, USER)
+        self.housekeeping = Housekeeping(self)
         self.quota = SubscriptionQuota(REST(deployment, self.connections), REST(deployment, self.root_connections))
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),

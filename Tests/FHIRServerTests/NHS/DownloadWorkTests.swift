@@ -1,5 +1,6 @@
 import FHIRDatabase
 import FHIRSearch
+import HTTPTypes
 import JSON
 import NHSRecords
 import RecordModel
