@@ -92,6 +92,10 @@ def test_descriptions_need_neither_credentials_nor_a_base(binaries, folder, docu
         assert send(node, "GET", "/record-locator/consumer/FHIR/R4/DocumentReference").status == 401
         for mount, document in documents.items():
             assert described(node, mount)["paths"] == document["paths"], mount
+            for root in (mount, mount.removesuffix("/FHIR/R4")):
+                ping = json.loads(send(node, "GET", f"{root}/_ping").body)
+                assert ping["version"] == document["info"]["version"] and all(ping[name] for name in ("revision", "releaseId", "commitId"))
+        assert send(node, "GET", "/fhir-prescribing/metadata").status == 200
         assert send(node, "POST", "/record-locator/consumer/FHIR/R4/openapi.json", {}).status == 401
     finally:
         cluster.kill()

@@ -27,10 +27,19 @@ package struct FHIRServerSettings: Sendable {
     package var smart: SMARTConfiguration?
     /// The APIs beside `/fhir`.
     package var facades: [any FHIRFacade] = [] {
-        didSet { for facade in facades { database.serviceBases[facade.service] = facade.base } }
+        didSet {
+            for facade in facades {
+                if facade.service == .ods {
+                    database.directoryBase = facade.base
+                } else {
+                    database.serviceBases[facade.service] = facade.base
+                }
+            }
+        }
     }
     /// As the CapabilityStatement names it.
     package var softwareVersion: String
+    package var softwareCommit = "unknown"
     /// Nil: a limiter for `limits.connectionsMax`.
     package var limiter: ConnectionLimiter?
     /// nil if requests are neither logged nor traced.

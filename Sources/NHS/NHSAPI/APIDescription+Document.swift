@@ -19,7 +19,8 @@ extension APIDescription {
         }
         let about =
             "An independent implementation, which NHS England does not endorse. "
-            + "Its rules and limits are in \(manual)."
+            + "Its rules and limits are in \(manual). Without credentials, `GET /_ping` gives the version"
+            + (facade.capabilities == nil ? "." : ", and `GET /metadata` the CapabilityStatement.")
         let info: JSONValue = ["title": .string(title), "description": .string(about)]
         let bearer: JSONValue = [
             "type": "http", "scheme": "bearer",
@@ -41,7 +42,9 @@ extension APIDescription {
         let scopes = operation.scopes.map { "`\($0)`" }.joined(separator: " or ")
         var json = JSONObject([
             "operationId": .string(operation.id), "summary": .string(operation.summary),
-            "description": .string("Needs the scope or role \(scopes)."),
+            "description": .string(
+                operation.scopes == ["*"]
+                    ? "Needs only authentication." : "Needs the scope or role \(scopes)."),
             "x-scopes": .array(operation.scopes.map(JSONValue.string)),
         ])
         json["parameters"] = .array(
@@ -60,7 +63,8 @@ extension APIDescription {
         let errors = allErrors(of: operation)
         var responses: [String: JSONValue] = [:]
         for status in Set(errors.keys).union(operation.responses.map(\.status)) {
-            let codes = Set(errors[status, default: []].map(\.rawValue)).sorted()
+            let codes = Set(errors[status, default: []].map { codeOfStatus(status) ?? $0.rawValue })
+                .sorted()
             var forms = operation.responses.filter { $0.status == status }
             if !codes.isEmpty {
                 let headers = [408, 429, 503].contains(status) ? ["Retry-After": "Seconds"] : [:]

@@ -78,5 +78,7 @@ struct APIDescription {
     var invalid: ServiceError.Code
     /// For an API whose errors are not OperationOutcomes, and have no codes.
     var errorBody: Schema?
+    /// For an API that has one code for all the errors of an HTTP status.
+    var codeOfStatus: (Int) -> String? = { _ in nil }
     var operations: [Operation]
 }

@@ -45,6 +45,11 @@ extension FHIRResponder {
                         .unavailable(
                             reason: "this API is bound to the base \(name), which does not exist"))
                 case .unknown:
+                    if let description = openAPIResponse(
+                        to: request, from: client, namesNoBase: true)
+                    {
+                        return description
+                    }
                     throw FHIRFailure(
                         404, .notFound,
                         "There is no FHIR base at this path. `spinectl keyspace list` shows the keyspaces named fhir-NAME"

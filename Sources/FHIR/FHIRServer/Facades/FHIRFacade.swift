@@ -17,12 +17,18 @@ package protocol FHIRFacade: Sendable {
     var contentType: String { get }
     /// Its OpenAPI document, to which the server adds `servers` and `info.version`.
     var openAPI: JSONValue { get }
+    /// Its CapabilityStatement, to which the server adds `software` and `implementation`; nil if it has none.
+    var capabilities: JSONValue? { get }
 
     /// Routes a request. It must have no effect, because the caller may not have been admitted.
     func operation(for request: FacadeRequest) throws -> FacadeOperation
 
     /// - Parameter error: one that the facade threw, or a `FHIRFailure` of the server or the store.
     func response(for error: any Error) -> FacadeResponse
+}
+
+extension FHIRFacade {
+    package var capabilities: JSONValue? { nil }
 }
 
 /// The head of a request to a facade.
@@ -58,6 +64,8 @@ package struct FacadeOperation: Sendable {
     package var resource: String?
     /// The NHS number that the request names outside FHIR's search parameters, for its audit event.
     package var patient: String?
+    /// Its body may be as large as one at `/fhir`.
+    package var takesLargeBody = false
     /// Checks the caller's rights and the headers, before the body is received.
     package var prepare: @Sendable () throws -> Handler
 

@@ -8,7 +8,7 @@ import NIOCore
 import ResourceLimits
 
 extension FHIRResponder {
-    private static let correlationID = HTTPField.Name("X-Correlation-Id")!
+    static let correlationID = HTTPField.Name("X-Correlation-Id")!
 
     /// Serves a request under a facade's mount.
     ///
@@ -44,7 +44,7 @@ extension FHIRResponder {
                     ))
             }
             audit?.review?.ignoreReads()
-            body = FacadeBody(try await receiveBody(head, &upload))
+            body = FacadeBody(try await receiveBody(head, &upload, isLarge: routed.takesLargeBody))
             result = try await FHIRCaller.$current.withValue(caller) {
                 try await ParsedResources.$current.withValue(parsed) {
                     try await run(handler, ResourceStore(service: admitted, base: base), body)
@@ -100,7 +100,8 @@ extension FHIRResponder {
             fields: head.fields)
     }
 
-    private func receiveBody(_ head: RequestHead, _ upload: inout Upload) async throws(FHIRFailure)
+    private func receiveBody(_ head: RequestHead, _ upload: inout Upload, isLarge: Bool)
+        async throws(FHIRFailure)
         -> [UInt8]
     {
         if upload.expectation == .unsupported {
@@ -111,7 +112,7 @@ extension FHIRResponder {
             HeaderElement.list(head.fields[.contentEncoding]).allSatisfy({ $0.name == "identity" })
         else { throw FHIRFailure(415, .notSupported, "The body must have no Content-Encoding") }
         var limits = service.limits
-        limits.bodyBytesMax = limits.facadeBodyBytesMax
+        if !isLarge { limits.bodyBytesMax = limits.facadeBodyBytesMax }
         return Array(buffer: try await upload.receive(limits: limits, memory: memory))
     }
 
@@ -153,6 +154,12 @@ extension FHIRResponder {
         func plain(_ result: FacadeResponse) -> Response {
             var headers = HTTPFields()
             headers[.contentType] = facade.contentType
+            // The NHS's contract tests send this parameter to EPS, and require it of the response.
+            if facade.service == .eps,
+                head.fields[.contentType]?.hasSuffix("fhirVersion=4.0") == true
+            {
+                headers[.contentType] = facade.contentType + "; fhirVersion=4.0"
+            }
             headers[Self.correlationID] = head.fields[Self.correlationID]
             for (name, value) in result.headers where HTTPField.isValidValue(value) {
                 if let name = HTTPField.Name(name) { headers[name] = value }

@@ -83,7 +83,7 @@ package struct ResourceStore: Sendable {
     package static let attemptsMax = 20
 
     /// A service applies its own rules of access, so this is neither confined nor screened.
-    private let service: FHIRService
+    let service: FHIRService
     private let caller: Database
     private let warnings = Warnings()
     /// The URL of `/fhir`.
@@ -110,7 +110,8 @@ package struct ResourceStore: Sendable {
     }
 
     /// Microseconds since 1970, by this node's clock.
-    package var now: UInt64 { wallClockMicroseconds() }
+    package static var now: UInt64 { wallClockMicroseconds() }
+    package var now: UInt64 { Self.now }
 
     /// Of dates that have none.
     package var zone: LocalZone { service.settings.zone }
@@ -157,6 +158,9 @@ package struct ResourceStore: Sendable {
         found.notices.forEach(warn)
         return (found.matches, found.next)
     }
+
+    /// For the queues and notes of a service.
+    package var database: Database { service.db }
 
     package var clusterLevel: ClusterLevel { service.db.clusterLevel }
 
@@ -214,6 +218,19 @@ package struct ResourceStore: Sendable {
             () -> Result<Value, any Error>? in
             do { return try await attempt().map { .success($0) } } catch { return .failure(error) }
         }.get()
+    }
+
+    /// Validates a resource as `commit` would, and stores nothing.
+    ///
+    /// - Returns: the issues that would not prevent the write.
+    package func validate(_ resource: JSONValue, type: String, id: String, wantsWarnings: Bool)
+        async throws(FHIRFailure) -> [JSONValue]
+    {
+        let kept = try KeptResource(resource, type: type, id: id, method: .post)
+        return try await Validation(service.db).validate(
+            [kept], base: base, wantsWarnings: wantsWarnings
+        )
+        .flatMap(\.asWarnings)
     }
 
     /// - Returns: the version of the first resource; nil if a condition failed and nothing was written.
