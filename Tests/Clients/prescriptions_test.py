@@ -102,7 +102,7 @@ def test_pharmacies_race_while_the_leader_is_killed(service, folder):
             if line.startswith(f"{each} dispensed: "):
                 winners[each].append(pharmacy)
             else:
-                assert line in (f"{each} refused: PRESCRIPTION_WITH_ANOTHER_DISPENSER", f"{each} refused: INVALID_STATE_TRANSITION")
+                assert line in (f"{each} refused: PRESCRIPTION_WITH_ANOTHER_DISPENSER", f"{each} refused: PRESCRIPTION_DISPENSED")
     assert all(len(told) == 1 for told in winners.values()), winners
     assert len({winner for [winner] in winners.values()}) > 1, "one pharmacy won every race"
     for each, [winner] in winners.items():

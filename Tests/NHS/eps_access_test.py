@@ -47,6 +47,30 @@ def test_each_role_allows_its_own_api_and_ods_code(cluster):
     assert dispenser.request("GET", "/fhir/Task").status == 403
 
 
+def test_the_combined_api_needs_the_role_of_each_message(cluster):
+    p, mount = e.new(), "/electronic-prescriptions/FHIR/R4/"
+    crossed = as_caller(cluster, f"spine/eps.prescriber:{OURS} spine/eps.dispenser:Y99999")
+    for scope, route, message in ((PRESCRIBER, "$prepare", p.order()), (PRESCRIBER, "$process-message", p.order()), (DISPENSER, "Task/$release", p.release(OURS)),
+                                  (DISPENSER, "$process-message", p.dispense(OURS)), (DISPENSER, "Claim", p.claim(OURS))):
+        crossed.request("POST", mount + route, message).error(403, "ACCESS_DENIED", scope)
+        as_caller(cluster, scope).request("POST", mount + route, message).ok()
+    as_caller(cluster, TRACKER).request("POST", mount + "$validate", p.order()).error(403)
+
+
+def test_only_the_holder_may_send_a_task_under_the_prescribers_code(cluster):
+    p, request_id = e.new(), rx.new_id()
+    ours, theirs, practice = (as_caller(cluster, f"{PRESCRIBER} {TRACKER} spine/eps.dispenser:{code}", code) for code in (OURS, THEIRS, p.prescriber))
+    ours.ok(p.order(), p.release(OURS), notification := p.dispense(OURS), p.withdraw(p.prescriber, rx.message_id(notification)))
+    task = p.give_back(p.prescriber)
+    theirs.send(task).error(403, "ACCESS_DENIED", p.prescriber)
+    practice.send(task).error(400, "PRESCRIPTION_WITH_ANOTHER_DISPENSER")
+    first = ours.send(task, request_id).ok()
+    assert "prescriber's ODS code" in first.headers["warning"]
+    theirs.ok(p.release(THEIRS))
+    assert (ours.send(task, request_id).text, ours.statuses(p.id)) == (first.text, "0002")
+    ours.send(task).error(403)
+
+
 def test_a_request_id_means_nothing_to_another_caller(cluster):
     p, request_id = e.new(nominated=OURS), rx.new_id()
     as_caller(cluster, PRESCRIBER).ok(p.order())

@@ -10,7 +10,7 @@ from lib.fhir import Server
 from NHS import people, served
 from NHS.clients import Response
 
-MOUNTS = ("/fhir-prescribing/FHIR/R4", "/fhir-dispensing/FHIR/R4", "/clinical-prescription-tracker")
+MOUNTS = ("/fhir-prescribing/FHIR/R4", "/fhir-dispensing/FHIR/R4", "/electronic-prescriptions/FHIR/R4", "/clinical-prescription-tracker")
 _serials = itertools.count(1)
 
 

@@ -133,6 +133,8 @@ def test_every_message_in_every_status(eps):
                 response.error(400, "PRESCRIPTION_INVALID_LINE_STATE_TRANSITION", "in part")
             elif event in allowed:
                 response.ok()
+            elif event in ("release", "rival") and status in ("0005", "0006", "0008"):
+                response.error(400, "PRESCRIPTION_CANCELLED" if status == "0005" else "PRESCRIPTION_DISPENSED")
             else:
                 response.error(*(400, "PRESCRIPTION_WITH_ANOTHER_DISPENSER") if event == "rival" and status in ("0002", "0003") else WRONG_STATE)
             assert eps.statuses(prescription.id) == allowed.get(event, status), (path, event)
@@ -190,8 +192,9 @@ def test_a_refused_cancellation_counts_once_the_notification_is_withdrawn(eps, s
     prescription = held(eps)
     eps.ok(notification := prescription.dispense(OURS, [supply]))
     assert outcome(eps.send(prescription.cancel())) == outcome(eps.send(prescription.cancel())) == (400, refusal)
-    eps.ok(prescription.withdraw(OURS, rx.message_id(notification)), prescription.give_back(OURS))
-    eps.send(prescription.release(THEIRS)).error(*WRONG_STATE, "0005")
+    assert "cancel" in warning(eps.send(prescription.withdraw(OURS, rx.message_id(notification))))
+    eps.ok(prescription.give_back(OURS))
+    eps.send(prescription.release(THEIRS)).error(400, "PRESCRIPTION_CANCELLED", "0005")
 
 
 def test_a_notification_that_is_sent_again_as_a_new_request_is_not_a_second_supply(eps):
@@ -228,6 +231,7 @@ def test_withdrawals_and_amendments_undo_only_the_latest(eps):
     view = eps.view(prescription.id).json
     assert e.item_codes(view) == ["0001", "0002"]
     assert [each["type"]["coding"][0]["code"] for each in e.resources(view, "MedicationDispense")] == ["0003", "0004", "0001", "0002"]
+    assert [each["status"] for each in e.resources(view, "MedicationDispense")] == ["unknown"] * 2 + ["in-progress"] * 2
     for notification, status, items in ((amended, "0003", ["0003", "0004"]), (first, "0002", ["0008", "0008"])):
         eps.ok(prescription.withdraw(OURS, rx.message_id(notification)))
         assert (eps.statuses(prescription.id), e.item_codes(eps.view(prescription.id).json)) == (status, items)
@@ -245,12 +249,12 @@ def test_repeat_dispensing(eps):
     eps.send(prescription.dispense(code, issue=2)).error(*WRONG_STATE, "Issue 2")
     eps.send(prescription.dispense(code, issue=5)).error(400, "MISMATCH_AUTHORISED_REPEAT_COUNTS")
     eps.send(rx.Prescription(prescription.id, prescription.patient, repeats=7).give_back(code)).error(400, "MAX_REPEAT_MISMATCH")
-    eps.send(rx.Prescription(prescription.id, prescription.patient).give_back(code)).error(400, "MISSING_VALUE", "numberOfRepeatsIssued")
     eps.ok(first := prescription.dispense(code), prescription.withdraw(code, rx.message_id(first)))
     assert eps.statuses(prescription.id) == "0002 0001 9000 9000" and eps.download(code) == []
     eps.ok(prescription.dispense(code))
     second = eps.ok(prescription.release(THEIRS))
     assert rx.released(second.json) == [(prescription.id, 2)] and e.item_codes(e.orders(second)[0]) == ["0008", "0006"]
+    eps.send(rx.Prescription(prescription.id, prescription.patient).give_back(THEIRS)).error(400, "MISSING_VALUE", "numberOfRepeatsIssued")
     assert outcome(eps.send(prescription.cancel())) == (400, "R-0002")
     eps.ok(prescription.claim(code))
     assert prescription.items[0] in warning(eps.send(prescription.dispense(THEIRS, [rx.DISPENSED], issue=2)))
@@ -278,7 +282,7 @@ def test_an_expired_prescription_is_not_released(eps, node):
     expired, today, plain = e.new(nominated=code, start="2020-01-01"), e.new(start="2020-01-01"), e.new()
     assert "ended" in eps.send(ending(expired, people.day(-2))).json["issue"][1]["diagnostics"]
     assert eps.statuses(expired.id) == "0004" and eps.download(code) == []
-    eps.send(expired.release(code)).error(*WRONG_STATE, "0004")
+    eps.send(expired.release(code)).error(400, "PRESCRIPTION_EXPIRED", "0004")
     assert outcome(eps.send(expired.cancel())) == (400, "R-0005")
     eps.ok(ending(today, people.day(1)), today.release(code), plain.order())
     end = datetime.fromisoformat(FHIR(node).get(f"Task/eps-{plain.id.replace('+', '.')}")["executionPeriod"]["end"])
@@ -305,7 +309,7 @@ def test_a_retry_gets_the_same_response_and_changes_nothing(eps, node):
 def test_bad_messages_name_their_cause_and_store_nothing(eps, node):
     p, before = e.new(items=2), FHIR(node).get("Bundle?_summary=count")["total"]
     # FHIRServerTests/NHS/Rules has the rules for the parts of a message.
-    eps.send(e.new(items=17).order()).error(400, "TOO_MANY_VALUES_SUBMITTED", "16")
+    eps.send(e.new(items=17).order()).error(400, "TOO_MANY_VALUES_SUBMITTED", "at most 4")
     assert eps.request("GET", rx.CLAIM).error(405).headers["allow"] == "POST"
     assert outcome(eps.send(p.cancel())) == (400, "R-0008")
     for message in (p.give_back(OURS), p.dispense(OURS), p.claim(OURS)):
@@ -331,7 +335,7 @@ def test_the_tracker(eps):
     eps.view(e.new().id).error(404)
     eps.view(second.id, 3).error(404, naming="1 to 2")
     eps.view(second.id, "x").error(400, naming="issueNumber")
-    eps.search().error(400, "INVALID_VALUE")
+    assert eps.search().error(400, "BAD_REQUEST").json["issue"][0]["details"]["text"] == "INVALID_VALUE"
 
 
 @pytest.mark.full
@@ -360,6 +364,7 @@ def test_a_prescription_whose_order_is_gone_is_not_supplied_and_holds_up_no_othe
     assert [each["issue"][0]["diagnostics"].split(":")[0] for each in e.orders(response, "failedPrescriptions")] == [forged.id, damaged.id]
     eps.send(forged.release(code)).error(400, "PRESCRIPTION_NOT_FOUND", "Do not dispense")
     eps.send(damaged.release(code)).error(500, naming="outside EPS")
+    assert eps.view(damaged.id).error(500, "SERVER_ERROR").json["issue"][0]["severity"] == "fatal"
     assert "reverted" in e.resources(eps.view(forged.id).ok().json, "OperationOutcome")[0]["issue"][0]["diagnostics"]
     assert e.resources(eps.search(nhsNumber=damaged.patient).ok().json, "OperationOutcome")
 
@@ -383,13 +388,13 @@ def test_it_needs_cluster_level_3(clusters):
     eps, prescription = EPS(clusters.serving(nodes=1, flags=["--max-cluster-level", "2"]).nodes[0]), e.new()
     eps.send(prescription.order()).error(503, naming="level 3")
     for response in (eps.view(prescription.id), eps.search(nhsNumber=prescription.patient)):
-        response.error(408, naming="level 3")
+        response.error(408, "TIMEOUT", naming="level 3")
 
 
 @pytest.mark.full
 def test_prescriptions_move_into_a_partitioned_base(clusters):
     cluster, code, request_id = e.ready(clusters.serving(nodes=1, flags=["--eps-base", "fhir"])), e.pharmacy(), rx.new_id()
-    node, taken, waiting = cluster.nodes[0], [e.new(nominated=code, repeats=1) for _ in range(8)], [e.new(nominated=code) for _ in range(8)]
+    node, taken, waiting = cluster.nodes[0], [e.new(nominated=code, repeats=1, days=7) for _ in range(8)], [e.new(nominated=code) for _ in range(8)]
     eps = EPS(node)
     eps.ok(*(each.order() for each in taken))
     download = eps.send(rx.nominated_release(code), request_id).ok()

@@ -67,7 +67,7 @@ def test_a_restore_and_a_revert_hold_what_was_dispensed(site):
         restored.refuses("backup", "holds", "clear", saying="--all")
         assert restored.json("backup", "holds", "clear", "--all")["total"] == 3
         client(restored).ok(incident.used.dispense(OURS))
-        client(restored).send(incident.used.release(THEIRS)).error(400, "INVALID_STATE_TRANSITION")
+        client(restored).send(incident.used.release(THEIRS)).error(400, "PRESCRIPTION_DISPENSED")
     assert cluster.json(*incident.revert)["holds"] == 3
     incident.assert_held(cluster)
 

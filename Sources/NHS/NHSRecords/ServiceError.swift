@@ -44,6 +44,7 @@ package struct ServiceError: Error, Equatable, Sendable {
         case amendMismatch = "DISPENSE_AMEND_IDENTIFIER_MISMATCH"
         case cancellationInvalid = "R-5000"
         case cancellationNotFound = "R-0008"
+        case claimPeriod = "CLAIM_AMEND_PERIOD_ISSUE"
         case duplicatePrescriptionID = "DUPLICATE_PRESCRIPTION_ID"
         case failureToProcess = "FAILURE_TO_PROCESS_MESSAGE"
         case invalidLineTransition = "PRESCRIPTION_INVALID_LINE_STATE_TRANSITION"
@@ -53,6 +54,9 @@ package struct ServiceError: Error, Equatable, Sendable {
         case maxRepeatMismatch = "MAX_REPEAT_MISMATCH"
         case missingSignature = "MISSING_DIGITAL_SIGNATURE"
         case patientDeceased = "PATIENT_DECEASED"
+        case prescriptionCancelled = "PRESCRIPTION_CANCELLED"
+        case prescriptionDispensed = "PRESCRIPTION_DISPENSED"
+        case prescriptionExpired = "PRESCRIPTION_EXPIRED"
         case prescriptionNotFound = "PRESCRIPTION_NOT_FOUND"
         case repeatCountMismatch = "MISMATCH_AUTHORISED_REPEAT_COUNTS"
         case withAnotherDispenser = "PRESCRIPTION_WITH_ANOTHER_DISPENSER"
@@ -127,7 +131,8 @@ extension ServiceError.Code {
         case .validationError: (400, "invalid", "Validation error")
         case .versionMismatch: (409, "conflict", "Resource version mismatch")
         case .amendMismatch: (400, "business-rule", "Replacement target does not match")
-        case .cancellationInvalid: (400, "processing", "Unable to process message")
+        case .cancellationInvalid:
+            (400, "processing", "Unable to process message. Information missing or invalid")
         case .cancellationNotFound: (400, "not-found", "Prescription/item not found")
         case .duplicatePrescriptionID: (400, "duplicate", "Duplicate prescription ID exists")
         case .failureToProcess: (400, "processing", "Unable to process message")
@@ -136,8 +141,13 @@ extension ServiceError.Code {
         case .invalidStateTransition: (400, "business-rule", "Invalid state transition")
         case .itemNotFound: (400, "not-found", "Item not found")
         case .maxRepeatMismatch: (400, "business-rule", "Mismatch in repeat counts")
-        case .missingSignature: (400, "invalid", "Digital signature not found")
+        case .missingSignature: (400, "business-rule", "Digital signature not found")
         case .patientDeceased: (400, "business-rule", "Patient is recorded as dead")
+        case .claimPeriod:
+            (400, "business-rule", "Claim amendment is not permitted outside of the claim period")
+        case .prescriptionCancelled: (400, "business-rule", "Prescription has been cancelled")
+        case .prescriptionDispensed: (400, "business-rule", "Prescription has been dispensed")
+        case .prescriptionExpired: (400, "business-rule", "Prescription has expired")
         case .prescriptionNotFound: (400, "not-found", "Prescription not found")
         case .repeatCountMismatch: (400, "business-rule", "Mismatch in repeat counts")
         case .withAnotherDispenser: (400, "business-rule", "Prescription is with another dispenser")

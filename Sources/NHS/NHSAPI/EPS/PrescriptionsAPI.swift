@@ -7,28 +7,41 @@ import NHSRecords
 
 /// The prescribing or dispensing API of the Electronic Prescription Service (docs/reference/eps.md): routes and access.
 struct PrescriptionsAPI: FHIRFacade {
-    enum Side: String, Sendable { case prescribing, dispensing }
+    enum Side: String, Sendable {
+        case prescribing, dispensing
+        /// The older API that has both, for clients with one base URL.
+        case combined
+
+        var roles: [String] {
+            (self == .dispensing ? [] : ["prescriber"])
+                + (self == .prescribing ? [] : ["dispenser"])
+        }
+    }
+
+    enum Action: Equatable, Sendable {
+        case prepare, validate
+        /// nil if the message's event decides.
+        case send(PrescriptionMessage.Endpoint?)
+    }
 
     let side: Side
     let base: String
     let service = NHSService.eps
     let mount: String
-    /// The length of the `RecoveryWindow`.
-    let recoveryHours: Int
+    let settings: EPSSettings
     let contentType = "application/fhir+json"
 
-    init(side: Side, base: String, recoveryHours: Int = 0) {
-        self.recoveryHours = recoveryHours
-        (self.side, self.base) = (side, base)
-        mount = "/fhir-\(side)/FHIR/R4"
+    init(side: Side, base: String, settings: EPSSettings = EPSSettings()) {
+        (self.side, self.base, self.settings) = (side, base, settings)
+        mount = (side == .combined ? "/electronic-prescriptions" : "/fhir-\(side)") + "/FHIR/R4"
     }
 
     /// A message whose sender may act for its organisation.
     struct Call: Sendable {
-        let message: PrescriptionMessage
+        var message: PrescriptionMessage
         let owner: String
         let requestID: String
-        let recoveryHours: Int
+        let settings: EPSSettings
 
         /// - Parameter round: of a nominated download.
         func receipt(round: Int = 0) throws -> Receipt {
@@ -48,13 +61,21 @@ struct PrescriptionsAPI: FHIRFacade {
         }
     }
 
-    private var routes: [(path: String, name: String, endpoint: PrescriptionMessage.Endpoint)] {
-        side == .prescribing
-            ? [("$process-message", "prescribe", .prescribe)]
-            : [
-                ("Task/$release", "release", .release), ("$process-message", "dispense", .dispense),
-                ("Task", "task", .task), ("Claim", "claim", .claim),
-            ]
+    var routes: [(path: String, name: String, action: Action)] {
+        var all: [(path: String, name: String, action: Action)] =
+            switch side {
+            case .prescribing: [("$process-message", "prescribe", .send(.prescribe))]
+            case .dispensing: [("$process-message", "dispense", .send(.dispense))]
+            case .combined: [("$process-message", "message", .send(nil))]
+            }
+        if side != .dispensing { all.append(("$prepare", "prepare", .prepare)) }
+        if side != .prescribing {
+            all.append(("Task/$release", "release", .send(.release)))
+            all.append(("Task", "task", .send(.task)))
+            all.append(("Claim", "claim", .send(.claim)))
+        }
+        all.append(("$validate", "validate", .validate))
+        return all
     }
 
     func operation(for request: FacadeRequest) throws -> FacadeOperation {
@@ -68,40 +89,60 @@ struct PrescriptionsAPI: FHIRFacade {
         guard request.method == "POST" else {
             throw ServiceError(.badRequest, "/\(path) takes only POST", status: 405)
         }
-        let role = side == .prescribing ? "prescriber" : "dispenser"
-        return FacadeOperation("eps-\(route.name)", isWrite: true) {
-            let (isOpen, own) = (request.grant.isUnrestricted, organisations(of: request.grant))
-            let needed = "This request needs the scope or role spine/eps.\(role):"
-            guard isOpen || !own.isEmpty else {
-                throw ServiceError(.accessDenied, needed + "ODS-CODE")
-            }
+        let isWrite = route.action != .prepare && route.action != .validate
+        return FacadeOperation("eps-\(route.name)", isWrite: isWrite) {
+            guard side.allows(request.grant, for: nil) else { throw side.denial("ODS-CODE") }
             let requestID = try request.requestID(missing: .missingValue, invalid: .invalidValue)
             try request.requireNoQuery(.invalidValue)
             try request.requireMediaType(
                 ["application/fhir+json", "application/json"], .invalidValue)
             return { store, bytes in
                 try store.requireLevelThree()
-                let message = try PrescriptionMessage.read(
-                    JSONValue(body: bytes, .notWellFormed), at: route.endpoint, zone: store.zone)
-                guard isOpen || own.contains(message.organisation) else {
-                    if let id = message.prescription { store.noteWrite(about: "Task/\(id.taskID)") }
-                    throw ServiceError(.accessDenied, needed + message.organisation)
-                }
-                let call = Call(
-                    message: message, owner: request.owner, requestID: requestID,
-                    recoveryHours: recoveryHours)
-                guard let id = message.prescription else {
-                    return try await NominatedDownload(call: call, store: store).response()
-                }
-                return try await process(call, id, store)
+                return try await perform(route.action, request, requestID, bytes, store).dated
             }
         }
+    }
+
+    private func perform(
+        _ action: Action, _ request: FacadeRequest, _ requestID: String, _ bytes: FacadeBody,
+        _ store: ResourceStore
+    ) async throws -> FacadeResponse {
+        let body = try Self.json(bytes)
+        var endpoint = PrescriptionMessage.Endpoint.prescribe
+        switch action {
+        case .validate:
+            return try await validate(
+                body, showsWarnings: request.header("X-Show-Validation-Warnings") == "true", store)
+        case .prepare: break
+        case .send(let fixed?): endpoint = fixed
+        case .send(nil):
+            if PrescriptionMessage.endpoint(of: body) == .dispense { endpoint = .dispense }
+        }
+        var call = Call(
+            message: try .read(
+                body, at: endpoint, zone: store.zone, needsSignature: action != .prepare),
+            owner: request.owner, requestID: requestID, settings: settings)
+        let sender: Side = endpoint == .prescribe ? .prescribing : .dispensing
+        if let own = try await holdersMessage(of: call, store),
+            sender.allows(request.grant, for: own.organisation)
+        {
+            store.warn(
+                "Task.requester has the prescriber's ODS code, so the Task is taken as from the pharmacy that holds the prescription"
+            )
+            call.message = own
+        }
+        guard sender.allows(request.grant, for: call.message.organisation) else {
+            if let id = call.message.prescription { store.noteWrite(about: "Task/\(id.taskID)") }
+            throw sender.denial(call.message.organisation)
+        }
+        if action == .prepare { return try await prepare(call.message, store) }
+        return try await submit(call, store)
     }
 
     func response(for error: any Error) -> FacadeResponse {
         var response = Self.response(for: error)
         if response.status == 405 { response.headers["Allow"] = "POST" }
-        return response
+        return response.dated
     }
 
     static func response(for cause: any Error) -> FacadeResponse {
@@ -119,21 +160,39 @@ struct PrescriptionsAPI: FHIRFacade {
             case .duplicatePrescriptionID, .failureToProcess, .missingSignature,
                 .withAnotherDispenser, .prescriptionNotFound, .invalidStateTransition,
                 .invalidLineTransition, .itemNotFound, .maxRepeatMismatch, .repeatCountMismatch,
-                .amendMismatch, .invalidMessage, .patientDeceased:
+                .amendMismatch, .invalidMessage, .patientDeceased, .prescriptionCancelled,
+                .prescriptionDispensed, .prescriptionExpired:
                 "EPS-IssueCode"
             default: "Spine-ErrorOrWarningCode"
             }
         return error.response(system: "https://fhir.nhs.uk/CodeSystem/" + system)
     }
+}
 
-    private func organisations(of grant: SMARTGrant) -> Set<String> {
-        Set(
-            grant.services.prescriptions.compactMap { role -> String? in
-                switch (role, side) {
-                case (.prescriber(let code), .prescribing), (.dispenser(let code), .dispensing):
-                    code
-                default: nil
+extension PrescriptionsAPI.Side {
+    /// - Parameter organisation: nil for any.
+    fileprivate func allows(_ grant: SMARTGrant, for organisation: String?) -> Bool {
+        grant.isUnrestricted
+            || grant.services.prescriptions.contains { role in
+                switch role {
+                case .prescriber(let code): self != .dispensing && code == organisation ?? code
+                case .dispenser(let code): self != .prescribing && code == organisation ?? code
+                case .tracker: false
                 }
-            })
+            }
+    }
+
+    fileprivate func denial(_ organisation: String) -> ServiceError {
+        let needed = roles.map { "spine/eps.\($0):\(organisation)" }.joined(separator: " or ")
+        return ServiceError(.accessDenied, "This request needs the scope or role \(needed)")
+    }
+}
+
+extension FacadeResponse {
+    /// Every OperationOutcome of EPS and the tracker has a time.
+    var dated: FacadeResponse {
+        FacadeResponse(
+            status, PrescriptionResponses.dated(body, at: Int64(ResourceStore.now / 1_000)),
+            headers: headers)
     }
 }

@@ -31,7 +31,9 @@ extension TrackerAPI {
             ], errors: [404: [.notFound]])
         return APIDescription(
             title: "Clinical prescription tracker", manual: "docs/reference/eps.md",
-            errors: [400: [.missingValue]], invalid: .invalidValue, operations: [search, read]
+            errors: [400: [.missingValue]], invalid: .invalidValue,
+            codeOfStatus: { TrackerElements.error($0)?.code },
+            operations: [search, read]
         ).document(of: self)
     }
 }

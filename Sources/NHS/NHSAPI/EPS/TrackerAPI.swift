@@ -43,7 +43,14 @@ struct TrackerAPI: FHIRFacade {
             if let id, number == nil, page == nil {
                 return { store, _ in try await read(id, issue: issue, isSearch: isSearch, store) }
             }
-            guard let number, id == nil else {
+            if id != nil, number != nil {
+                // The NHS's client tests compare this text.
+                throw ServiceError(
+                    .invalidValue,
+                    "Invalid query string parameters; only prescriptionId or nhsNumber must be provided, not both."
+                )
+            }
+            guard let number else {
                 throw ServiceError(.invalidValue, "Search by either prescriptionId or nhsNumber")
             }
             guard NHSNumber.isValid(number) else {
@@ -56,10 +63,12 @@ struct TrackerAPI: FHIRFacade {
     }
 
     func response(for error: any Error) -> FacadeResponse {
-        var response = ServiceError(error, invalid: .invalidValue)
-            .response(system: "https://fhir.nhs.uk/CodeSystem/Spine-ErrorOrWarningCode")
+        let cause = ServiceError(error, invalid: .invalidValue)
+        var response = cause.response(
+            system: "https://fhir.nhs.uk/CodeSystem/Spine-ErrorOrWarningCode")
+        response.body = TrackerElements.outcome(of: cause) ?? response.body
         if response.status == 405 { response.headers["Allow"] = "GET" }
-        return response
+        return response.dated
     }
 
     private static func held(_ id: PrescriptionID) -> String {

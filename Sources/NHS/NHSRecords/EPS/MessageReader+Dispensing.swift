@@ -126,7 +126,7 @@ extension MessageReader {
         return message
     }
 
-    private static func status(of element: JSONValue) -> LifeCycle.Status? {
+    static func status(of element: JSONValue) -> LifeCycle.Status? {
         element.part(EPSTerms.url("EPS-TaskBusinessStatus"))?["valueCoding"]?["code"]?.string
             .flatMap(LifeCycle.Status.init)
     }

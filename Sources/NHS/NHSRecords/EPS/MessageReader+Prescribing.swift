@@ -2,22 +2,18 @@ import FHIRCore
 import JSON
 
 extension MessageReader {
-    func order(_ zone: LocalZone) throws(ServiceError) -> PrescriptionMessage {
+    /// Release 0.3.0 stored orders with so many.
+    private static let storedItemsMax = 16
+
+    func order(_ zone: LocalZone, needsSignature: Bool) throws(ServiceError) -> PrescriptionMessage
+    {
         let requests = resources("MedicationRequest")
-        guard (1...Prescription.itemsMax).contains(requests.count) else {
-            throw ServiceError(
-                requests.isEmpty ? .tooFewValues : .tooManyValues,
-                "An order has 1 to \(Prescription.itemsMax) MedicationRequests")
+        guard !requests.isEmpty else {
+            throw ServiceError(.tooFewValues, "An order needs a MedicationRequest")
         }
+        guard requests.count <= Self.storedItemsMax else { throw PrescriptionMessage.tooManyItems }
         var message = try prescribing(requests, content: .release)
-        let course = try common(requests, "courseOfTherapyType") { request throws(ServiceError) in
-            try required(request["courseOfTherapyType"]?.firstCode, "courseOfTherapyType")
-        }
-        guard ["acute", "continuous", Prescription.repeatDispensing].contains(course) else {
-            throw ServiceError(
-                .invalidValue,
-                "courseOfTherapyType must be acute, continuous or \(Prescription.repeatDispensing)")
-        }
+        let course = try course(of: requests)
         let nominated = try common(requests, "dispenseRequest.performer") {
             request throws(ServiceError) -> String? in
             guard let performer = request["dispenseRequest"]?["performer"] else { return nil }
@@ -40,7 +36,9 @@ extension MessageReader {
             throw ServiceError(.invalidValue, "Two MedicationRequests have the same identifier")
         }
         let signatures = resources("Provenance").flatMap { $0.items("signature") }
-        guard signatures.contains(where: { $0["data"]?.string?.isEmpty == false }) else {
+        guard
+            !needsSignature || signatures.contains(where: { $0["data"]?.string?.isEmpty == false })
+        else {
             throw ServiceError(.missingSignature, "An order needs a Provenance with signature.data")
         }
         message.content = .order(
@@ -63,6 +61,23 @@ extension MessageReader {
         }
         let reason = try token(request["statusReason"]?.firstCode, "MedicationRequest.statusReason")
         return try prescribing(requests, content: .cancel(item: item(request), reason: reason))
+    }
+
+    /// As at the national service, a mixture of acute and continuous items is an acute prescription.
+    private func course(of requests: [JSONValue]) throws(ServiceError) -> String {
+        let codes: [String] = try requests.map { request throws(ServiceError) in
+            try required(request["courseOfTherapyType"]?.firstCode, "courseOfTherapyType")
+        }
+        for course in ["continuous", Prescription.repeatDispensing] where Set(codes) == [course] {
+            return course
+        }
+        guard Set(codes).isSubset(of: ["acute", "continuous"]) else {
+            throw ServiceError(
+                .invalidValue,
+                "courseOfTherapyType must be acute or continuous in each item, or \(Prescription.repeatDispensing) in all"
+            )
+        }
+        return "acute"
     }
 
     private func prescribing(_ requests: [JSONValue], content: PrescriptionMessage.Content)
@@ -102,10 +117,14 @@ extension MessageReader {
                 .invalidValue, "MedicationRequest.status must be 'active', without doNotPerform")
         }
         let dosages = request.items("dosageInstruction")
-        _ = try required(dosages.first, "MedicationRequest.dosageInstruction")
-        guard case .number(let digits)? = request["dispenseRequest"]?["quantity"]?["value"],
-            let quantity = Double(digits), quantity > 0
-        else { throw ServiceError(.invalidValue, "dispenseRequest.quantity must be above 0") }
+        guard !dosages.isEmpty else { throw PrescriptionMessage.missing("dosageInstruction") }
+        guard let quantity = request["dispenseRequest"]?["quantity"] else {
+            throw PrescriptionMessage.missing("dispenseRequest.quantity")
+        }
+        guard let amount = EPSTerms.decimal(quantity["value"]), amount > 0 else {
+            throw ServiceError(
+                .invalidValue, "dispenseRequest.quantity.value must be a number above 0")
+        }
         guard dosages.count < 2 || dosages.allSatisfy({ $0["sequence"] != nil }) else {
             throw ServiceError(
                 .missingValue, "Each of several dosageInstructions needs a sequence number")
@@ -113,12 +132,13 @@ extension MessageReader {
         let given = request["dispenseRequest"]?["numberOfRepeatsAllowed"]
         let repeats = try repeatCount(
             isRepeating ? given : given ?? 0, "dispenseRequest.numberOfRepeatsAllowed")
-        guard isRepeating || repeats == 0 else {
+        // In repeat prescribing, the number counts the orders that the practice may still send.
+        guard repeats == 0 || request["courseOfTherapyType"]?.firstCode != "acute" else {
             throw ServiceError(
                 .invalidValue,
                 "dispenseRequest.numberOfRepeatsAllowed above 0 needs the course \(Prescription.repeatDispensing)"
             )
         }
-        return Prescription.Item(id: try item(request), issues: repeats + 1)
+        return Prescription.Item(id: try item(request), issues: isRepeating ? repeats + 1 : 1)
     }
 }

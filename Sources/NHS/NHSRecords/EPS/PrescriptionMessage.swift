@@ -58,7 +58,9 @@ package struct PrescriptionMessage: Sendable {
     var isTask: Bool { body["resourceType"] == "Task" }
 
     /// - Parameter zone: of dates that have none.
-    package static func read(_ body: JSONValue, at endpoint: Endpoint, zone: LocalZone)
+    package static func read(
+        _ body: JSONValue, at endpoint: Endpoint, zone: LocalZone, needsSignature: Bool = true
+    )
         throws(ServiceError) -> PrescriptionMessage
     {
         let type: String =
@@ -71,7 +73,7 @@ package struct PrescriptionMessage: Sendable {
         guard body["resourceType"]?.string == type else {
             throw ServiceError(.invalidValue, "Incorrect FHIR resource type. Expected \(type)")
         }
-        let reader = MessageReader(body: body)
+        let reader = MessageReader(body: LenientJSON.corrected(body))
         switch endpoint {
         case .release: return try reader.release()
         case .task: return try reader.task()
@@ -81,7 +83,8 @@ package struct PrescriptionMessage: Sendable {
             return try reader.dispense()
         case .prescribe:
             let event = try reader.event(among: ["prescription-order", "prescription-order-update"])
-            return event == "prescription-order" ? try reader.order(zone) : try reader.cancel()
+            return event == "prescription-order"
+                ? try reader.order(zone, needsSignature: needsSignature) : try reader.cancel()
         }
     }
 

@@ -17,6 +17,15 @@ package enum PrescriptionResponses {
         if step.kind == .order, time >= prescription.validity.upperBound {
             warnings.append("The prescription's validityPeriod has ended, so it cannot be released")
         }
+        if step.kind == .order, !prescription.isRepeatDispensing,
+            MessageReader(body: message.body).resources("MedicationRequest").contains(where: {
+                EPSTerms.integer($0["dispenseRequest"]?["numberOfRepeatsAllowed"]) ?? 0 > 0
+            })
+        {
+            warnings.append(
+                "The prescription has one issue. numberOfRepeatsAllowed adds issues only with the course \(Prescription.repeatDispensing)"
+            )
+        }
         if case .dispense = message.content {
             if let suspension = step.reason.flatMap(Prescription.Suspension.init(rawValue:)) {
                 warnings.append(
@@ -46,55 +55,30 @@ package enum PrescriptionResponses {
         ]
     }
 
-    /// The cancellation's own resources, with its outcome on the MedicationRequest.
-    package static func cancellation(
-        _ message: PrescriptionMessage, _ outcome: LifeCycle.Cancellation,
-        of prescription: Prescription, at time: Int64, requestID: String
-    ) -> JSONValue {
-        let holder = prescription.holder(of: prescription.currentIssue(at: time).number)
-        let history = EPSTerms.part(
-            EPSTerms.url("DM-PrescriptionStatusHistory"),
-            [
-                EPSTerms.part(
-                    "status", "valueCoding",
-                    EPSTerms.coding(
-                        "medicationrequest-status-history", outcome.rawValue, outcome.display)),
-                EPSTerms.part("statusDate", "valueDateTime", EPSTerms.instant(time)),
-            ])
-        let status: JSONValue =
-            switch outcome {
-            case .done, .alreadyCancelled: "cancelled"
-            case .markedWithDispenser, .markedActive, .markedByAnother: "active"
-            case .dispensed: "completed"
-            case .expired, .notDispensed: "stopped"
-            }
-        let bundle = mapResources(of: message.body) { resource in
-            switch resource["resourceType"]?.string {
-            case "MessageHeader":
-                return responseHeader(resource, to: message.organisation, requestID: requestID)
-            case "MedicationRequest":
-                let supply = holder.map {
-                    (resource["dispenseRequest"] ?? [:])
-                        .with("performer", EPSTerms.organisation($0.organisation))
-                }
-                return adding([history], to: resource).with("status", status)
-                    .with("dispenseRequest", supply ?? resource["dispenseRequest"])
-            default: return resource
-            }
-        }
-        return bundle.withID(requestID).with("timestamp", EPSTerms.instant(time))
-            .with("identifier", EPSTerms.identifier(EPSTerms.uuid, requestID))
-    }
-
     /// The order as a pharmacy downloads it.
     ///
     /// - Parameter prescription: as the release left it.
     package static func released(_ order: JSONValue, of prescription: Prescription) -> JSONValue {
         let step = prescription.steps[prescription.steps.count - 1]
-        return mapResources(of: order.with("meta", nil)) { resource in
+        let stamped = order.with("meta", nil)
+            .with("timestamp", order["timestamp"] ?? EPSTerms.instant(prescription.steps[0].time))
+        return mapResources(of: arranged(stamped, by: leadingTypes)) { resource in
             guard let index = prescription.index(of: resource) else { return resource }
             let isPending = step.items[index].isOpen && prescription.cancellation(of: index) != nil
-            var item = prescription.described(resource, at: index, step.items[index])
+            var added: [JSONValue] = []
+            var status = EPSTerms.coding(step.items[index])
+            if step.items[index] == .cancelled {
+                // The tracker spells it with another capital.
+                status = status.with("display", "Item cancelled")
+                if let cancel = prescription.cancellation(of: index) {
+                    added.append(statusHistory(.done, at: cancel.time))
+                }
+            }
+            added.append(
+                dispensing(
+                    status, lastSupply: prescription.lastSupply(of: index, before: step.issue)))
+            var item = adding(
+                added, to: prescription.described(resource, at: index, step.items[index]))
             if isPending { item = adding([pending(["lineItem": true])], to: item) }
             guard prescription.isRepeatDispensing else { return item }
             let repeats = EPSTerms.repeats(
@@ -106,7 +90,10 @@ package enum PrescriptionResponses {
                 review.filter { $0["url"]?.string != count }
                     + [EPSTerms.part(count, "valueUnsignedInt", EPSTerms.number(step.issue))])
             let basis: JSONValue = [
-                "extension": [repeats],
+                // A release has the two counts in the opposite order to the tracker.
+                "extension": [
+                    repeats.with("extension", items: repeats.items("extension").reversed())
+                ],
                 "identifier": EPSTerms.identifier(
                     EPSTerms.itemNumber, prescription.items[index].id),
             ]
@@ -131,23 +118,31 @@ package enum PrescriptionResponses {
     package static func release(
         passed: [JSONValue], failed: [JSONValue], at time: Int64, requestID: String
     ) -> JSONValue {
-        func parameter(_ name: String, _ resources: [JSONValue]) -> JSONValue {
+        func parameter(_ name: String, _ number: Int, _ resources: [JSONValue]) -> JSONValue {
+            // Relative, so that a retry gets the same bytes from every member.
+            let link: JSONValue = ["relation": "self", "url": "Task/$release"]
             let bundle: JSONValue = [
-                "resourceType": "Bundle", "meta": ["lastUpdated": EPSTerms.instant(time)],
+                "resourceType": "Bundle", "id": .string(derivedID(requestID, number)),
+                "meta": ["lastUpdated": EPSTerms.instant(time)],
                 "identifier": EPSTerms.identifier(EPSTerms.uuid, requestID), "type": "searchset",
+                "link": [link],
                 "total": EPSTerms.number(resources.count),
             ]
             let entries: [JSONValue] = resources.map { resource in
-                let entry: JSONValue = ["search": ["mode": "match"], "resource": resource]
+                let entry: JSONValue = [
+                    "search": ["mode": "match"], "resource": dated(resource, at: time),
+                ]
                 return entry.with(
                     "fullUrl", resource["id"]?.string.map { .string("urn:uuid:" + $0) })
             }
-            return ["name": .string(name), "resource": bundle.with("entry", items: entries)]
+            // Clients take the length of `entry`, although FHIR allows no empty list.
+            return ["name": .string(name), "resource": bundle.with("entry", .array(entries))]
         }
         return [
             "resourceType": "Parameters", "id": .string(requestID),
             "parameter": [
-                parameter("passedPrescriptions", passed), parameter("failedPrescriptions", failed),
+                parameter("passedPrescriptions", 1, passed),
+                parameter("failedPrescriptions", 2, failed.map { arranged($0, by: leadingTypes) }),
             ],
         ]
     }
@@ -158,8 +153,7 @@ package enum PrescriptionResponses {
     package static func naming(_ pharmacy: String, from release: JSONValue?, in outcome: JSONValue)
         -> JSONValue
     {
-        let owner = release?.items("entry").first?["resource"]?.items("parameter")
-            .first { $0["name"] == "owner" }?["resource"]
+        let owner = parameter("owner", of: release)
         var shown: JSONValue = [
             "resourceType": "Organization", "id": "dispenser",
             "identifier": [EPSTerms.identifier(EPSTerms.ods, pharmacy)],
@@ -170,6 +164,31 @@ package enum PrescriptionResponses {
         return outcome.with("contained", [shown]).with("extension", [link])
     }
 
+    /// Gives an OperationOutcome its `meta.lastUpdated`, unless it has a `meta`.
+    package static func dated(_ body: JSONValue, at time: Int64) -> JSONValue {
+        guard var outcome = body.object, outcome["resourceType"] == "OperationOutcome",
+            outcome["meta"] == nil
+        else { return body }
+        outcome.set("meta", to: ["lastUpdated": EPSTerms.instant(time)], after: "resourceType")
+        return .object(outcome)
+    }
+
+    /// - Parameter release: a stored message.
+    static func parameter(_ name: JSONValue, of release: JSONValue?) -> JSONValue? {
+        release?.items("entry").first?["resource"]?.items("parameter")
+            .first { $0["name"] == name }?["resource"]
+    }
+
+    static func dispensing(_ status: JSONValue, lastSupply: Int64? = nil) -> JSONValue {
+        var parts = [EPSTerms.part("dispenseStatus", "valueCoding", status)]
+        if let instant = lastSupply.flatMap({ EPSTerms.instant($0).string }) {
+            parts.append(
+                EPSTerms.part("dateLastDispensed", "valueDate", .string(String(instant.prefix(10))))
+            )
+        }
+        return EPSTerms.part(EPSTerms.url("EPS-DispensingInformation"), parts)
+    }
+
     /// - Parameter flags: by `prescription` or `lineItem`.
     static func pending(_ flags: KeyValuePairs<String, Bool>) -> JSONValue {
         EPSTerms.part(
@@ -178,14 +197,16 @@ package enum PrescriptionResponses {
     }
 
     /// Replaces the sender's extensions with the same URLs.
-    static func adding(_ extensions: [JSONValue], to resource: JSONValue) -> JSONValue {
+    static func adding(_ extensions: [JSONValue], to resource: JSONValue, inFront: Bool = false)
+        -> JSONValue
+    {
         let kept = resource.items("extension").filter { old in
             !extensions.contains { $0["url"] == old["url"] }
         }
-        return resource.with("extension", items: kept + extensions)
+        return resource.with("extension", items: inFront ? extensions + kept : kept + extensions)
     }
 
-    private static func mapResources(of bundle: JSONValue, _ change: (JSONValue) -> JSONValue)
+    static func mapResources(of bundle: JSONValue, _ change: (JSONValue) -> JSONValue)
         -> JSONValue
     {
         bundle.with(
@@ -193,21 +214,28 @@ package enum PrescriptionResponses {
             items: bundle.items("entry").map { $0.with("resource", $0["resource"].map(change)) })
     }
 
-    private static func responseHeader(_ sent: JSONValue, to sender: String, requestID: String)
-        -> JSONValue
-    {
-        let destination: JSONValue = [
-            "endpoint": sent["source"]?["endpoint"] ?? .string("urn:ods:\(sender)"),
-            "receiver": EPSTerms.organisation(sender),
-        ]
-        let header: JSONValue = [
-            "resourceType": "MessageHeader",
-            "eventCoding": EPSTerms.coding(
-                "message-event", "prescription-order-response", "Prescription Order Response"),
-            "destination": [destination], "source": ["endpoint": "urn:spine:eps"],
-            "response": ["identifier": .string(requestID), "code": "ok"],
-        ]
-        return header.with("focus", sent["focus"])
+    /// Clients find these entries by their position.
+    static let leadingTypes = ["MessageHeader", "MedicationRequest", "Patient"]
+
+    /// Puts the entries of these types first, and gives a resource without an id the UUID of its entry.
+    static func arranged(_ bundle: JSONValue, by types: [String]) -> JSONValue {
+        var groups = [[JSONValue]](repeating: [], count: types.count + 1)
+        for var entry in bundle.items("entry") {
+            let resource = entry["resource"]
+            if resource?["id"] == nil,
+                let id = entry["fullUrl"]?.string.map({ String($0.suffix(36)) }), id.isUUID
+            {
+                entry = entry.with("resource", resource?.withID(id))
+            }
+            groups[types.firstIndex(of: resource?["resourceType"]?.string ?? "") ?? types.count]
+                .append(entry)
+        }
+        return bundle.with("entry", items: Array(groups.joined()))
+    }
+
+    /// Another UUID for each number from 1 to 15, which a retry gets again.
+    static func derivedID(_ uuid: String, _ number: Int) -> String {
+        String((uuid.first?.hexDigitValue ?? 0) ^ number, radix: 16) + uuid.dropFirst()
     }
 }
 
@@ -221,9 +249,6 @@ extension Prescription {
 
     /// An item of the order, with its status in one issue.
     func described(_ request: JSONValue, at index: Int, _ status: ItemStatus) -> JSONValue {
-        let information = EPSTerms.part(
-            EPSTerms.url("EPS-DispensingInformation"),
-            [EPSTerms.part("dispenseStatus", "valueCoding", EPSTerms.coding(status))])
         let shown: JSONValue =
             switch status {
             case .dispensed: "completed"
@@ -232,9 +257,9 @@ extension Prescription {
             case .partial, .owing, .toBeDispensed, .withDispenser: "active"
             }
         let reason: JSONValue? = cancellation(of: index)?.reason.map {
-            ["coding": [EPSTerms.coding("medicationrequest-status-reason", $0)]]
+            ["coding": [PrescriptionResponses.reason($0)]]
         }
-        return PrescriptionResponses.adding([information], to: request).with("status", shown)
+        return request.with("status", shown)
             .with("statusReason", reason)
     }
 }

@@ -24,9 +24,22 @@ package enum PrescriptionSchemas {
             ["prescription-order", "prescription-order-update"], "MedicationRequest", item
         )
         .described(
-            "An order has 1 to \(Prescription.itemsMax) MedicationRequests and a Provenance with a signature. "
+            "An order has 1 to \(PrescriptionMessage.orderedItemsMax) MedicationRequests and a Provenance with a signature. "
                 + "An update has one MedicationRequest, which it cancels"
         ).named("PrescribingMessage")
+    }
+
+    package static var prepared: Schema {
+        let parameter = Schema.object(
+            ["name": .code(["digest", "timestamp", "algorithm"]), "valueString": .string],
+            required: ["name", "valueString"])
+        return Schema.resource(
+            "Parameters", ["parameter": .list(parameter, 3...3)], required: ["parameter"]
+        )
+        .described(
+            "digest is a SignedInfo element in base64, which the prescriber signs. It covers this server's own "
+                + "canonical form of the order, not HL7 v3. timestamp becomes Provenance.signature.when"
+        ).named("PrepareResponse")
     }
 
     package static var cancellation: Schema {
@@ -66,7 +79,8 @@ package enum PrescriptionSchemas {
         let order = Schema.bundle("message", of: .object(["resourceType": .string]))
             .described("The order, with each item's present status")
         let parameters = Schema.anyOf([
-            parameter("passedPrescriptions", order), parameter("failedPrescriptions", .outcome),
+            parameter("passedPrescriptions", order),
+            parameter("failedPrescriptions", .anyOf([.outcome, order])),
         ])
         return Schema.resource(
             "Parameters", ["parameter": .list(parameters, 2...2)], required: ["parameter"]

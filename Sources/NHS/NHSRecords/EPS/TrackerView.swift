@@ -63,7 +63,7 @@ package struct TrackerView {
             let item = item(request, at: index, of: prescription, issue)
             return add(
                 item.with("subject", patient).with("requester", prescriber)
-                    .with("performer", holder.map(EPSTerms.organisation)))
+                    .with("performer", holder.map(TrackerElements.performer)))
         }
         let standing = prescription.notifications(of: number)
         let dispenser = standing.first.map { add(role(at: $0.organisation)) }
@@ -76,25 +76,44 @@ package struct TrackerView {
             let reader = MessageReader(body: notification)
             let supplied: [JSONValue] = reader.resources("MedicationDispense").map { dispense in
                 let index = reader.request(of: dispense).flatMap(prescription.index)
-                let shown = Self.only(Self.dispenseFields, of: dispense)
+                let shown = TrackerElements.dispense(dispense, of: reader.request(of: dispense))
                     .with("subject", patient).with("performer", [["actor": dispenser]])
+                    // The national tracker marks the latest notification in this way.
+                    .with("status", step == standing.last ? "in-progress" : "unknown")
                     .with("authorizingPrescription", index.map { [items[$0]] })
                 return ["resource": add(shown)]
             }
-            return action(step, in: issue).with("action", items: supplied)
+            return action(step, in: issue, id: notification["identifier"]?["value"]?.string).with(
+                "action", items: supplied)
         }
+        let lines: JSONValue = [
+            "title": "Prescription Line Items(Medications)",
+            "action": .array(items.map { ["resource": $0] }),
+        ]
         let actions: JSONValue = [
-            [
-                "title": "Prescription Line Items(Medications)",
-                "action": .array(items.map { ["resource": $0] }),
-            ],
+            lines.with("timingTiming", TrackerElements.timing(of: requests.first)),
             ["title": "Prescription status transitions", "action": .array(history)],
         ]
         let type = requests.first?.part(EPSTerms.url("DM-PrescriptionType"))
         let group = group(prescription, issue, patient: patient)
             .with("author", EPSTerms.organisation(prescription.steps[0].organisation))
             .with("action", actions)
-        add(PrescriptionResponses.adding(type.map { [$0] } ?? [], to: group), mode: "match")
+        var extensions = group.items("extension")
+        if let type { extensions.insert(type, at: 1) }
+        let reasons = prescription.items.indices.compactMap {
+            prescription.cancellation(of: $0)?.reason
+        }
+        if reasons.count == prescription.items.count, let reason = reasons.last {
+            extensions.append(
+                EPSTerms.part(
+                    EPSTerms.url("EPS-PrescriptionStatusHistory"),
+                    [
+                        EPSTerms.part(
+                            "cancellationReason", "valueCoding",
+                            PrescriptionResponses.reason(reason))
+                    ]))
+        }
+        add(group.with("extension", items: extensions), mode: "match")
         warnOfSuspension()
         if hidesOrganisations {
             warn(
@@ -135,17 +154,6 @@ package struct TrackerView {
         }
     }
 
-    private static let itemFields: [String] = [
-        "resourceType", "extension", "identifier", "category", "medicationCodeableConcept",
-        "groupIdentifier", "courseOfTherapyType", "note", "dosageInstruction", "dispenseRequest",
-        "substitution",
-    ]
-    private static let dispenseFields: [String] = [
-        "resourceType", "extension", "identifier", "status", "statusReasonCodeableConcept",
-        "medicationCodeableConcept", "type", "quantity", "daysSupply", "whenHandedOver",
-        "dosageInstruction",
-    ]
-
     private var bundle: JSONValue {
         let bundle: JSONValue = [
             "resourceType": "Bundle", "type": "searchset",
@@ -173,10 +181,6 @@ package struct TrackerView {
         return nil
     }
 
-    private static func only(_ fields: [String], of resource: JSONValue?) -> JSONValue {
-        .object(JSONObject(resource?.object?.members.filter { fields.contains($0.name) } ?? []))
-    }
-
     private func patient(_ number: String, in order: JSONValue?, fields: [String]) -> JSONValue {
         let sent = order.flatMap { MessageReader(body: $0).resources("Patient").first }
         let known: JSONValue = [
@@ -186,7 +190,8 @@ package struct TrackerView {
             ],
         ]
         guard identity?.isInvalidated != true else { return known }
-        return fields.reduce(known) { $0.with($1, sent?[$1]) }
+        let shown = fields.reduce(known) { $0.with($1, sent?[$1]) }
+        return shown.with("address", items: shown.items("address").map(TrackerElements.address))
     }
 
     private func role(at organisation: String) -> JSONValue {
@@ -206,17 +211,14 @@ package struct TrackerView {
             "resourceType": "MedicationRequest",
             "identifier": [EPSTerms.identifier(EPSTerms.itemNumber, prescription.items[index].id)],
         ]
-        var item = request.map { Self.only(Self.itemFields, of: $0) } ?? unknown
-        // The published responses name the medicine in `text`.
-        let medicine = item["medicationCodeableConcept"] ?? [:]
-        let name: JSONValue? =
-            medicine["text"] ?? medicine.items("coding").first?["display"]
-            ?? request?["medicationReference"]?["display"]
-        item = item.with("medicationCodeableConcept", medicine.with("text", name ?? "Unnamed"))
+        let item = TrackerElements.item(request ?? unknown)
         let isPending = issue.items[index].isOpen && prescription.cancellation(of: index) != nil
         return PrescriptionResponses.adding(
-            [PrescriptionResponses.pending(["lineItem": isPending])],
-            to: prescription.described(item, at: index, issue.items[index])
+            [
+                PrescriptionResponses.dispensing(EPSTerms.coding(issue.items[index])),
+                PrescriptionResponses.pending(["lineItem": isPending]),
+            ],
+            to: prescription.described(item, at: index, issue.items[index]), inFront: true
         ).with("intent", intent(prescription))
     }
 
@@ -239,8 +241,8 @@ package struct TrackerView {
         ]
         if prescription.course != "acute" {
             // Unlike the messages, the tracker counts from 1.
-            extensions.append(
-                EPSTerms.repeats(allowed: prescription.issueCount, issued: issue.number))
+            extensions.insert(
+                EPSTerms.repeats(allowed: prescription.issueCount, issued: issue.number), at: 1)
         }
         let isSuspended =
             Prescription.Suspension(identity) != nil
@@ -254,7 +256,10 @@ package struct TrackerView {
         ]
     }
 
-    private func action(_ step: Prescription.Step, in issue: Prescription.Issue) -> JSONValue {
+    /// - Parameter id: of its message, in the sender's own case.
+    private func action(_ step: Prescription.Step, in issue: Prescription.Issue, id: String? = nil)
+        -> JSONValue
+    {
         let title: String =
             switch step.kind {
             case .order: "Prescription upload successful"
@@ -269,7 +274,7 @@ package struct TrackerView {
             }
         let status = step.issue == issue.number ? step.status : .futureIssue
         var codes: [JSONValue] = [["coding": [EPSTerms.coding(status)]]]
-        if step.kind != .cancel, let id = step.subject {
+        if step.kind != .cancel, let id = id ?? step.subject {
             codes.append(["coding": [["system": .string(EPSTerms.uuid), "code": .string(id)]]])
         }
         let participant = EPSTerms.part(

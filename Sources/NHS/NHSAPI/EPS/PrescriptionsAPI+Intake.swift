@@ -1,0 +1,109 @@
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+
+/// The steps around the life cycle: checks that store nothing, and the forms that suppliers' systems send and parse.
+extension PrescriptionsAPI {
+    /// `$validate`: what a message would be refused for, whatever is stored. An order needs no signature.
+    ///
+    /// - Parameter showsWarnings: as at the national service, a warning then gives status 400.
+    func validate(_ body: JSONValue, showsWarnings: Bool, _ store: ResourceStore) async throws
+        -> FacadeResponse
+    {
+        let message = try PrescriptionMessage.read(
+            body, at: PrescriptionMessage.endpoint(of: body), zone: store.zone,
+            needsSignature: false)
+        let found = try await check(message, wantsWarnings: showsWarnings, store)
+        let issues: [JSONValue] =
+            [["severity": "information", "code": "informational"]] + (showsWarnings ? found : [])
+        return FacadeResponse(
+            issues.contains { $0["severity"] == "warning" } ? 400 : 200,
+            ["resourceType": "OperationOutcome", "issue": .array(issues)])
+    }
+
+    /// `$prepare`. It refuses a faulty order before the prescriber signs it.
+    func prepare(_ message: PrescriptionMessage, _ store: ResourceStore) async throws
+        -> FacadeResponse
+    {
+        guard case .order = message.content else {
+            throw ServiceError(
+                .invalidValue,
+                "MessageHeader.eventCoding.code must be prescription-order at this path")
+        }
+        _ = try await check(message, wantsWarnings: false, store)
+        return try settings.prepare(message.body, at: store.milliseconds)
+    }
+
+    func submit(_ call: Call, _ store: ResourceStore) async throws -> FacadeResponse {
+        guard let id = call.message.prescription else {
+            return try await NominatedDownload(call: call, store: store).response()
+        }
+        if let fault = call.message.faultOfNewOrder {
+            // Release 0.3.0 accepted such orders, and a retry must not be told that its order failed.
+            let key = try call.receipt().name
+            let isRetry = try await store.read {
+                try StoredPrescription(id, in: $0)?.prescription.steps[0].request?.key == key
+            }
+            guard isRetry else { throw fault }
+        }
+        var response = try await RefusalFence(try call.receipt().name, id, store).respond(
+            to: call.message
+        ) { try await process(call, id, store) }
+        // The cancellation has been recorded, so a failed read only leaves out the pharmacy's details.
+        if case .cancel = call.message.content, response.status == 400,
+            let release = try? await release(concernedBy: call, id, store)
+        {
+            response.body = PrescriptionResponses.namingDispenser(
+                from: release, in: response.body, requestID: call.requestID)
+        }
+        return response
+    }
+
+    /// See `PrescriptionMessage.attributedToHolder`.
+    func holdersMessage(of call: Call, _ store: ResourceStore) async throws -> PrescriptionMessage?
+    {
+        guard call.message.isTaskUnderPrescribersCode, let id = call.message.prescription else {
+            return nil
+        }
+        let key = try call.receipt().name
+        return try await store.read {
+            try StoredPrescription(id, in: $0).flatMap {
+                call.message.attributedToHolder(of: $0.prescription, key: key)
+            }
+        }
+    }
+
+    static func json(_ body: FacadeBody) throws(ServiceError) -> JSONValue {
+        do { return try JSONValue(body: body, .notWellFormed) } catch {
+            throw ServiceError(
+                error.code, "Failed to parse JSON encoded FHIR content. \(error.diagnostics)")
+        }
+    }
+
+    private func check(_ message: PrescriptionMessage, wantsWarnings: Bool, _ store: ResourceStore)
+        async throws -> [JSONValue]
+    {
+        if let fault = message.faultOfNewOrder { throw fault }
+        let id = store.newID()
+        return try await store.validate(
+            message.bundle(id: id, patient: message.patient ?? ""), type: "Bundle", id: id,
+            wantsWarnings: wantsWarnings)
+    }
+
+    private func release(concernedBy call: Call, _ id: PrescriptionID, _ store: ResourceStore)
+        async throws -> JSONValue?
+    {
+        let (receipt, now) = (try call.receipt(), store.milliseconds)
+        return try await store.read { view -> JSONValue? in
+            guard let present = try StoredPrescription(id, in: view)?.prescription else {
+                return nil
+            }
+            let then = try present.after(request: receipt.name, digest: receipt.digest)
+            let holder = (then ?? present).holder(
+                concernedBy: call.message, at: then?.steps.last?.time ?? now)
+            return try holder.flatMap { try StoredPrescription.message(of: $0, in: view) }
+                .map { .object($0.tree) }
+        }
+    }
+}
