@@ -99,7 +99,8 @@ def test_a_supplier_prepares_signs_orders_releases_dispenses_and_claims(service,
     client = service.ordered(kind, base=base)
     assert client.outcome["issue"] == [{"severity": "information", "code": "informational"}]
     client.send(CANCEL, kind)
-    assert totals(release := client.send("release", kind)) == [1, 0]
+    release = client.send("release", kind)
+    assert totals(release) == [1, 0]
     for suffix in notifications[:-1]:
         client.send(DISPENSE, kind + suffix)
     client.send(DISPENSE, client.completing(DISPENSE, kind + notifications[-1], release))
