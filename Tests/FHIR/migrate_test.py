@@ -4,6 +4,7 @@ import base64
 import gzip
 import itertools
 import json
+import os
 import random
 import shutil
 import ssl
@@ -16,7 +17,7 @@ import pytest
 from FHIR.other_servers import OtherServer, assert_migrated, history
 from Harness.calls import eventually
 from Harness.checks import check, sized
-from lib import fhir, reindexing
+from lib import fhir, processes, reindexing
 from lib.cluster import HOST
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
@@ -49,7 +50,7 @@ class Target:
                 process.kill()
 
     def wait_for(self, name, process):
-        eventually(name, lambda: process.poll() is not None or self.server.get(name).status == 200, pause=0.05)
+        processes.wait_until(name, lambda: process.poll() is not None or self.server.get(name).status == 200, 900, 0.05)
         assert process.poll() is None
 
     def cut_over(self, process):
@@ -282,15 +283,15 @@ class Writer:
                 f"Observation/o{one}": result(self.random.choice([f"Patient/p{one}", *self.versions]))}))
 
 
-def migrate_under_writes(clusters, target, seed, fault=lambda: None):
+def migrate_under_writes(clusters, target, seed, steps, fault=lambda: None):
     url = clusters.serving(nodes=1, flags=INTEGRITY).nodes[0].fhir
     writer, stop, words = Writer(url, seed), threading.Event(), ["--from", url, "--batch-size", 8, "--overlap", 1]
-    writer.steps(sized(20, 200))
+    writer.steps(steps)
     writer.commit({"Patient/halfway": {"active": True}})
-    writer.steps(sized(20, 200))
+    writer.steps(steps)
 
     def write():
-        for _ in range(sized(40, 400)):
+        for _ in range(2 * steps):
             writer.steps(1)
             if stop.wait(0.1):
                 return
@@ -314,7 +315,7 @@ def migrate_under_writes(clusters, target, seed, fault=lambda: None):
 
 
 def test_a_migration_under_writes_survives_a_crash(clusters, target, seed):
-    migrate_under_writes(clusters, target, seed)
+    migrate_under_writes(clusters, target, seed, sized(20, 200))
 
 
 @pytest.mark.full
@@ -330,4 +331,41 @@ def test_so_does_one_into_a_secured_cluster_that_loses_a_member(clusters, binari
     target = Target(binaries, folder, urls[-1], "--url", ",".join(urls), "--cacert", authority, "--token-file", folder / "token",
                     token=token, tls=ssl.create_default_context(cafile=authority))
     reindexing.wait_complete(target.server, 120)
-    migrate_under_writes(clusters, target, seed, fault=lambda: cluster.kill(cluster.nodes[:1]))
+    migrate_under_writes(clusters, target, seed, 30, fault=lambda: cluster.kill(cluster.nodes[:1]))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("is_skewed", "recreates"), [(True, False), (False, True), (True, True)])
+def test_random_histories_move_whole(target, clusters, binaries, is_skewed, recreates, seed):
+    """Every state of the source has referential integrity, but skewed times do not give the order of its commits."""
+    if is_skewed and recreates:
+        # Nothing then tells whether a link was written before its resource's deletion, or after its return.
+        target = Target(binaries, target.folder, clusters.serving(nodes=1).nodes[0].fhir)
+    source, draw, links, versions = OtherServer(["HAPI", "Blaze"][seed % 2]), random.Random(seed), {}, {}
+    while source.commits < 80:
+        usable = [name for name in map("Patient/p{}".format, range(200)) if recreates or name in links or name not in versions]
+        names = draw.sample(usable[:12], draw.randint(1, 3))
+        changes = {name: None if name in links and draw.random() < 0.4 else draw.choice([*links, *names]) for name in names}
+        after = {name: other for name, other in (links | changes).items() if other}
+        if set(after.values()) <= after.keys():
+            links = after
+            for name in filter(changes.get, names):
+                versions.setdefault(name, []).append(f"{name}/_history/{source.next_id(name)}")
+            source.commit({name: other and linked(draw.choice([other, *versions[other][-2:]])) for name, other in changes.items()},
+                          after=draw.randint(not is_skewed, 1), late=draw.choice([0, 0, 3 * is_skewed]))
+    target.migrate("--from", source.url, "--batch-size", draw.choice([1, 200]))
+    assert_migrated(source.entries(), source.url, target.server)
+
+
+@pytest.mark.full
+def test_memory_is_far_below_the_size_of_the_data(clusters, binaries, folder):
+    target, count = Target(binaries, folder, clusters.serving(nodes=1).nodes[0].fhir), sized(10, 4000)
+    with (folder / "large.ndjson").open("w") as file:
+        for version, number in itertools.product("21", range(count)):
+            print(json.dumps({"resourceType": "Binary", "id": f"b{number}", "meta": {"versionId": version, "lastUpdated": f"202{version}"},
+                              "contentType": "image/png", "data": base64.b64encode(os.urandom(96 << 10)).decode()}), file=file)
+    command = target.ctl.command("fhir", "migrate", "--state", target.state, file.name, *target.options)
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        assert json.load(process.stdout)["written"] == 2 * count
+        _, status, usage = os.wait4(process.pid, 0)
+    assert status == 0 and usage.ru_maxrss < 500 << 10

@@ -13,8 +13,10 @@ final class MigrationWriter {
     private var state: MigrationState { target.state }
     private var options: Migration.Options { target.options }
     private var (run, pass) = (MigrationState.newID(), MigrationState.newID())
-    /// The last pass wrote nothing.
-    private var isStalled = false
+    private var effort = WritePlan.Effort.normal
+    private var isStalled: Bool { effort != .normal }
+    /// A version is held back until the operator acts, so others may be right to wait.
+    private var needsOperator = false
     private var hasAdvanced = false
 
     init(_ target: MigrationTarget, _ report: MigrationReport) {
@@ -28,17 +30,20 @@ final class MigrationWriter {
         if !options.notifies { try target.checkNoSubscribers() }
         // After a crash, the state must know every version that the target has.
         try state.rows.flush()
-        isStalled = false
+        effort = .normal
         while true {
             (pass, hasAdvanced) = (MigrationState.newID(), false)
             let pending = try writeQueue()
-            if pending == 0 || isStalled && !hasAdvanced { return pending }
-            isStalled = !hasAdvanced
+            guard pending > 0,
+                let next = WritePlan.Effort(rawValue: hasAdvanced ? 0 : effort.rawValue + 1),
+                next != .reordering || !needsOperator
+            else { return pending }
+            effort = next
         }
     }
 
     /// The operator may have changed the target since it refused a version.
-    func forgetRefusals() { run = MigrationState.newID() }
+    func forgetRefusals() { (run, needsOperator) = (MigrationState.newID(), false) }
 
     private func writeQueue() throws -> Int {
         var (group, names, bytes, count) = ([VersionRow](), Set<String>(), 0, 0)
@@ -47,6 +52,11 @@ final class MigrationWriter {
                 return
             }
             count += 1
+            if effort == .reordering {
+                try write([row])
+                if hasAdvanced { effort = .normal }
+                return
+            }
             while let last = group.last,
                 names.contains(row.name) || bytes + row.bytes > Self.groupBytesMax
                     || group.count
@@ -97,8 +107,9 @@ final class MigrationWriter {
         while true {
             var plan = WritePlan(
                 state, blocked: [run, pass], externalBases: options.externalBases.map(\.url),
-                isStalled: isStalled)
+                effort: effort)
             for row in group { try plan.add(row) }
+            if plan.needsOption { needsOperator = true }
             let names = plan.versions.map(\.name)
             guard !names.isEmpty else { return nil }
             // `If-None-Match` also holds for a resource that was created and deleted meanwhile.
@@ -164,6 +175,7 @@ final class MigrationWriter {
     }
 
     private func block(_ version: VersionRow, in scope: Int, _ problem: String) throws {
+        if scope == run { needsOperator = true }
         var row = version
         (row.problem, row.blockedIn) = (problem, scope)
         try state.save(row)
