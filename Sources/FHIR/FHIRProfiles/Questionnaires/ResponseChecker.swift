@@ -147,8 +147,8 @@ struct ResponseChecker {
                 .structure, at: node,
                 "\(item.name) takes at most \(most) answers, but has \(count).")
         }
-        if count == 0 {
-            guard enabled == .yes, item.node.json["required"] == true else { return }
+        guard count > 0 || enabled == .yes else { return }
+        if count == 0, item.node.json["required"] == true {
             checker.report(
                 .required, severity: omission, at: node,
                 "\(item.name) is required, but has no answer.")
