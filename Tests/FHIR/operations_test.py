@@ -130,8 +130,10 @@ def test_match_forgives_entry_errors_but_is_not_certain_of_them(base):
 def test_lastn_groups_only_by_codes_that_identify_a_test(base):
     hb, crp, degraded = (LOINC, "718-7"), (LOINC, "1988-5"), (SNOMED, "196411000000103")
     null, absent = "http://terminology.hl7.org/CodeSystem/v3-NullFlavor", ("http://terminology.hl7.org/CodeSystem/data-absent-reason", "error")
-    shared = [(null, "UNK"), ("urn:lab", "BLOODS"), (SNOMED, "396550006")]
+    shared = [(null, "UNK"), ("urn:lab", "BLOODS"), (SNOMED, "396550006"), (LOINC, "24326-1")]
     cases = [("21", [hb, code], [hb, code], [crp, code]) for code in shared] + [
+        ("10", [("urn:lab", "HB"), shared[1]], [("urn:lab", "WBC"), shared[1]]),
+        ("10", [hb, shared[1]], [(SNOMED, "55235003"), shared[1]]), ("1", [hb], [hb, (LOINC, "30313-1")]),
         ("10", [hb, (null, "NI")], [("urn:lab", "CRP"), (null, "NI")]), ("10", [absent], [absent]),
         ("10", [("urn:lab", "UNK")], [("urn:lab", "UNK")]), ("21", [degraded, "Hb"], [degraded, "Hb"], [degraded, "CRP"]),
         ("1", [("urn:lab", "NA")], [("urn:lab", "NA")]), ("2", [("urn:lab", "HB")], [hb, ("urn:lab", "HB")], [hb, ("urn:lab", "HGB")])]
@@ -141,6 +143,9 @@ def test_lastn_groups_only_by_codes_that_identify_a_test(base):
             code["coding"] = [{"system": system, "code": value} for system, value in codes]
             base.put(f"Observation/n{case}-{number}", **result(f"n{case}", code=code, effectiveDateTime=f"200{number}"))
         assert "".join(found["id"][-1] for found in base.found(f"Observation/$lastn?patient=n{case}", scope="user/*.rs")) == expected, case
+    for name, time in (("dated", {"effectiveDateTime": "2020"}), ("new", {"issued": "2025-01-01T00:00:00Z"}), ("old", {"issued": "2019-01-01T00:00:00Z"})):
+        base.put(f"Observation/{name}", **result("issued", code={"text": "Hb"}, **time))
+    assert {found["id"] for found in base.found("Observation/$lastn?patient=issued", scope="user/*.rs")} == {"dated", "new"}
 
 
 def test_a_document_says_that_it_is_incomplete_but_not_why(base):
@@ -160,6 +165,9 @@ def test_a_document_says_that_it_is_incomplete_but_not_why(base):
     for members, expected in ((result(), ""), (result("ben"), missing), (result(meta=RESTRICTED), missing)):
         base.put("Observation/d", **members)
         assert warning(ref("List/l")) == expected
+    base.put("List/l", status="current", mode="working", subject=ref("Patient/ben"))
+    tag = expect(200, base.call("GET", "Composition/c/$document", scope="user/*.rs"))["meta"]["tag"][0]
+    assert tag["code"] == "other-patient" and "List/l" in tag["display"]
 
 
 def test_only_the_current_members_of_a_group_count(base):

@@ -10,6 +10,8 @@ package struct DocumentContents {
     package private(set) var unresolved: [String] = []
     /// The indexes of the resources that name others which are left out. The cause is not kept: it could reveal a hidden one.
     package private(set) var incomplete: Set<Int> = []
+    /// The indexes of the other patients' clinical resources that the Composition names.
+    package private(set) var foreign: Set<Int> = []
 
     /// The elements whose targets are clinical content. An author or performer is often named only by an identifier.
     private static let contentElements: Set = [
@@ -48,12 +50,17 @@ package struct DocumentContents {
                     continue
                 }
                 // Only the author may bring another patient's record into a document.
-                guard try isRequired || view.patientRecords.isOwnOrUnfiled(target, of: patients)
-                else {
+                let isOwn = try view.patientRecords.isOwnOrUnfiled(target, of: patients)
+                guard isRequired || isOwn else {
                     incomplete.insert(next)
                     continue
                 }
                 guard included.insert(target.position).inserted else { continue }
+                if !isOwn, !patients.isEmpty,
+                    !["Patient", "RelatedPerson"].contains(target.key.type)
+                {
+                    foreign.insert(resources.count)
+                }
                 resources.append(target)
                 bytes += target.record.value.count
                 guard resources.count <= view.limits.includesMax,

@@ -7,7 +7,7 @@ extension SearchView {
     func latestObservations(_ criteria: [Criterion], max: Int) throws -> Set<Bytes> {
         let date = Parameter.standard("date", of: "Observation")
         var kinds = ObservationKinds()
-        var found: [(key: Bytes, kind: Int, end: Int64, earliestEnd: Int64)] = []
+        var found: [(key: Bytes, kind: Int, end: Int64, earliestEnd: Int64, latestEnd: Int64)] = []
         guard let selection = try selection("Observation", criteria) else { return [] }
         try visitAll(selection, streams: false) { hit in
             let resource = try hit.resource(in: self)
@@ -19,7 +19,9 @@ extension SearchView {
                     resource.tree["effectiveDateTime"]?.string == nil ? end : span.lower + 1
             }
             let kind = kinds.add(resource.tree["code"] ?? .null, subject: try subject(of: resource))
-            found.append((hit.key, kind, end, earliestEnd))
+            // A result with no other time may be as new as its issue, but hides none by that.
+            let issued: Int64? = resource.tree["issued"]?.string.flatMap { DateInterval($0)?.upper }
+            found.append((hit.key, kind, end, earliestEnd, end == .min ? issued ?? end : end))
             return true
         }
         var keys: Set<Bytes> = []
@@ -29,7 +31,7 @@ extension SearchView {
             let newest = group.reversed().sorted { $0.end > $1.end }
             let tie = newest.prefix(max).map(\.earliestEnd).min() ?? .max
             for (rank, one) in newest.enumerated()
-            where rank < max || one.end >= tie {
+            where rank < max || one.latestEnd >= tie {
                 keys.insert(one.key)
             }
         }

@@ -74,7 +74,8 @@ struct ObservationKinds {
         return observations.indices.map(root)
     }
 
-    /// The codes whose Observations differ in another system, as a panel's do. Local codes cannot overrule standard ones.
+    /// The codes whose Observations differ in their other codes, as a panel's do.
+    /// Local codes cannot overrule standard ones.
     private func broadCodes() -> Set<Code> {
         var common: [Code: [String?: Set<Code>]] = [:]
         var broad: Set<Code> = []
@@ -91,7 +92,19 @@ struct ObservationKinds {
                 }
             }
         }
-        return broad
+        let sets: [(all: Set<Code>, deciding: Set<Code>)] = Set(observations.map(\.codes)).map {
+            ($0, $0.filter { Self.standardSystems.contains($0.system) })
+        }
+        let local = sets.filter { $0.deciding.isEmpty }.map { (all: $0.all, deciding: $0.all) }
+        return broad.union(Self.diverging(sets)).union(Self.diverging(local))
+    }
+
+    /// One Observation's codes may extend another's, as a vital sign's do. This finds the codes of two that each have their own.
+    private static func diverging(_ sets: [(all: Set<Code>, deciding: Set<Code>)]) -> [Code] {
+        var widest: [Code: Set<Code>] = [:]
+        return sets.sorted { $0.deciding.count < $1.deciding.count }.flatMap { all, deciding in
+            all.filter { widest.updateValue(deciding, forKey: $0)?.isSubset(of: deciding) == false }
+        }
     }
 
     private static func isPlaceholder(_ code: String, in system: String) -> Bool {

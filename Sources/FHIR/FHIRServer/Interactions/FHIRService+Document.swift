@@ -6,16 +6,27 @@ import JSON
 import RecordModel
 
 extension DocumentContents {
-    fileprivate var warning: String? {
-        guard !incomplete.isEmpty else { return nil }
-        let names: [String] = incomplete.sorted().prefix(10).map {
+    fileprivate var warnings: [(code: JSONValue, text: String)] {
+        var found: [(JSONValue, String)] = []
+        if !foreign.isEmpty {
+            found.append(
+                ("other-patient", "The document includes another patient's \(names(of: foreign))"))
+        }
+        if !incomplete.isEmpty {
+            let text =
+                "The document leaves out resources that are named in \(names(of: incomplete)). "
+                + "Each has no literal reference, is not on this server, is another patient's, or you may not read it"
+            found.append(("incomplete", text))
+        }
+        return found
+    }
+
+    private func names(of indexes: Set<Int>) -> String {
+        let names: [String] = indexes.sorted().prefix(10).map {
             "\(resources[$0].key.type)/\(resources[$0].key.id)"
         }
-        let more =
-            incomplete.count > names.count ? " and \(incomplete.count - names.count) more" : ""
-        return
-            "The document leaves out resources that are named in \(names.joined(separator: ", "))\(more). "
-            + "Each has no literal reference, is not on this server, is another patient's, or you may not read it"
+        let more = indexes.count > names.count ? " and \(indexes.count - names.count) more" : ""
+        return names.joined(separator: ", ") + more
     }
 }
 
@@ -53,14 +64,14 @@ extension FHIRService {
                 "resourceType": "Bundle", "identifier": identifier, "type": "document",
                 "timestamp": .string(Self.instantNow), "entry": .array(entries),
             ])
-            if let warning = contents.warning {
+            let warnings = contents.warnings
+            if !warnings.isEmpty {
                 // A document cannot hold an OperationOutcome, and a header does not travel with it.
-                let tag: JSONValue = [
-                    "system": "urn:spine:document", "code": "incomplete",
-                    "display": .string(warning),
-                ]
-                bundle.set("meta", to: ["tag": [tag]], after: "resourceType")
-                answer.warning = warning
+                let tags: [JSONValue] = warnings.map {
+                    ["system": "urn:spine:document", "code": $0.code, "display": .string($0.text)]
+                }
+                bundle.set("meta", to: ["tag": .array(tags)], after: "resourceType")
+                answer.warning = warnings.map(\.text).joined(separator: ". ")
             }
             answer.body = .object(bundle)
             return answer
