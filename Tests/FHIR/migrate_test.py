@@ -158,6 +158,12 @@ def test_export_files_move_in_any_order(target, seed):
         assert target.read("Patient/back")["active"]
 
 
+def test_files_that_may_lack_versions_say_so(target):
+    lines = [{"resourceType": "Patient", "id": "a", "meta": {"versionId": n, "lastUpdated": f"202{n}-01-01T00:00:00Z"}} for n in "13"]
+    said = target.migrate(target.file("gap.ndjson", lines), code=2)["stderr"]
+    assert "version numbers are missing" in said and "no deletions" in said
+
+
 def test_following_finds_late_and_skipped_versions(target):
     source = OtherServer("HAPI")
     source.skipped.add(source.commit({"Patient/p": {"active": True}, "Patient/gone": {"active": True}}))

@@ -67,7 +67,9 @@ struct MigrationComparison {
             report.add(
                 .difference, stored.name, "version \(stored.label.id) was written at the target")
         } else if stored.resource != nil {
-            report.add(.deviation, stored.name, "only the target has this resource")
+            report.add(
+                .deviation, stored.name,
+                "only the target has this resource (version \(stored.label.id))")
         }
     }
 

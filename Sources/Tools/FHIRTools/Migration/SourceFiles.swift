@@ -40,14 +40,30 @@ final class SourceFiles {
         }
         try state.placeDeletions()
         try state.endTentative(keeping: true)
+        try reportOmissions()
+    }
+
+    private func reportOmissions() throws {
         var (hasHistory, hasDeletions) = (false, hasHistoryBundle)
+        var (previous, gaps, example) = (0, 0, "")
         try state.forEachVersion { row, isNewest in
             hasHistory = hasHistory || !isNewest
             hasDeletions = hasDeletions || row.isDeletion
+            if let number = row.label.number, number > previous, number - previous > 1 {
+                (gaps, example) = (gaps + 1, row.title)
+            }
+            previous = isNewest ? 0 : max(0, row.label.number ?? previous)
+        }
+        if gaps > 0 {
+            report.add(
+                .remark, "source",
+                "version numbers are missing in \(gaps) places, as before \(example). "
+                    + "If the source counts each resource's versions from 1, as HAPI and Microsoft's server do, the files lack some history"
+            )
         }
         if hasHistory, !hasDeletions {
             report.add(
-                .remark, "source",
+                .deviation, "source",
                 "the files have old versions but no deletions. `blazectl download-history` leaves them out, so deleted resources "
                     + "would return; run again with --from to add them")
         }
