@@ -242,6 +242,18 @@ def test_subscribing_is_refused_below_cluster_level_3(clusters, receiver):
     assert status == 503 and "level 3" in answer["errors"], answer
 
 
+def test_no_route_stores_criteria_that_the_last_release_cannot_read(clusters, receiver):
+    cluster = clusters.serving(nodes=1, flags=[*allowing(receiver), "--max-cluster-level", "3"])
+    harness.wait_indexed(cluster)
+    subscriber, fhir = Subscriber(cluster.nodes[0]), FHIR(cluster.nodes[0])
+    stored = fhir.get(f"Subscription/{subscriber.subscribe(receiver.url)}")
+    for rest, cause in ((" AND generalpractitioner=A11111", "level 4"), (" ", "Filters")):
+        criteria = {"criteria": f"eventType={GP}{rest}"}
+        status, answer = subscriber.request("POST", body=subscription(receiver.url + "/other") | criteria)
+        assert status == 400 and cause in str(answer)
+        assert fhir.request("POST", "Subscription", stored | criteria).status == 422
+
+
 def test_rights_ownership_and_audit(clusters, receiver):
     cluster = clusters.serving(SecuredCluster, tls=False, nodes=1, flags=allowing(receiver))
     node = cluster.nodes[0]

@@ -1,6 +1,7 @@
 import AccessModel
 import FHIRDatabase
 import FHIRSearch
+import RecordModel
 
 extension FHIRService {
     var subscriptionRules: SubscriptionRules {
@@ -28,6 +29,11 @@ extension FHIRService {
         }
         // A leader of an earlier release would deliver nothing.
         try ResourceStore(service: self, base: base).requireLevelThree()
+        if topic.needsLevelFour, db.clusterLevel < .four {
+            throw FHIRFailure(
+                422, .notSupported, "Filters need cluster level 4 (spinectl upgrade status)",
+                expression: "Subscription.criteria")
+        }
         guard db.canHoldPDS else {
             throw FHIRFailure(
                 422, .notSupported,

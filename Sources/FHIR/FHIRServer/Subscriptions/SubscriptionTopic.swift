@@ -24,8 +24,12 @@ package struct SubscriptionTopic: Sendable {
     /// One of `ServiceGrant.subscriptionRights`. Each owner of the Subscription needs it.
     let right: String
     let events: Rule
+    /// Release 0.3.0 cannot read the criteria, and would deliver nothing.
+    let needsLevelFour: Bool
 
-    package init(type: String, right: String, events: @escaping Rule) {
+    package init(type: String, right: String, needsLevelFour: Bool = false, events: @escaping Rule)
+    {
+        self.needsLevelFour = needsLevelFour
         self.type = type
         self.right = right
         self.events = events

@@ -23,11 +23,6 @@ extension EventsAPI {
         try store.requireLevelThree()
         let wanted = try EventSubscription(submitted: JSONValue(body: body, .badRequest), id: id)
         if let practices = wanted.criteria.practices {
-            guard store.clusterLevel >= .four else {
-                throw EventSubscription.Invalid(
-                    field: "criteria",
-                    message: "Filters need cluster level 4 (spinectl upgrade status)")
-            }
             // A mistyped code would get no events, but a closed practice may still have patients.
             for finding in await store.findings(
                 of: practices.map { OrganisationUse($0, as: .practice) })

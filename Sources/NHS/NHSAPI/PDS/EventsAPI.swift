@@ -95,7 +95,9 @@ struct EventsAPI: TopicProvider {
         do { wanted = try EventSubscription.Criteria(criteria) } catch {
             throw FHIRFailure(422, .value, error.message, expression: "Subscription.criteria")
         }
-        return SubscriptionTopic(type: "Patient", right: Self.right) { change, root in
+        return SubscriptionTopic(
+            type: "Patient", right: Self.right, needsLevelFour: wanted.practices != nil
+        ) { change, root in
             let own = PatientEvent.all(
                 id: change.id, previous: change.previous, written: change.written,
                 latest: change.latest, restriction: change.patient?.restriction ?? .unrestricted)

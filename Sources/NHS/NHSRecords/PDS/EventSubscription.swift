@@ -88,7 +88,7 @@ package struct EventSubscription: Sendable {
         package private(set) var practices: Set<String>?
 
         package init(_ text: String) throws(Invalid) {
-            let words = text.split(separator: " ")
+            let words = text.split(separator: " ", omittingEmptySubsequences: false)
             let names = (words.first ?? "").dropFirst(criteriaPrefix.count).split(
                 separator: ",", omittingEmptySubsequences: false)
             let known = names.compactMap { PatientEvent(rawValue: String($0)) }
