@@ -209,7 +209,11 @@ def test_an_operator_can_refuse_what_is_a_warning(service):
     forged = e.new()
     assert service.eps.send(forged.order()).code == "INVALID_VALUE"
     assert service.eps.statuses(forged.id) == ""
+    for tracked in (service.eps.search(prescriptionId=second.id), service.eps.search(nhsNumber=second.patient)):
+        assert f"{second.id} is invalid" in tracked.text
+    assert "replaced the list" in service.cluster.run("settings", "set", "eps-refuse", "signature", code=0).stderr
     service.set("eps-refuse", "")
+    assert "is invalid" not in service.eps.search(prescriptionId=second.id).text
     assert "SDS user ID" in service.passes(second)
 
 

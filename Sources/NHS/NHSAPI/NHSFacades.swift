@@ -23,7 +23,7 @@ package struct NHSFacades {
             PrescriptionsAPI(side: .prescribing, base: epsBase, settings: eps),
             PrescriptionsAPI(side: .dispensing, base: epsBase, settings: eps),
             PrescriptionsAPI(side: .combined, base: epsBase, settings: eps),
-            TrackerAPI(base: epsBase),
+            TrackerAPI(base: epsBase, settings: eps),
             DirectoryAPI(base: odsBase), DirectoryImportAPI(base: odsBase),
         ]
     }

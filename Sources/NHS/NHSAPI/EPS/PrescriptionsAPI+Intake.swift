@@ -99,6 +99,12 @@ extension PrescriptionsAPI {
             guard let present = try StoredPrescription(id, in: view)?.prescription else {
                 return nil
             }
+            // A pharmacy's address helps to locate a patient, and only their prescriber needs it.
+            if call.message.organisation != present.steps[0].organisation,
+                store.hidesLocation(of: try view.patientRecords.identity(ofNumber: present.patient))
+            {
+                return nil
+            }
             let then = try present.after(request: receipt.name, digest: receipt.digest)
             let holder = (then ?? present).holder(
                 concernedBy: call.message, at: then?.steps.last?.time ?? now)

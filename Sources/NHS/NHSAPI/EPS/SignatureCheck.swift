@@ -84,11 +84,12 @@ extension EPSSettings {
         }
     }
 
-    fileprivate func verdict(on order: JSONValue, received: Int64, _ now: Int64)
+    func verdict(on order: JSONValue, received: Int64, _ now: Int64, isCounted: Bool = true)
         throws(ServiceError) -> Result<[String], SignatureFault>
     {
+        let count = isCounted ? 1 : 0
         guard let authorities else {
-            signatures.unverified.add(1, ordering: .relaxed)
+            signatures.unverified.add(count, ordering: .relaxed)
             return .success([])
         }
         let verifier = SignatureVerifier(
@@ -100,10 +101,10 @@ extension EPSSettings {
                     SignedOrder(order), received: Int(received / 1_000), now: Int(now / 1_000)))
         } catch {
             guard received < signaturesFrom, !error.isRevocation else {
-                signatures.invalid.add(1, ordering: .relaxed)
+                signatures.invalid.add(count, ordering: .relaxed)
                 return .failure(error)
             }
-            signatures.unverified.add(1, ordering: .relaxed)
+            signatures.unverified.add(count, ordering: .relaxed)
             return .success([
                 "The order arrived before signatures were enforced, and its signature is not verified: \(error.reason)"
             ])

@@ -13,6 +13,7 @@ struct TrackerAPI: FHIRFacade {
     private static let pageCount = 200
 
     let base: String
+    let settings: EPSSettings
     let service = NHSService.eps
     let mount = "/clinical-prescription-tracker"
     let contentType = "application/fhir+json"
@@ -129,6 +130,9 @@ struct TrackerAPI: FHIRFacade {
         for resource in [stored.resource] + messages { store.noteRead(resource) }
         let prescription = stored.prescription
         if stored.resource.isHeld { view.warn(Self.held(id), code: "lock-error") }
+        for text in try await signatureWarnings(for: [prescription], store) {
+            view.warn(text, code: "security")
+        }
         if isSearch {
             let order = messages.first.map { JSONValue.object($0.tree) }
             return FacadeResponse(
@@ -174,6 +178,9 @@ struct TrackerAPI: FHIRFacade {
                     "A prescription is left out, because its NHS number is linked to this one but not merged with it in PDS"
                 )
             }
+        }
+        for text in try await signatureWarnings(for: prescriptions, store) {
+            view.warn(text, code: "security")
         }
         var newest: Resource?
         if let step = prescriptions.map({ $0.steps[0] }).max(by: { $0.time < $1.time }) {

@@ -113,7 +113,9 @@ extension LifeCycle.Status {
     package var isHeld: Bool { self == .withDispenser || self == .active }
 
     /// No pharmacy has it yet, and one may still get it.
-    var isWaiting: Bool { self == .toBeDispensed || self == .futureIssue || self == .postDated }
+    package var isWaiting: Bool {
+        self == .toBeDispensed || self == .futureIssue || self == .postDated
+    }
 
     var display: String {
         switch self {

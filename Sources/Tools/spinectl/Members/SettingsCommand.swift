@@ -107,6 +107,15 @@ struct SettingsSetCommand: AsyncParsableCommand {
         }
     }
 
+    private func warnOfDroppedRules(of before: String) {
+        func rules(_ list: String) -> [Substring] { list.split { $0 == "," || $0.isWhitespace } }
+        let kept = rules(value)
+        guard !kept.contains("all"), !rules(before).allSatisfy(kept.contains) else { return }
+        complain(
+            "warning: this replaced the list '\(before)'. The rules that it leaves out now only warn; to keep them, name them too"
+        )
+    }
+
     func run() async throws {
         let isTrust = name == ClusterSettings.Name.epsAuthorities.rawValue
         let value = isTrust && !value.isEmpty ? try authorities() : value
@@ -131,6 +140,9 @@ struct SettingsSetCommand: AsyncParsableCommand {
                         "warning: an authority was removed. Prescriptions that depend on it can no longer be released"
                     )
                 }
+            }
+            if name == ClusterSettings.Name.epsRefuse.rawValue {
+                warnOfDroppedRules(of: before ?? "")
             }
             if name.hasSuffix("-base"), let before, before != value {
                 complain(
