@@ -185,7 +185,7 @@ def test_a_patient_learns_who_saw_their_record(site):
         text = site.root.ok("audit", "search", "--patient", old, "--emergency", "--csv").stdout
         assert [row[12:] for row in csv.reader(text.splitlines()[1:])] == [[
             "Zoë Grey", "eps.prescriber", "A83008", "triage", "read", f"Patient/{new} (read version {read['meta']['versionId']})",
-            "label restriction", "'" + reason, ""]]
+            "label restriction", "'" + reason, "", ""]]
         event = events("fhir", root, f"patient={new}")[0]
         assert event["purposeOfEvent"][0]["text"] == reason
         assert not [issue for issue in expect(200, pds.post("AuditEvent/$validate", event))["issue"] if issue["severity"] == "error"]
