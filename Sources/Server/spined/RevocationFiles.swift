@@ -1,4 +1,5 @@
 import ArgumentParser
+import CDispatch
 import Cryptography
 import Foundation
 import StoreAPI

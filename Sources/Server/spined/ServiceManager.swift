@@ -1,3 +1,4 @@
+import CDispatch
 import Glibc
 import Logging
 import Synchronization
