@@ -28,6 +28,10 @@ LOAD_CLIENTS = 1000
 KEYS, QUICK_KEYS = 1_000_000, 100_000
 # Both must fit a request of etcd's and the window of a connection.
 QUICK_BATCH = 100
+# A put's cost has settled once there were so many puts for each key, and its running mean has stayed within this ratio
+# for so many rounds.
+OVERWRITES, SETTLED_SPREAD, SETTLED_ROUNDS = 2, 1.05, 3
+PUT_ROUNDS_MAX = 60
 PERCENTILES = {"p50_us": 50, "p99_us": 99, "p99_9_us": 99.9}
 
 # what, operation, clients, figure, sign, limit; each is this store's figure over etcd's.
@@ -136,7 +140,7 @@ def reprint(options, results):
             runs.setdefault((line["case"], line["clients"], line["server"]), []).append(line)
     if not runs:
         raise ClusterError(f"--report {options.report}: there is no figure of head-to-head in it")
-    options.rounds = max(map(len, runs.values()))
+    options.rounds = min((len(lines) for (case, *_), lines in runs.items() if case != "load"), default=1)
     options.seconds = max((line["seconds"] for (case, *_), lines in runs.items() for line in lines
                            if case != "load"), default=options.seconds)
     [load_line, *_] = next(lines for (case, *_), lines in runs.items() if case == "load")
@@ -170,7 +174,11 @@ def compare(options, results, pair, cases, keys):
         timing = timing_of(options, keys)
         if name == "put" and options.put_seconds:
             timing["seconds"] = options.put_seconds
-        for number in range(1, options.rounds + 1):
+        numbers = range(1, options.rounds + 1)
+        if (name, clients) == ("put", CHECK_CLIENTS):
+            numbers = put_rounds(options, results, lambda: [[(one["operations"], one["server_cpu_us"])
+                                                             for one in runs.get(("put", CHECK_CLIENTS, "spined"), [])]])
+        for number in numbers:
             for store in pair:
                 operation = COUNTERPARTS.get(name, name) if store.name == "etcd" else name
                 if operation != name and (operation, clients) in cases:
@@ -182,6 +190,22 @@ def compare(options, results, pair, cases, keys):
                     continue
                 add(operation, clients, store, figures, number)
     return {case: merged(figures) for case, figures in runs.items()}
+
+
+def is_settled(rounds, keys):
+    """rounds: the number of puts, and the CPU of each. A round with a compaction costs twice as much as one without."""
+    means = [mean([cpu for _, cpu in rounds[:count + 1]]) for count in range(len(rounds))][-SETTLED_ROUNDS:]
+    return (sum(puts for puts, _ in rounds) >= OVERWRITES * keys and len(means) == SETTLED_ROUNDS
+            and max(means) <= SETTLED_SPREAD * min(means))
+
+
+def put_rounds(options, results, measured):
+    """The numbers of --rounds, and of more until the cost has settled. measured: returns each spined cluster's rounds."""
+    for number in range(1, max(options.rounds, PUT_ROUNDS_MAX) + 1):
+        yield number
+        if number >= options.rounds and (options.quick or all(is_settled(rounds, keys_of(options)) for rounds in measured() if rounds)):
+            return
+    results.failed(f"the CPU of a put has not settled after {number} rounds: give a larger --put-seconds")
 
 
 def timing_of(options, keys):
@@ -284,7 +308,7 @@ def report(results, summary, checks, keys, options):
 
 
 def print_summary(summary, keys, options):
-    print(f"Three nodes each, {keys:,} keys, values of {load.VALUE_BYTES} bytes; {options.rounds} "
+    print(f"Three nodes each, {keys:,} keys, values of {load.VALUE_BYTES} bytes; at least {options.rounds} "
           f"rounds of {options.seconds:g} s in turns. Latencies in milliseconds, without coordinated "
           "omission; those of a sync of the log are its mean. CPU in µs for each operation: of the three "
           "servers until they rest again, and of the generator; memory of a node in MiB.\n")

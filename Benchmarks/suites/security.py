@@ -18,7 +18,7 @@ from lib.spinectl import Spinectl
 
 from . import load, stores
 from .fhir import h2load
-from .head_to_head import QUICK_BATCH, add_keys_option, add_put_seconds_option, keys_of
+from .head_to_head import QUICK_BATCH, add_keys_option, add_put_seconds_option, keys_of, put_rounds
 from .histogram import Histogram
 from .results import Results, print_bars, ratio, table
 
@@ -126,7 +126,8 @@ def put_figures(options: argparse.Namespace, cluster: Cluster, seed: int) -> dic
     token = {"token": cluster.token} if cluster.token else {}
     figures = load.measure(options.tools, cluster, "put", PUT_CLIENTS, keys=keys_of(options), seed=seed,
                            seconds=options.put_seconds or options.seconds, warm_up=options.warm_up, **token)
-    return {"cpu_us": figures["server_cpu_us"], "rate": figures["rate"]}
+    return {"cpu_us": figures["server_cpu_us"], "rate": figures["rate"], "puts": figures["operations"],
+            "cores_used_by_others": figures["cores_used_by_others"]}
 
 
 def read_figures(options: argparse.Namespace, cluster: Cluster) -> dict[str, float]:
@@ -169,7 +170,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
             cluster.prepare(options)
             if cluster.is_secured:
                 cluster.verify_authentication()
-        for number in range(1, options.rounds + 1):
+        for number in put_rounds(options, results, lambda: [[(one["puts"], one["cpu_us"]) for one in rounds[f"put, {name}"]]
+                                                            for name in ("off", "on")]):
             for name, cluster in clusters.items():
                 rounds[f"put, {name}"].append(put_figures(options, cluster, number))
         clusters["etcd"].stop()

@@ -25,6 +25,11 @@ def cpu(nodes):
     return sum(processes.cpu_seconds(node.pid) for node in nodes)
 
 
+def precise_cpu(pid: int) -> float:
+    """From the process's CPU clock, as clock_getcpuclockid(3) names it. /proc counts in 10 ms."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 def cpu_at_rest(nodes, name):
     """The same once flushes and compactions that the load has left behind are done: when all nodes together
     use next to nothing."""
@@ -47,6 +52,9 @@ class Store:
 
     def __init__(self, folder, server, nodes=3, flags=(), core=None):
         pinned = [] if core is None else ["taskset", "--cpu-list", core]
+        if Path(server).name == "etcd":
+            # The default of 2 GiB is too little for puts that run until their cost settles.
+            flags = ["--quota-backend-bytes", str(8 << 30), *flags]
         self.cluster = LocalCluster(folder, server, nodes, flags=flags, wrap=lambda node: pinned)
         self.name = Path(server).name
 
