@@ -1,5 +1,5 @@
 """The national mix of PDS, prescriptions, summaries, pointers and clinical FHIR at a fixed rate, on three zones with
-every protection on, at two sizes: its CPU beside etcd's, its latency, the highest rate, a lost zone and a restore."""
+every protection on, at two sizes: its CPU beside PostgreSQL's, its latency, the highest rate, a lost zone and a restore."""
 
 import argparse
 import gc
@@ -8,13 +8,15 @@ import shutil
 import statistics
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from lib import flames, processes
 from lib.cluster import ClusterError
+from lib.spinectl import Spinectl
 
-from . import latency_chart, load, national_report, spine_people, stores
+from . import latency_chart, national_postgresql, national_report, spine_people
 from .fhir import disk_bytes
 from .national_cluster import ARCHIVE_SECONDS, NationalCluster
 from .national_phases import Figures, Subject, summary
@@ -22,7 +24,6 @@ from .national_requests import National
 from .results import Results
 
 SHARED = ("quick",)
-ETCD_CLIENTS, ETCD_KEYS = 256, 100_000
 
 
 @dataclass(frozen=True)
@@ -41,23 +42,21 @@ class Plan:
     # Seconds. `steady` is one round; `fault` is each of before, during and after the loss of a zone.
     steady: float
     lead_in: float
-    etcd: float
     kind: float
     step: float
     fault: float
 
 
 PLAN = Plan((15_000, 150_000), 300, rounds=2, kind_rounds=3, examined=slice(0, 2), steps_max=10, fuzzy_hundreds=40,
-            steady=3 * ARCHIVE_SECONDS, lead_in=ARCHIVE_SECONDS, etcd=5, kind=1, step=5, fault=7)
+            steady=3 * ARCHIVE_SECONDS, lead_in=ARCHIVE_SECONDS, kind=1, step=5, fault=7)
 QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, kind_rounds=1, examined=slice(1, 2), steps_max=4, fuzzy_hundreds=1,
-                  steady=ARCHIVE_SECONDS, lead_in=1, etcd=2, kind=0.3, step=2, fault=3)
+                  steady=ARCHIVE_SECONDS, lead_in=1, kind=0.3, step=2, fault=3)
 
 
 def sizes(text: str) -> list[int]:
     chosen = [int(word) for word in text.split(",")]
     if len(chosen) != 2 or not 100 <= chosen[0] < chosen[1] <= spine_people.SIZE_MAX:
-        raise argparse.ArgumentTypeError(f"give two rising sizes from 100 to {spine_people.SIZE_MAX}, which is all the "
-                                         "NHS numbers of the test range")
+        raise argparse.ArgumentTypeError(f"give two rising sizes from 100 to {spine_people.SIZE_MAX}")
     return chosen
 
 
@@ -74,6 +73,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--steady-seconds", type=positive,
                         help=f"of each round of the steady phase ({PLAN.steady}; quick: {QUICK_PLAN.steady})")
     parser.add_argument("--seed", type=int, default=1, help="of the population and the requests (1)")
+    parser.add_argument("--before", type=Path, metavar="DIR",
+                        help="a directory with another spined and spinectl, such as 0.3.0's: compare the highest rate that holds")
+    parser.add_argument("--no-postgresql", action="store_true", help="leave out the comparison with PostgreSQL")
     parser.add_argument("--profile", action="store_true",
                         help="add a round of the steady phase at the larger size, and draw a flame graph of all members")
 
@@ -84,6 +86,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
                    steady=options.steady_seconds or plan.steady)
     if options.profile and not shutil.which("perf"):
         raise ClusterError("--profile needs perf, from the package linux-perf")
+    if options.before and not all((options.before / name).is_file() for name in ("spined", "spinectl")):
+        raise ClusterError(f"--before {options.before} must have spined and spinectl")
     folder = options.dir.resolve() / "national"
     shutil.rmtree(folder, ignore_errors=True)
     began = time.monotonic()
@@ -91,14 +95,19 @@ def run(options: argparse.Namespace, results: Results) -> None:
     def say(what: str) -> None:
         print(f"[{time.monotonic() - began:4.0f} s] {what}", flush=True)
 
-    people = spine_people.Population(plan.sizes[-1], options.seed)
+    people = spine_people.population(options.seed)
     # A garbage collection would show up in the latencies.
     gc.freeze()
     gc.disable()
     subjects: list[Subject] = []
     figures: list[Figures] = [{"patients": size, "rate": plan.rate, "seed": options.seed} for size in plan.sizes]
     panels: list[latency_chart.Panel] = []
+    peers: dict[str, Figures] = {}
+    stack, peer = ExitStack(), None
     try:
+        if not options.no_postgresql:
+            say("Loading PostgreSQL")
+            peer = stack.enter_context(national_postgresql.serving(folder / "postgresql", people, plan.sizes[-1]))
         for size, own in zip(plan.sizes, figures):
             say(f"Loading {size:,} patients")
             cluster = NationalCluster(folder / str(size), options.bin)
@@ -106,8 +115,11 @@ def run(options: argparse.Namespace, results: Results) -> None:
                                     lambda: sum(each.cluster.cpu() for each in subjects)))
             own["state_bytes"] = prepare(subjects[-1]) / size
         audited = [(each.sent, each.cluster.audit_entries()) for each in subjects]
-        say("The steady phase, in turns with etcd")
-        puts = measure_steady(options, plan, subjects, stores.Store(folder / "etcd", stores.ETCD))
+        say("The steady phase")
+        measure_steady(plan, subjects, peer)
+        if peer:
+            peers["postgresql"] = summary(peer.steady) | {"version": peer.database.run("SHOW server_version").split()[0]}
+        stack.close()
         if options.profile:
             say("The profile")
             profile(plan, subjects[-1], results.path.with_suffix(".flames.svg"))
@@ -123,6 +135,13 @@ def run(options: argparse.Namespace, results: Results) -> None:
             own["kinds"] = subject.measure_kinds(plan.rate, plan.kind, plan.kind_rounds, own["idle_cores"])
             say(f"The highest rate, {own['patients']:,} patients")
             own["highest"] = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
+            own["cores_used_by_others"] = max(step["cores_used_by_others"] for step in own["highest"]["steps"])
+        if options.before:
+            say(f"The highest rate of {options.before}")
+            try:
+                peers["before"] = measure_before(NationalCluster(folder / "before", options.before.resolve()), plan, subjects[-1])
+            except (ClusterError, OSError) as error:
+                results.failed(f"--before: {error}")
         for subject, own in examined:
             timeline = latency_chart.Timeline(f"{own['patients']:,} patients, {plan.rate:,g} requests/s")
             say(f"Losing a zone, {own['patients']:,} patients")
@@ -135,15 +154,17 @@ def run(options: argparse.Namespace, results: Results) -> None:
             own["chart"] = asdict(panels[-1])
     finally:
         gc.enable()
+        stack.close()
         processes.end_all(folder)
         shutil.rmtree(folder, ignore_errors=True)
     for subject, own in zip(subjects, figures):
         results.add(f"{own['patients']} patients", checked_responses=subject.sent, **own)
-    results.add("etcd", **puts)
+    for name, own in peers.items():
+        results.add(name, **own)
     chart = results.path.with_suffix(".latency.svg")
     chart.write_text(latency_chart.svg(panels))
     say(f"Done: all {sum(each.sent for each in subjects):,} responses were right\n")
-    national_report.report(results, figures, puts, plan.step)
+    national_report.report(results, figures, peers, plan.step)
     print(f"Latency over time: {chart}")
 
 
@@ -151,7 +172,8 @@ def prepare(subject: Subject) -> float:
     """Returns the bytes of one member's state after the load, without the Raft log."""
     cluster = subject.cluster
     cluster.serve()
-    subject.workload.load(cluster.nodes[0].fhir, cluster.tls)
+    cluster.create_bases()
+    subject.workload.load(cluster.url(cluster.BASES["pds"]), cluster.tls, spine_people.shuffled(range(subject.workload.size)))
     subject.workload.seed(subject.send)
     cluster.cpu_at_rest()
     # A restart flushes the memtables, so that the smaller cluster also reads from table files.
@@ -163,19 +185,30 @@ def prepare(subject: Subject) -> float:
     return state
 
 
-def measure_steady(options: argparse.Namespace, plan: Plan, subjects: list[Subject], etcd: stores.Store) -> Figures:
-    """Takes turns, because the machine's speed drifts. Returns etcd's figures."""
-    etcd.start()
-    puts, paced = [], []
+def measure_steady(plan: Plan, subjects: list[Subject], peer: national_postgresql.Peer | None) -> None:
+    """Takes turns, because the machine's speed drifts."""
     for index in range(plan.rounds):
         for subject in subjects[::-1] if index % 2 else subjects:
             subject.steady.append(subject.measure_mix(plan.rate, plan.lead_in, plan.steady))
-            puts.append(load.measure(options.tools, etcd, "put", ETCD_CLIENTS, keys=ETCD_KEYS, seconds=plan.etcd, warm_up=1))
-        paced.append(load.measure(options.tools, etcd, "put", ETCD_CLIENTS, keys=ETCD_KEYS, seconds=plan.steady, rate=plan.rate))
-    etcd.stop()
-    return {"clients": ETCD_CLIENTS, "cpu_us": statistics.fmean(each["server_cpu_us"] for each in puts),
-            "rate": statistics.fmean(each["rate"] for each in puts), "rounds_cpu_us": [each["server_cpu_us"] for each in puts],
-            "fixed_rate_cpu_us": statistics.fmean(each["server_cpu_us"] for each in paced)}
+        if peer:
+            peer.steady.append(peer.measure_mix(plan.rate, plan.lead_in, plan.steady, subjects[0].all_servers_cpu))
+
+
+def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figures:
+    """The highest rate of other programs with the same patients and layout. `ours` is stopped meanwhile, so that both
+    have the same idle neighbours."""
+    subject = Subject(cluster, National(ours.workload.people, ours.workload.size, cluster.tokens),
+                      lambda: cluster.cpu() + ours.all_servers_cpu())
+    ours.cluster.stop()
+    try:
+        prepare(subject)
+        subject.steady = [subject.measure_mix(plan.rate, plan.lead_in, plan.steady) for _ in range(plan.rounds)]
+        highest = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
+        return highest | {"version": Spinectl(cluster.binaries).ok("--version").stdout.strip(), "has_policy": cluster.policy()[0],
+                          "cores_used_by_others": max(step["cores_used_by_others"] for step in highest["steps"])}
+    finally:
+        cluster.kill()
+        ours.cluster.serve()
 
 
 def idle_cores(subjects: list[Subject]) -> list[float]:

@@ -1,11 +1,11 @@
 """The cluster of the national benchmark: three zones with every protection on, the proof of each, and its restore."""
 
+import json
 import re
 import ssl
-import time
 from contextlib import closing
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 import grpc
 from lib import backups, etcd, fhir, processes, recovery
@@ -27,25 +27,55 @@ CLEAR_TEXT = b"fhir.nhs.uk/Id/nhs-number"
 
 
 class NationalCluster(SecuredCluster):
-    def __init__(self, folder: Path, binaries: Path) -> None:
-        super().__init__(folder, binaries)
+    # The base of each service. `fhir` stands for the clinical records.
+    BASES: ClassVar[dict[str, str]] = {"pds": "fhir-pds", "eps": "fhir-eps", "scr": "fhir-scr", "nrl": "fhir-nrl", "fhir": "fhir"}
+
+    def __init__(self, folder: Path, binaries: Path, **options: Any) -> None:
+        super().__init__(folder, binaries, **options)
+        self.flags += [f"--{service}-base={base}" for service, base in self.BASES.items() if service != "fhir"]
         self.prepare()
         self.tls = ssl.create_default_context(cafile=self.certificates / "ca.pem")
-        self.tokens = {caller: self.fhir_token(scope, caller, TOKEN_SECONDS) for caller, scope in SCOPES.items()}
+        self.tokens = {caller: self._token(caller) for caller in SCOPES}
         self.root = Spinectl(binaries, self.ctl("root").environment, lambda: self.connection)
         self.repository, self.identity = self.folder / "repository", self.secrets / "identity.txt"
         by_port = {node.fhir_port: node for node in self.nodes}
         self.target = open_load.Target(list(by_port), self.tls, lambda port: self.serves(by_port[port]))
 
+    def _token(self, caller: str) -> str:
+        base = self.BASES.get(caller, self.BASES["eps"])
+        return Spinectl(self.binaries).ok(
+            "fhir", "token", "--signing-key", self.fhir_key, "--scope", SCOPES[caller], "--subject", caller, "--lifetime", TOKEN_SECONDS,
+            "--audience", f"urn:spine:fhir/{base}".removesuffix("/fhir")).stdout.strip()
+
+    def url(self, base: str) -> str:
+        return f"{self.nodes[0].fhir.removesuffix('/fhir')}/{base}"
+
+    def create_bases(self) -> None:
+        for base in self.BASES.values():
+            if base != "fhir":
+                self.root.ok("keyspace", "create", base, "--replicas", len(self.nodes), "--timeout", 120)
+        self.serve()
+
     def serve(self) -> None:
         """Starts the members that are down, and waits until all can search."""
         self.start()
         self.wait_serving(seconds=WAIT_SECONDS_MAX)
+        processes.wait_until("the bases", self._are_bases_ready, WAIT_SECONDS_MAX, 0.5)
         processes.wait_until("the search index", lambda: all(self.metrics("spine_fhir_index_ready")), WAIT_SECONDS_MAX, 0.2)
 
-    def protect(self) -> None:
-        """Adds what needs a serving cluster: authentication, auditing, a recovery point and the archive."""
+    def _are_bases_ready(self) -> bool:
+        listed = self.root.run("keyspace", "list", "--output", "json")
+        return not listed.returncode and all(row["status"] == "ready" for row in json.loads(listed.stdout))
+
+    def control_access(self) -> None:
+        """Auditing and authentication, which in a new cluster brings the record policy."""
+        for base in self.BASES.values():
+            self.root.ok("audit", "set", "all", "--keyspace", base)
         self.enable_access_control({}, auditing="all", limits=False, two_person=False)
+
+    def protect(self) -> None:
+        """Adds what needs a serving cluster: access control, a recovery point and the archive."""
+        self.control_access()
         self.root.ok("backup", "enable", "--repository", self.repository, "--recipient", backups.make_identity(self.identity),
                      "--archive-interval", f"{ARCHIVE_SECONDS}s")
         self.wait_archived()
@@ -60,8 +90,7 @@ class NationalCluster(SecuredCluster):
         return [float(match[1]) if (match := re.search(rf"^{name} (\S+)$", page, re.MULTILINE)) else 0 for page in pages]
 
     def cpu(self) -> float:
-        """From each process's CPU clock, as clock_getcpuclockid(3) names it. /proc counts in 10 ms, which is too coarse."""
-        return sum(time.clock_gettime(~node.pid << 3 | 2) for node in self.nodes)
+        return sum(stores.precise_cpu(node.pid) for node in self.nodes if node.pid)
 
     def cpu_at_rest(self) -> float:
         stores.cpu_at_rest(self.nodes, "spined")
@@ -74,16 +103,16 @@ class NationalCluster(SecuredCluster):
         client.metadata = [*(client.metadata or []), ("token", self.login("root"))]
         return client
 
-    def fhir_leader(self) -> Node:
+    def pds_leader(self) -> Node:
         def find() -> Node | None:
             for node in self.nodes:
-                with closing(self.client(node, "fhir")) as client:
+                with closing(self.client(node, self.BASES["pds"])) as client:
                     status = client.status(60)
                 if status["leader"] == status["header"]["member_id"]:
                     return node
             return None
 
-        leader: Node = processes.wait_until("a leader of fhir", find, 60)
+        leader: Node = processes.wait_until("a leader of PDS's base", find, 60)
         return leader
 
     def audit_entries(self) -> int:
@@ -96,11 +125,24 @@ class NationalCluster(SecuredCluster):
         """
         findings = {"three zones": self._zones(), "TLS": self._tls(), "JWTs": self._tokens(),
                     "auditing of reads": self._auditing(requests, audit_entries, read_number),
-                    "encryption at rest": self._encryption(), "the archive": self._archive()}
+                    "encryption at rest": self._encryption(), "the archive": self._archive(),
+                    "the record policy": self.policy(), "a base for each service": self._bases()}
         for name, (is_on, evidence) in findings.items():
             if not is_on:
                 raise ClusterError(f"the benchmark needs {name}, but found: {evidence}")
         return {name: evidence for name, (_, evidence) in findings.items()}
+
+    def policy(self) -> tuple[bool, str]:
+        members = sum(self.metrics("spine_auth_record_policy_enforced"))
+        return members == len(self.nodes), f"enforced at {members:.0f} members"
+
+    def _bases(self) -> tuple[bool, str]:
+        used = []
+        for service, kind in {"pds": b"Patient", "eps": b"Task", "scr": b"Consent", "nrl": b"DocumentReference", "fhir": b"Observation"}.items():
+            with closing(self.client(self.nodes[0], self.BASES[service])) as client:
+                if client.get(kind + b"/", 60, range_end=kind + b"0", limit=1)["kvs"]:
+                    used.append(self.BASES[service])
+        return len(used) == len(self.BASES), f"their records are in {', '.join(used)}"
 
     def _zones(self) -> tuple[bool, str]:
         zones = [row["zone"] for row in self.root.json("zones")["zones"] if row["answering"]]
@@ -134,7 +176,7 @@ class NationalCluster(SecuredCluster):
     def _encryption(self) -> tuple[bool, str]:
         def is_clear(path: Path) -> bool:
             try:
-                return path.is_file() and CLEAR_TEXT in path.read_bytes()
+                return path.is_file() and path.name != "reserve" and CLEAR_TEXT in path.read_bytes()
             except FileNotFoundError:  # A compaction has deleted it.
                 return False
 
@@ -163,6 +205,6 @@ class NationalCluster(SecuredCluster):
             return (self if node in self.nodes else source).client(node, keyspace)
 
         try:
-            return int(recovery.compare_keyspaces(source.nodes[0], self.nodes[0], connect, page=2000))
+            return int(recovery.compare_keyspaces(source.nodes[0], self.nodes[0], connect, page=2000, keyspaces=(None, *self.BASES.values())))
         except Wrong as error:
             raise ClusterError(f"the restore differs from its source: {error}") from error

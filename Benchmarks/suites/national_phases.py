@@ -120,7 +120,7 @@ class Subject:
             run = sender.send([each.encoded for each in requests], rate, events)
         self._check(requests, run)
         if "PDS read" in kinds:
-            self.last_read = self.workload.people.numbers[requests[kinds.index("PDS read")].person]
+            self.last_read = self.workload.people.number(requests[kinds.index("PDS read")].person)
         return kinds, run
 
     def measure_mix(self, rate: float, lead_in: float, seconds: float, events: Sequence[Event] = ()) -> Window:
@@ -174,7 +174,7 @@ class Subject:
         kinds = [kind for kind, (share, *_) in MISSPELLINGS.items() for _ in range(share * hundreds)]
         requests = [self.workload.fuzzy_search(kind) for kind in kinds]
         first = Counter(kind for kind, request, bundle in zip(kinds, requests, self.send(requests))
-                        if found(bundle)[:1] == [self.workload.people.numbers[request.person]])
+                        if found(bundle)[:1] == [self.workload.people.number(request.person)])
         return {"searches": len(kinds), "first_percent": 100 * first.total() / len(kinds),
                 "first_percent_by_kind": {kind: 100 * first[kind] / total for kind, total in Counter(kinds).items()}}
 
@@ -192,7 +192,7 @@ class Subject:
 
     def lose_zone(self, rate: float, seconds: float, timeline: Timeline) -> Figures:
         """Three equal parts: all zones, the leader's zone killed, and that zone back."""
-        leader = self.cluster.fhir_leader()
+        leader = self.cluster.pds_leader()
 
         def bring_back() -> None:
             self.cluster.kill([leader])

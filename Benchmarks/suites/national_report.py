@@ -34,7 +34,7 @@ def figure(own: Figures, path: str) -> Any:
     return (own.get(phase, {}) if phase else own).get(name)
 
 
-def report(results: Results, sizes: Sequence[Figures], etcd: Figures, step_seconds: float) -> None:
+def report(results: Results, sizes: Sequence[Figures], peers: dict[str, Figures], step_seconds: float) -> None:
     small, large = sizes
     titles = [f"{own['patients']:,}" for own in sizes]
     results.print_context()
@@ -53,14 +53,13 @@ def report(results: Results, sizes: Sequence[Figures], etcd: Figures, step_secon
     table(["request", "% of the mix", *(f"CPU at {title}, µs" for title in titles), "% of the CPU", "p50, ms", "p99, ms"],
           [[kind, MIX[kind], *(figure(own.get("kinds", {}), f"{kind}.cpu_us") for own in sizes),
             ratio(100 * MIX[kind] * each["cpu_us"], total), each["p50_ms"], each["p99_ms"]] for kind, each in large["kinds"].items()])
-    version = results.context["etcd"]
-    print(f"{version} on three members, without TLS or authentication: {etcd['cpu_us']:,.0f} µs of CPU per put, at "
-          f"{etcd['rate']:,.0f} puts/s from {etcd['clients']} clients, and {etcd['fixed_rate_cpu_us']:,.0f} µs at "
-          f"{large['rate']:,g} puts/s.")
-    if not version.startswith("etcd 3.5."):
-        print("**The target is stated for etcd 3.5**, which `Cluster/run bench` unpacks if it can reach Debian's archive.")
-    print()
-    print_bars([*((f"CPU of a request over etcd's of a put, {title} patients", own["cpu_us"] / etcd["cpu_us"], "<=", 1.5)
-                  for title, own in zip(titles, sizes)),
+    if peer := peers.get("postgresql", {}):
+        print(f"PostgreSQL {peer['version']} with two standbys, only the storage work of the mix at {titles[-1]} patients: "
+              f"{peer['cpu_us']:,.0f} µs of CPU per request, p50 {peer['p50_ms']:.1f} ms, p99 {peer['p99_ms']:.1f} ms.\n")
+    if before := peers.get("before", {}):
+        print(f"The programs of --before ({before['version']}, {'with' if before['has_policy'] else 'without'} the record policy) "
+              f"hold {before['rate'] or 0:,.0f} requests/s. Their limit: {before['limit']}.\n")
+    print_bars([("CPU of a request over PostgreSQL's storage work", ratio(large["cpu_us"], peer.get("cpu_us", 0)), "<=", 1.5),
+                ("highest rate that holds over that of --before", ratio(large["highest"]["rate"] or 0, before.get("rate", 0)), ">=", 2.5),
                 (f"CPU of a request at {large['patients'] / small['patients']:g} times the population",
                  ratio(large["cpu_us"], small["cpu_us"]), "<=", 1.2)])

@@ -16,7 +16,7 @@ from lib.clinical import BODY_WEIGHT, NHS_NUMBER
 from lib.cluster import ClusterError
 
 from . import http_load, spine_names, spine_people
-from .spine_requests import FHIR, Json, Request, Workload, found
+from .spine_requests import Json, Request, Workload, found
 
 # Of every 100 requests.
 MIX = {
@@ -32,6 +32,7 @@ SCOPES = {
     "nrl": f"spine/nrl.producer:{PRACTICE} spine/nrl.consumer:{PRACTICE}", "fhir": "system/*.cruds"}
 # Before the first phase, there is one of each of these for so many patients.
 SEEDED, PATIENTS_PER_SEEDED = ("EPS order", "SCR upload", "NRL create", "FHIR write"), 100
+SEEDED_AT_ONCE = 1_000
 STEPS = ("EPS order", "EPS release", "EPS dispense", "EPS claim")
 STATUSES = ("0001", "0002", "0006", "0008")
 NRL = "/record-locator/{}/FHIR/R4/DocumentReference"
@@ -77,16 +78,19 @@ def resources(bundle: Json) -> list[Json]:
 class National(Workload):
     """Adds tokens and the other services to the requests of PDS. `tokens` has a JWT for each caller of `SCOPES`."""
 
-    def __init__(self, people: spine_people.Population, size: int, tokens: dict[str, str]) -> None:
+    def __init__(self, people: spine_people.Population, size: int, tokens: dict[str, str], clinical_base: str = "fhir") -> None:
         super().__init__(people, size)
-        self.tokens = tokens
+        self.tokens, self.clinical_base = tokens, clinical_base
+        self.to_update: list[int] = []
         self.serial = 0
         # By patient.
         self.mobiles, self.summaries, self.pointers, self.weights, self.prescribed = (Written[int]() for _ in range(5))
         self.statuses = Written[str]()
         # The prescriptions whose latest step is each of the first three, oldest first.
         self.after_step: list[deque[prescriptions.Prescription]] = [deque() for _ in STEPS[1:]]
-        self.builders: dict[str, Callable[[], Request]] = {
+
+    def builders(self) -> dict[str, Callable[[], Request]]:
+        return {
             "PDS read": lambda: self.read_patient(self.anyone()),
             "PDS search": lambda: self.search(self.anyone()),
             "PDS detailed search": lambda: self.detailed_search(self.anyone()),
@@ -109,10 +113,11 @@ class National(Workload):
         return [kind for _ in range(hundreds) for kind in self.chance.sample(hundred, len(hundred))]
 
     def seed(self, send: Send) -> None:
-        send(self.phase(SEEDED * -(-self.size // PATIENTS_PER_SEEDED), send))
+        for left in range(-(-self.size // PATIENTS_PER_SEEDED), 0, -SEEDED_AT_ONCE):
+            send(self.phase(SEEDED * min(left, SEEDED_AT_ONCE), send))
 
     def phase(self, kinds: Sequence[str], send: Send) -> list[Request]:
-        """Builds requests, after sending the earlier steps that their prescriptions lack.
+        """Builds requests, after sending the earlier steps that their prescriptions lack, and the reads that precede updates.
 
         The responses of the previous phase must have been checked.
         """
@@ -127,6 +132,9 @@ class National(Workload):
         for kind, count in zip(STEPS, missing):
             if count:
                 send(self._build([kind] * count))
+        self.to_update = self.chance.sample(range(self.size), counts["PDS update"])
+        if self.to_update:
+            send([self.read_version(person) for person in self.to_update])
         return self._build(kinds)
 
     def read_everything(self) -> list[Request]:
@@ -139,7 +147,8 @@ class National(Workload):
     def _build(self, kinds: Iterable[str]) -> list[Request]:
         for written in (self.mobiles, self.summaries, self.pointers, self.weights, self.prescribed, self.statuses):
             written.settle()
-        return [self.builders[kind]() for kind in kinds]
+        builders = self.builders()
+        return [replace(builders[kind](), kind=kind) for kind in kinds]
 
     def headers(self, caller: str = "pds") -> dict[str, str]:
         return super().headers() | {"Authorization": f"Bearer {self.tokens[caller]}"}
@@ -177,21 +186,15 @@ class National(Workload):
         return self.fuzzy_search(self.chance.choices(list(spine_names.MISSPELLINGS), shares)[0])
 
     def update_patient(self) -> Request:
-        person = self._not_yet_in(self.mobiles)
+        person = self.to_update.pop()
         request = self.update(person)
         self.mobiles.add(person, self.phones[person])
-
-        def is_right(patient: Json) -> bool:
-            # A later phase may update this patient again.
-            self.versions[person] = f'W/"{patient["meta"]["versionId"]}"'
-            return request.is_right(patient)
-
-        return replace(request, is_right=is_right)
+        return request
 
     def order(self) -> Request:
         person = self.anyone()
         prescription = prescriptions.Prescription(
-            prescriptions.prescription_id(self._next_serial(), PRACTICE), self.people.numbers[person], PRACTICE,
+            prescriptions.prescription_id(self._next_serial(), PRACTICE), self.people.number(person), PRACTICE,
             items=[prescriptions.new_id() for _ in range(self.chance.randint(1, 3))])
         self.prescribed.add(person, prescription.id)
         self._record_step(0, prescription)
@@ -227,22 +230,22 @@ class National(Workload):
             return (self.prescribed.is_all(person, [name for name, _ in statuses])
                     and all(self.statuses.is_latest(name, status) for (name, _), status in statuses.items()))
 
-        target = f"{prescriptions.TRACKER}?nhsNumber={self.people.numbers[person]}"
+        target = f"{prescriptions.TRACKER}?nhsNumber={self.people.number(person)}"
         return self._request("tracker", "GET", target, person, is_right)
 
     def upload_summary(self) -> Request:
         person = self._not_yet_in(self.summaries)
         earlier = self.summaries.settled.get(person)
-        bundle = summaries.upload(self.people.numbers[person], earlier[-1] if earlier else None)
+        bundle = summaries.upload(self.people.number(person), earlier[-1] if earlier else None)
         self.summaries.add(person, summaries.id_of(bundle))
         return self._request("scr", "POST", summaries.UPLOAD, person, is_accepted, bundle, (201,))
 
     def latest_summary(self, person: int) -> Request:
-        return self._request("scr", "GET", summaries.latest_path(self.people.numbers[person]), person,
+        return self._request("scr", "GET", summaries.latest_path(self.people.number(person)), person,
                              lambda bundle: self.summaries.is_latest(person, summaries.latest_id(bundle)))
 
     def read_summary(self, person: int) -> Request:
-        number, latest = self.people.numbers[person], self.summaries.settled[person][-1]
+        number, latest = self.people.number(person), self.summaries.settled[person][-1]
 
         def is_right(bundle: Json) -> bool:
             if not bundle["entry"]:  # Only the latest summary can be read.
@@ -257,10 +260,10 @@ class National(Workload):
         person, description = self.anyone(), f"Plan {self._next_serial()}"
         self.pointers.add(person, description)
         return self._request("nrl", "POST", NRL.format("producer"), person, is_accepted,
-                             pointers.pointer(self.people.numbers[person], description=description), (201,))
+                             pointers.pointer(self.people.number(person), description=description), (201,))
 
     def search_pointers(self, person: int) -> Request:
-        query = urlencode({"subject:identifier": f"{NHS_NUMBER}|{self.people.numbers[person]}"})
+        query = urlencode({"subject:identifier": f"{NHS_NUMBER}|{self.people.number(person)}"})
         return self._request("nrl", "GET", f"{NRL.format('consumer')}?{query}", person, lambda bundle: self.pointers.is_all(
             person, [pointer["description"] for pointer in resources(bundle)]))
 
@@ -269,7 +272,7 @@ class National(Workload):
         return {"resourceType": "Observation", "id": name, "status": "final",
                 "category": [prescriptions.concept("http://terminology.hl7.org/CodeSystem/observation-category", "vital-signs")],
                 "code": prescriptions.concept(system, code, "Body weight"),
-                "subject": {"reference": f"Patient/{self.people.numbers[person]}"},
+                "subject": {"reference": f"Patient/{self.people.number(person)}"},
                 "effectiveDateTime": f"{2000 + serial % 26}-{serial % 12 + 1:02}-{serial % 28 + 1:02}T09:30:00Z",
                 "valueQuantity": {"value": 40.5 + serial % 80, "unit": "kg", "system": "http://unitsofmeasure.org",
                                   "code": "kg"}}
@@ -281,12 +284,12 @@ class National(Workload):
         """A PUT, because a POST cannot be repeated. A repeated one gets 200."""
         person, name = self.anyone(), f"weight-{self._next_serial()}"
         self.weights.add(person, name)
-        return self._request("fhir", "PUT", f"{FHIR}/Observation/{name}", person,
+        return self._request("fhir", "PUT", f"/{self.clinical_base}/Observation/{name}", person,
                              lambda stored: self._is_weight(person, name, stored), self._weight(person, name), (200, 201))
 
     def read_weight(self, person: int) -> Request:
         name = self.chance.choice(self.weights.settled[person])
-        return self._request("fhir", "GET", f"{FHIR}/Observation/{name}", person,
+        return self._request("fhir", "GET", f"/{self.clinical_base}/Observation/{name}", person,
                              lambda stored: self._is_weight(person, name, stored))
 
     def search_weights(self, person: int) -> Request:
@@ -295,5 +298,5 @@ class National(Workload):
             return (self.weights.is_all(person, found(bundle)) and dates == sorted(dates, reverse=True)
                     and all(self._is_weight(person, each["id"], each) for each in resources(bundle)))
 
-        query = urlencode({"patient": self.people.numbers[person], "code": BODY_WEIGHT, "_sort": "-date", "_count": 100})
-        return self._request("fhir", "GET", f"{FHIR}/Observation?{query}", person, is_right)
+        query = urlencode({"patient": self.people.number(person), "code": BODY_WEIGHT, "_sort": "-date", "_count": 100})
+        return self._request("fhir", "GET", f"/{self.clinical_base}/Observation?{query}", person, is_right)

@@ -1,24 +1,29 @@
 """The population of the Spine benchmark: invented people from a seed. A smaller one is the start of a larger one."""
 
 import datetime
+import functools
 import hashlib
 import itertools
+import math
 import random
-from collections import defaultdict
+from bisect import bisect
+from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 from . import spine_names
 
-# The valid NHS numbers that start with 999.
-SIZE_MAX = 909_091
+# Each of the ten million prefixes 9xxxxxxx has at least nine valid NHS numbers.
+ROWS, COLUMNS = 9_000, 10_000
+SIZE_MAX = ROWS * COLUMNS
+# People who share a birth date, as in England. A smaller population has fewer dates, so its searches are as wide.
+COHORT = 2_200
+# Has no factor in common with COHORT.
+COHORT_STRIDE = 1_361
 # Zipf-Mandelbrot distributions: the number of names, and the offset in the weight 1 / (rank + offset). The most
 # common family name gets 1.2% of the people, and the most common given name 2.9% of its gender.
 FAMILY_NAMES = (100_000, 8)
 GIVEN_NAMES = (5_000, 4)
 LAST_BIRTH_YEAR = 2025
-# Cohorts are equally large up to the first age, and shrink linearly to nothing at the second.
-AGE_PYRAMID = (60, 100)
-# People whose birthday is unknown are registered with 1 January.
-UNKNOWN_BIRTHDAY_SHARE = 0.01
 PRACTICES = 6_500
 TOWNS = [("Leeds", "West Yorkshire", "LS"), ("Birmingham", "West Midlands", "B"), ("London", "Greater London", "SE"),
          ("Manchester", "Greater Manchester", "M"), ("Bristol", "Avon", "BS"), ("Norwich", "Norfolk", "NR"),
@@ -36,65 +41,78 @@ PAF_KEY = (f'"url":"{UK_CORE}AddressKey","extension":[{{"url":"type","valueCodin
            f'"{CODE_SYSTEM}AddressKeyType","code":"PAF"}}}}')
 
 
-def nhs_numbers(count: int) -> list[str]:
-    """The first valid numbers of the 999 test range. The check digit is described in lib/patients.py."""
-    def sums(weights: tuple[int, int, int]) -> list[tuple[str, int]]:
-        return [(f"{n:03}", sum(int(digit) * weight for digit, weight in zip(f"{n:03}", weights))) for n in range(1000)]
-
-    numbers = (f"999{high}{low}{check}" for (high, first), (low, second)
-               in itertools.product(sums((7, 6, 5)), sums((4, 3, 2)))
-               if (check := -(9 * (10 + 9 + 8) + first + second) % 11) != 10)
-    return list(itertools.islice(numbers, count))
+def shuffled(people: range) -> Iterator[int]:
+    """Each once, with neighbours far apart. A load in the order of the indexes would be sorted by birth date."""
+    count = len(people)
+    stride = next(each for each in itertools.count(round(count * 0.618034)) if math.gcd(each, count) == 1)
+    return (people[index * stride % count] for index in range(count))
 
 
-def birth_date_weights() -> dict[str, float]:
-    level, oldest = AGE_PYRAMID
-    weights = {}
-    for age in range(oldest):
-        cohort, year = min(1, (oldest - age) / (oldest - level)), LAST_BIRTH_YEAR - age
-        days = range(datetime.date(year, 1, 1).toordinal(), datetime.date(year + 1, 1, 1).toordinal())
-        for day in days:
-            weights[datetime.date.fromordinal(day).isoformat()] = cohort * (1 - UNKNOWN_BIRTHDAY_SHARE) / len(days)
-        weights[f"{year}-01-01"] += cohort * UNKNOWN_BIRTHDAY_SHARE
-    return weights
+class Names:
+    def __init__(self, common: list[str], endings: list[str], shape: tuple[int, int], chance: random.Random) -> None:
+        count, offset = shape
+        self.all = spine_names.vocabulary(common, endings, count, chance)
+        self.cumulative = list(itertools.accumulate(1 / (rank + offset) for rank in range(1, count + 1)))
+
+    def at(self, quantile: float) -> str:
+        return self.all[bisect(self.cumulative, quantile * self.cumulative[-1])]
 
 
 class Population:
-    """A person is an index. Names and birth dates are columns, and the other details come from a hash."""
+    """A person is an index below SIZE_MAX, from which every detail is computed. Memory does not depend on the size."""
 
-    def __init__(self, size: int, seed: int) -> None:
-        def chance(purpose: str) -> random.Random:
-            return random.Random(f"{seed} {purpose}")
+    def __init__(self, seed: int) -> None:
+        chance, self.seed = random.Random(f"{seed} people"), seed
+        self.families = Names(spine_names.FAMILIES, spine_names.FAMILY_ENDINGS, FAMILY_NAMES, chance)
+        self.givens = {gender: Names(common, spine_names.GIVEN_ENDINGS[gender], GIVEN_NAMES, chance)
+                       for gender, common in spine_names.GIVENS.items()}
+        last, days = datetime.date(LAST_BIRTH_YEAR, 12, 31).toordinal(), math.ceil(SIZE_MAX / COHORT)
+        self.dates = [datetime.date.fromordinal(last - age).isoformat() for age in chance.sample(range(days), days)]
+        self.shifts = chance.choices(range(SIZE_MAX), k=COLUMNS)
+        # The weighted sums of digits 2 to 5, and 6 to 8. The check digit is described in lib/patients.py.
+        self.sums = [list(map(sum, itertools.product(*(range(0, 10 * weight, weight) for weight in weights))))
+                     for weights in ((9, 8, 7, 6), (5, 4, 3))]
+        self.endings = [[f"{digit}{check}" for digit in range(10) if (check := -(90 + total + 2 * digit) % 11) != 10]
+                        for total in range(11)]
 
-        def skewed(names: list[str], offset: int, purpose: str) -> list[str]:
-            return chance(purpose).choices(names, [1 / (rank + offset) for rank in range(1, len(names) + 1)], k=size)
+    def number(self, person: int) -> str:
+        """Shifting a table's columns and rows in turn permutes its cells, so no two people share a number."""
+        row, column = divmod(person, COLUMNS)
+        for _ in range(2):
+            row = (row + self.shifts[column]) % ROWS
+            column = (column + self.shifts[row]) % COLUMNS
+        middle, ending = divmod(row, 9)
+        return f"9{column:04}{middle:03}{self.endings[(self.sums[0][column] + self.sums[1][middle]) % 11][ending]}"
 
-        self.seed = seed
-        self.numbers = nhs_numbers(size)
-        self.family_names = spine_names.vocabulary(
-            spine_names.FAMILIES, spine_names.FAMILY_ENDINGS, FAMILY_NAMES[0], chance("family names"))
-        self.families = skewed(self.family_names, FAMILY_NAMES[1], "families")
-        self.genders = chance("genders").choices(list(spine_names.GIVENS), k=size)
-        givens = {gender: skewed(spine_names.vocabulary(common, spine_names.GIVEN_ENDINGS[gender], GIVEN_NAMES[0],
-                                                        chance(f"{gender} names")), GIVEN_NAMES[1], gender)
-                  for gender, common in spine_names.GIVENS.items()}
-        self.givens = [givens[gender][person] for person, gender in enumerate(self.genders)]
-        self.middle_names = [givens[gender][person // 2] for person, gender in enumerate(self.genders)]
-        dates = birth_date_weights()
-        self.births = chance("births").choices(list(dates), list(dates.values()), k=size)
-        self.born_on: dict[str, list[int]] = defaultdict(list)
-        for person, birth in enumerate(self.births):
-            self.born_on[birth].append(person)
+    def birth(self, person: int) -> str:
+        return self.dates[person // COHORT]
+
+    def family(self, person: int) -> str:
+        return self._family(person, self.details(person)[1])
+
+    def _family(self, person: int, draws: memoryview) -> str:
+        """Each member of a cohort draws from another slice of the distribution, so namesakes have adjacent slices."""
+        return self.families.at((person * COHORT_STRIDE % COHORT + draws[12] / 2**32) / COHORT)
+
+    def gender(self, person: int) -> str:
+        return ("female", "male")[self.shifts[person % (COLUMNS - 1)] % 2]
+
+    def given(self, person: int) -> str:
+        return self.givens[self.gender(person)].at(self.details(person)[1][13] / 2**32)
 
     def namesakes(self, person: int, size: int) -> list[int]:
         """Those of the first `size` people who have this person's family name and birth date, the person included."""
-        return [other for other in self.born_on[self.births[person]]
-                if other < size and self.families[other] == self.families[person]]
+        family, first, found = self.family(person), person - person % COHORT, [person]
+        for step in (adjacent := pow(COHORT_STRIDE, -1, COHORT), -adjacent):
+            other = person
+            while self.family(other := first + (other + step) % COHORT) == family:
+                found.append(other)
+        return [other for other in found if other < size]
 
     def details(self, person: int) -> tuple[str, memoryview]:
-        """32 hexadecimal digits for the ids of list items, and 12 random integers."""
+        """32 hexadecimal digits for the ids of list items, and 16 random integers."""
         digest = hashlib.blake2b(b"%d %d" % (self.seed, person)).digest()
-        return digest[:16].hex().upper(), memoryview(digest[16:]).cast("I")
+        return digest[48:].hex().upper(), memoryview(digest).cast("I")
 
     def postcode(self, person: int) -> str:
         return self._postcode(self.details(person)[1])
@@ -113,20 +131,21 @@ class Population:
     def resource(self, person: int) -> str:
         """The Patient as compact JSON. A template, because `json.dumps` would take a large share of the load's CPU."""
         ids, draws = self.details(person)
-        number, birth, given = self.numbers[person], self.births[person], self.givens[person]
+        number, birth, gender = self.number(person), self.birth(person), self.gender(person)
+        given = self.givens[gender].at(draws[13] / 2**32)
         town, county, _ = TOWNS[draws[0] % len(TOWNS)]
-        street = f"{self.family_names[draws[3] % 20_000]} {STREET_KINDS[draws[4] % len(STREET_KINDS)]}"
+        street = f"{self.families.all[draws[3] % 20_000]} {STREET_KINDS[draws[4] % len(STREET_KINDS)]}"
         moved = max(birth, f"{LAST_BIRTH_YEAR - draws[5] % 25}-{draws[6] % 12 + 1:02}-{draws[6] // 12 % 28 + 1:02}")
         period = f'"period":{{"start":"{moved}"}}'
-        middle = f',"{self.middle_names[person]}"' if draws[7] % 3 else ""
+        middle = f',"{self.givens[gender].at(draws[14] / 2**32)}"' if draws[7] % 3 else ""
         email = (f',{{"id":"{ids[17:25]}",{period},"system":"email","value":"p{draws[8]}@example.org","use":"home"}}'
                  if draws[8] % 2 else "")
         return (
             f'{{"resourceType":"Patient","id":"{number}","meta":{{"security":[{SECURITY}]}},'
             f'"identifier":[{{"extension":[{VERIFIED}],"system":"https://fhir.nhs.uk/Id/nhs-number",'
             f'"value":"{number}"}}],"name":[{{"id":"{ids[:8]}","use":"usual","period":{{"start":"{birth}"}},'
-            f'"family":"{self.families[person]}","given":["{given}"{middle}]}}],'
-            f'"gender":"{self.genders[person]}","birthDate":"{birth}",'
+            f'"family":"{self._family(person, draws)}","given":["{given}"{middle}]}}],'
+            f'"gender":"{gender}","birthDate":"{birth}",'
             f'"address":[{{"id":"{ids[8:16]}","use":"home",{period},'
             f'"line":["{draws[4] // 7 % 150 + 1} {street}","{town}","{county}"],"postalCode":"{self._postcode(draws)}",'
             f'"extension":[{{{PAF_KEY},{{"url":"value","valueString":"{draws[9] % 10**8:08}"}}]}}]}}],'
@@ -135,10 +154,23 @@ class Population:
             f'"identifier":{{"system":"https://fhir.nhs.uk/Id/ods-organization-code",'
             f'"value":"Y{draws[11] % PRACTICES:05}",{period}}}}}]}}')
 
-    def bundle(self, people: range) -> bytes:
+    def bundle(self, people: Iterable[int]) -> bytes:
         entries = ",".join(f'{{"resource":{self.resource(person)},"request":{{"method":"PUT",'
-                           f'"url":"Patient/{self.numbers[person]}"}}}}' for person in people)
+                           f'"url":"Patient/{self.number(person)}"}}}}' for person in people)
         return f'{{"resourceType":"Bundle","type":"transaction","entry":[{entries}]}}'.encode()
+
+    def write(self, folder: Path, size: int, files: int) -> None:
+        """As NDJSON."""
+        folder.mkdir(parents=True)
+        people = shuffled(range(size))
+        for index in range(files):
+            with (folder / f"patients-{index}.ndjson").open("w", encoding="utf-8") as file:
+                file.writelines(f"{self.resource(person)}\n" for person in itertools.islice(people, math.ceil(size / files)))
+
+
+@functools.cache
+def population(seed: int) -> Population:
+    return Population(seed)
 
 
 def phone(draw: int) -> str:

@@ -1,11 +1,13 @@
 """The requests of the Spine benchmark, each with the check of its response."""
 
+import itertools
 import json
 import random
 import ssl
+import threading
 import time
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
@@ -16,14 +18,14 @@ from lib import fhir
 from lib.cluster import ClusterError
 
 from . import http_load, spine_names, spine_people
+from .open_load import RETRIED_STATUSES
 
 PDS = "/personal-demographics/FHIR/R4"
-FHIR = "/fhir"
 # Larger bundles cost the server more for each patient.
 BUNDLE_PATIENTS = 100
 BUNDLES_IN_FLIGHT = 4
-# A bundle is sent again after 503 or 504, which a write stall or an election causes.
-BUNDLE_ATTEMPTS_MAX = 60
+# A bundle is sent again after a refusal, which a write stall or an election causes.
+BUNDLE_ATTEMPTS_MAX = 600
 
 Json = dict[str, Any]
 
@@ -34,6 +36,7 @@ class Request:
     encoded: bytes
     is_right: Callable[[Json], bool]
     statuses: tuple[int, ...] = (200,)
+    kind: str = "PDS read"
 
 
 def checked(requests: Sequence[Request], responses: Sequence[http_load.Response]) -> list[Json]:
@@ -61,32 +64,43 @@ class Workload:
     def __init__(self, people: spine_people.Population, size: int) -> None:
         self.people, self.size = people, size
         self.chance = random.Random(f"{people.seed} requests")
-        self.versions = [""] * size
+        # The ETag of each patient who is about to be updated.
+        self.versions: dict[int, str] = {}
         # The new number of each updated patient.
         self.phones: dict[int, str] = {}
 
-    def load(self, base: str, tls: ssl.SSLContext | None = None) -> None:
-        def send(start: int) -> None:
-            people = range(start, min(start + BUNDLE_PATIENTS, self.size))
-            body = self.people.bundle(people)
-            with closing(fhir.Server(base, http_load.RESPONSE_SECONDS_MAX, tls=tls)) as server:
-                for _ in range(BUNDLE_ATTEMPTS_MAX):
-                    response = server.post("", body, Prefer="return=minimal")
-                    if response.status not in (503, 504):
-                        break
-                    time.sleep(1)
-            entries = json.loads(response.body).get("entry", []) if response.status == 200 else []
-            if len(entries) != len(people) or any(entry["response"]["status"][0] != "2" for entry in entries):
-                raise ClusterError(f"loading patients from {start}: {response.status}, {response.body[:600]!r}")
-            self.versions[start:people.stop] = [entry["response"]["etag"] for entry in entries]
-            if people.stop // 100_000 > start // 100_000:
-                print(f"  {people.stop:,} after {time.monotonic() - began:.0f} s", flush=True)
+    def load(self, base: str, tls: ssl.SSLContext | None, people: Iterator[int]) -> None:
+        """By transactions."""
+        lock, ended = threading.Lock(), threading.Event()
 
-        began, pool = time.monotonic(), ThreadPoolExecutor(BUNDLES_IN_FLIGHT)
-        try:
-            list(pool.map(send, range(0, self.size, BUNDLE_PATIENTS)))
-        finally:
-            pool.shutdown(cancel_futures=True)
+        def take() -> list[int]:
+            with lock:
+                return [] if ended.is_set() else list(itertools.islice(people, BUNDLE_PATIENTS))
+
+        def send(_: int) -> None:
+            try:
+                with closing(fhir.Server(base, http_load.RESPONSE_SECONDS_MAX, tls=tls)) as server:
+                    while chosen := take():
+                        self._post(server, chosen)
+            finally:
+                ended.set()
+
+        with ThreadPoolExecutor(BUNDLES_IN_FLIGHT) as pool:
+            try:
+                list(pool.map(send, range(BUNDLES_IN_FLIGHT)))
+            finally:
+                ended.set()
+
+    def _post(self, server: fhir.Server, people: list[int]) -> None:
+        body = self.people.bundle(people)
+        for _ in range(BUNDLE_ATTEMPTS_MAX):
+            response = server.post("", body, Prefer="return=minimal")
+            if response.status not in RETRIED_STATUSES:
+                break
+            time.sleep(1)
+        entries = json.loads(response.body).get("entry", []) if response.status == 200 else []
+        if len(entries) != len(people) or any(entry["response"]["status"][0] != "2" for entry in entries):
+            raise ClusterError(f"loading the bundle with patient {people[0]}: {response.status}, {response.body[:600]!r}")
 
     def anyone(self) -> int:
         return self.chance.randrange(self.size)
@@ -97,50 +111,57 @@ class Workload:
     def is_patient(self, person: int, patient: Json) -> bool:
         people = self.people
         return ((patient["id"], patient["name"][0]["family"], patient["birthDate"], patient["address"][0]["postalCode"])
-                == (people.numbers[person], people.families[person], people.births[person], people.postcode(person)))
+                == (people.number(person), people.family(person), people.birth(person), people.postcode(person)))
 
     def read(self, person: int) -> Request:
-        encoded = http_load.encode("GET", f"{PDS}/Patient/{self.people.numbers[person]}", self.headers())
+        encoded = http_load.encode("GET", f"{PDS}/Patient/{self.people.number(person)}", self.headers())
         return Request(person, encoded, lambda patient: self.is_patient(person, patient))
+
+    def read_version(self, person: int) -> Request:
+        def is_right(patient: Json) -> bool:
+            self.versions[person] = f'W/"{patient["meta"]["versionId"]}"'
+            return self.is_patient(person, patient)
+
+        return Request(person, self.read(person).encoded, is_right)
 
     def is_updated(self, person: int, patient: Json) -> bool:
         return self.is_patient(person, patient) and self.phones[person] in [each["value"] for each in patient["telecom"]]
 
     def update(self, person: int) -> Request:
-        """A new mobile number. `versions` must have the patient's version, which it has until the first update."""
+        """A new mobile number. It succeeds only after the response to `read_version` has been checked."""
         self.phones[person] = spine_people.phone(self.chance.getrandbits(32))
         patches = [{"op": "replace", "path": "/telecom/0/id", "value": self.people.telecom_id(person)},
                    {"op": "replace", "path": "/telecom/0/value", "value": self.phones[person]}]
-        headers = {**self.headers(), "If-Match": self.versions[person], "Content-Type": "application/json-patch+json"}
-        encoded = http_load.encode("PATCH", f"{PDS}/Patient/{self.people.numbers[person]}", headers,
+        headers = {**self.headers(), "If-Match": self.versions.pop(person, ""), "Content-Type": "application/json-patch+json"}
+        encoded = http_load.encode("PATCH", f"{PDS}/Patient/{self.people.number(person)}", headers,
                                    json.dumps({"patches": patches}).encode())
         return Request(person, encoded, lambda patient: self.is_updated(person, patient))
 
     def query(self, person: int, parameters: dict[str, str], is_right: Callable[[Json], bool]) -> Request:
-        text = urlencode({**parameters, "birthdate": f"eq{self.people.births[person]}"}, quote_via=quote)
+        text = urlencode({**parameters, "birthdate": f"eq{self.people.birth(person)}"}, quote_via=quote)
         return Request(person, http_load.encode("GET", f"{PDS}/Patient?{text}", self.headers()), is_right)
 
     def search(self, person: int) -> Request:
         """By family name and birth date. The result must be exactly the people who have both."""
-        expected = [self.people.numbers[other] for other in self.people.namesakes(person, self.size)]
-        return self.query(person, {"family": self.people.families[person]},
+        expected = sorted(map(self.people.number, self.people.namesakes(person, self.size)))
+        return self.query(person, {"family": self.people.family(person)},
                           lambda bundle: sorted(found(bundle)) == expected)
 
     def detailed_search(self, person: int) -> Request:
         people = self.people
-        parameters = {"family": people.families[person], "given": people.givens[person],
-                      "gender": people.genders[person], "address-postalcode": people.postcode(person)}
-        return self.query(person, parameters, lambda bundle: people.numbers[person] in found(bundle))
+        parameters = {"family": people.family(person), "given": people.given(person),
+                      "gender": people.gender(person), "address-postalcode": people.postcode(person)}
+        return self.query(person, parameters, lambda bundle: people.number(person) in found(bundle))
 
     def fuzzy_search(self, kind: str) -> Request:
         """By misspelled names and the right birth date. A miss is a figure, not an error."""
         names = None
         while names is None:
             person = self.anyone()
-            names = spine_names.misspelled(kind, self.people.families[person], self.people.givens[person], self.chance)
+            names = spine_names.misspelled(kind, self.people.family(person), self.people.given(person), self.chance)
 
         def is_right(bundle: Json) -> bool:
             births = [entry["resource"]["birthDate"] for entry in bundle.get("entry", [])]
-            return births == [self.people.births[person]] * int(bundle["total"])
+            return births == [self.people.birth(person)] * int(bundle["total"])
 
         return self.query(person, {"family": names[0], "given": names[1], "_fuzzy-match": "true"}, is_right)

@@ -18,13 +18,14 @@ def spinectl(program, *words, expect_success=True):
     return (result.stdout + result.stderr).strip()
 
 
-def compare_keyspaces(left, right, connect=lambda node, keyspace: etcd.Client(node.endpoint, keyspace), page=100):
+def compare_keyspaces(left, right, connect=lambda node, keyspace: etcd.Client(node.endpoint, keyspace), page=100,
+                      keyspaces=KEYSPACES):
     """Every key of each keyspace: value, create and mod revision, version. Returns their number.
 
     The restored cluster (`right`) must resume above every revision that the source has issued.
     """
     count = 0
-    for keyspace in KEYSPACES:
+    for keyspace in keyspaces:
         ours, theirs = (connect(node, keyspace) for node in (left, right))
         revisions = [c.get(b"x")["header"]["revision"] for c in (ours, theirs)]
         name = keyspace or "default"

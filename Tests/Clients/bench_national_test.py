@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from Clients.benchmarking import folder_on_disk, run_suite
+from Clients.benchmarking import HAS_POSTGRESQL, folder_on_disk, run_suite
 from Harness import ROOT
 from Harness.checks import check
 from lib.cluster import HOST, ClusterError
@@ -80,13 +80,13 @@ def test_refusals_and_lost_connections_are_retried():
 
 def test_the_mix_has_the_stated_shares():
     shares = Counter()
-    for kind in National(spine_people.Population(100, 1), 100, {}).kinds(3)[100:200]:
+    for kind in National(spine_people.population(1), 100, {}).kinds(3)[100:200]:
         shares[kind if kind == "PDS update" else kind[:3].replace("NRL", "SCR")] += 1
     assert shares == {"PDS": 55, "PDS update": 5, "EPS": 20, "SCR": 10, "FHI": 10}
 
 
 def test_no_prescription_has_two_steps_in_one_phase():
-    workload, phases = National(spine_people.Population(500, 1), 500, dict.fromkeys(SCOPES, "token")), []
+    workload, phases = National(spine_people.population(1), 500, dict.fromkeys(SCOPES, "token")), []
     workload.seed(phases.append)
     for kinds in (workload.kinds(2), ["EPS claim"] * 30, workload.kinds(5), ["EPS order"] * 9, workload.kinds(1)):
         phases.append(workload.phase(kinds, phases.append))
@@ -169,7 +169,7 @@ def test_a_wrong_response_fails_the_run(binaries, folder):
               "bench.main()")
     result = subprocess.run(
         [sys.executable, "-c", script, "national", "--bin", binaries, "--dir", folder / "data", "--results", folder / "lines",
-         "--rest-share", "0.3", *TINY], cwd=ROOT / "Benchmarks", capture_output=True, text=True, timeout=500, check=False)
+         "--rest-share", "0.3", "--no-postgresql", *TINY], cwd=ROOT / "Benchmarks", capture_output=True, text=True, timeout=500, check=False)
     assert result.returncode == 1 and "wrong response to GET /personal-demographics" in result.stderr, result
     assert not (folder / "lines").read_text() and not list((folder / "data").iterdir())
 
@@ -178,7 +178,7 @@ def test_a_wrong_response_fails_the_run(binaries, folder):
 def test_every_check_can_fail(binaries, folder, monkeypatch):
     monkeypatch.setattr(stores, "REST_SHARE", 0.3)
     cluster, clean = NationalCluster(folder / "source", binaries), None
-    subject = national_phases.Subject(cluster, National(spine_people.Population(600, 1), 600, cluster.tokens), cluster.cpu)
+    subject = national_phases.Subject(cluster, National(spine_people.population(1), 600, cluster.tokens), cluster.cpu)
     try:
         national.prepare(subject)
         with check("each kind rejects the response to another patient's request, or a warning in place of an acceptance"):
@@ -203,8 +203,8 @@ def test_every_check_can_fail(binaries, folder, monkeypatch):
             with pytest.raises(ClusterError, match="the restore differs"):
                 clean.compare_with(cluster)
             clean.kill()
-        for words, protection in ((["backup", "disable"], "the archive"),
-                                  (["audit", "set", "writes", "--keyspace", "fhir"], "auditing of reads"),
+        for words, protection in ((["auth", "record-policy", "off"], "the record policy"), (["backup", "disable"], "the archive"),
+                                  (["audit", "set", "writes", "--keyspace", "fhir-pds"], "auditing of reads"),
                                   (["auth", "disable"], "JWTs")):
             with check(f"a cluster without {protection} is refused"):
                 cluster.root.ok(*words)
@@ -219,13 +219,14 @@ def test_every_check_can_fail(binaries, folder, monkeypatch):
 
 @pytest.mark.full
 def test_a_tiny_run_measures_every_figure(binaries, folder):
-    result = run_suite("national", binaries, folder, *TINY)
+    result = run_suite("national", binaries, folder, *TINY, *["--no-postgresql"] * (not HAS_POSTGRESQL))
     assert result.returncode == 0, result.stdout[-2000:] + result.stderr[-2000:]
-    small, large, etcd = map(json.loads, (folder / "lines").read_text().splitlines())
-    assert (small["patients"], large["patients"]) == (100, 1000) and etcd["cpu_us"] > 0 < etcd["fixed_rate_cpu_us"]
+    small, large, *peers = map(json.loads, (folder / "lines").read_text().splitlines())
+    assert (small["patients"], large["patients"]) == (100, 1000)
+    assert [(peer["case"], peer["requests"], peer["cpu_us"] > 0) for peer in peers] == [("postgresql", 100, True)] * HAS_POSTGRESQL
     for own in (small, large):
         assert own["requests"] == 100 and own["cpu_us"] > 0 and 0 < own["p50_ms"] <= own["p99_ms"], own
-        assert len(own["protections"]) == 6, own
+        assert len(own["protections"]) == 8, own
     assert list(large["kinds"]) == list(MIX) and len(large["highest"]["steps"]) > 1, large
     assert large["fuzzy"]["first_percent_by_kind"]["transposed"] == 100 and large["state_bytes"] > 0, large
     assert large["restore"]["keys_compared"] > 1000 and large["restore"]["reads_checked"] > 0, large

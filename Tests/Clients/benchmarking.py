@@ -7,6 +7,8 @@ from pathlib import Path
 
 from Harness import ROOT
 
+HAS_POSTGRESQL = any(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
+
 
 def folder_on_disk():
     """The body of a fixture. The suites refuse a directory in memory, which /tmp may be."""
@@ -20,4 +22,4 @@ def run_suite(suite, binaries, folder, *words):
     return subprocess.run(
         [sys.executable, ROOT / "Benchmarks" / "bench.py", suite, "--bin", binaries, "--dir", folder / "data",
          "--results", folder / "lines", "--rest-share", "0.3", *words],
-        capture_output=True, text=True, timeout=500, stdin=subprocess.DEVNULL, check=False)
+        capture_output=True, text=True, timeout=1200, stdin=subprocess.DEVNULL, check=False)
