@@ -156,13 +156,16 @@ class LocalCluster:
                         f"port {port} ({purpose} port of {node.name}) is in use: "
                         "stop the process that uses it, or choose another --base-port")
         self.prepare()
+        # Each node would otherwise size its cache for the whole machine.
+        share = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // max(1, len(self.nodes))
+        environment = {"SPINED_MEMORY_BYTES": str(share), **os.environ}
         for node in chosen:
             node.folder.mkdir(parents=True, exist_ok=True)
             log = node.folder / "log"
             if self.owned:
-                node.process = processes.start_owned(self.command(node), log)
+                node.process = processes.start_owned(self.command(node), log, environment)
             else:
-                node.process = processes.start_detached(self.command(node), log)
+                node.process = processes.start_detached(self.command(node), log, environment)
             node.pid = node.process.pid
             (node.folder / "pid").write_text(f"{node.pid}\n")
         return chosen

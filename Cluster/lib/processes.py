@@ -32,13 +32,13 @@ def start_owned(argv, log, env=None, last_signal=signal.SIGKILL):
     return process
 
 
-def start_detached(argv, log):
+def start_detached(argv, log, env=None):
     """Starts a process in a session of its own, to be stopped by a later command."""
     log.parent.mkdir(parents=True, exist_ok=True)
     with open(log, "ab") as out:
         return subprocess.Popen(
             [str(word) for word in argv], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-            start_new_session=True)
+            env=env, start_new_session=True)
 
 
 def end(process, sig=signal.SIGTERM, patience=20):

@@ -38,7 +38,11 @@ class Container:
         for source in self.spec.get("envFrom", []):
             values |= {key: text.decode() for key, text in self.pod.read("secrets", source["secretRef"]["name"]).items()}
         for variable in self.spec.get("env", []):
-            if "valueFrom" in variable:
+            if "resourceFieldRef" in variable.get("valueFrom", {}):
+                # Only whole numbers without a unit are modelled.
+                kind, resource = variable["valueFrom"]["resourceFieldRef"]["resource"].split(".")
+                values[variable["name"]] = str(int(self.spec["resources"].get(kind, {}).get(resource, 0)))
+            elif "valueFrom" in variable:
                 values[variable["name"]] = self.pod.field(variable["valueFrom"]["fieldRef"]["fieldPath"])
             else:
                 values[variable["name"]] = variable.get("value", "")

@@ -46,9 +46,9 @@ def is_traced(thread):
 
 @contextmanager
 def delayed(node, calls, seconds, thread=None):
-    """Delays these system calls of the node, or of its thread of this name."""
+    """Delays these system calls of the node, or of its threads of this name."""
     chosen = [t for t in threads(node) if thread is None or name_of(t) == thread]
-    target = ["-p", chosen[0].name] if thread else ["-f", "-p", str(node.pid)]
+    target = [f"-p{t.name}" for t in chosen] if thread else ["-f", "-p", str(node.pid)]
     tracer = subprocess.Popen(
         ["strace", "-qq", "-o", "/dev/null", *target, "-e", f"trace={calls}",
          "-e", f"inject={calls}:delay_enter={int(seconds * 1000)}ms"], stdin=subprocess.DEVNULL)
@@ -66,7 +66,7 @@ def needs_strace():
 
 
 def stalled_in(part, node):
-    # The apply thread stops where it waits for work.
+    # The apply threads stop where they wait for work.
     return delayed(node, SYNCS, 600) if part == "log" else delayed(node, "futex", 600, thread="spine-apply")
 
 

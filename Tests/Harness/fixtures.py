@@ -17,6 +17,7 @@ def pytest_addoption(parser):
     group = parser.getgroup("spine")
     group.addoption("--bin", type=Path, default=ROOT / ".build/debug", help="the directory of spined and spinectl")
     group.addoption("--full", action="store_true", help="add the long tests, and use the large sizes")
+    group.addoption("--cores", type=int, help="give every server the thread pools of a machine with this many cores")
     group.addoption("--seed", type=int, help="repeat a test that draws a random seed")
     group.addoption("--released", type=Path, help="the directory of a release's programs, for the upgrade tests")
     group.addoption("--simulator", type=Path, help="the program `simulate`")
@@ -24,6 +25,10 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    # Variables reach every server, and released ones ignore them. Many servers share this machine.
+    cores = config.option.cores or int(os.environ.get("SPINED_CORES") or 2)
+    os.environ["SPINED_CORES"] = str(cores)
+    os.environ.setdefault("SPINED_MEMORY_BYTES", str(max(3 << 30, cores << 28)))
     if config.option.full:
         os.environ["SPINE_TEST_LARGE"] = "1"
 

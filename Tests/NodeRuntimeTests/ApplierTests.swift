@@ -51,7 +51,7 @@ import Threading
                 stores: stores,
                 repair: LogRepair(
                     log: log, consensus: consensus, metrics: metrics, logger: logger),
-                mailbox: mailbox, consensus: consensus,
+                lane: ApplyLane(mailbox: mailbox), consensus: consensus,
                 takeTurn: {
                     // Each turn has waited for something.
                     usleep(1_000)

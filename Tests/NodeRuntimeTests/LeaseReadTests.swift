@@ -35,7 +35,7 @@ import WireProtocol
                     continuation.resume(returning: $0)
                 }
             }
-            for _ in 0..<NodeLimits.readThreads { busy.signal() }
+            for _ in 0..<node.configuration.pools.read { busy.signal() }
             #expect(try answer.get() == .renewed(seconds: seconds))
         }
     }
@@ -106,7 +106,7 @@ import WireProtocol
     /// Until the semaphore is signalled once for each.
     private func keepReadingThreads(of node: Node) -> DispatchSemaphore {
         let busy = DispatchSemaphore(value: 0)
-        for _ in 0..<NodeLimits.readThreads {
+        for _ in 0..<node.configuration.pools.read {
             node.reads.read(.default, linearizable: false) {
                 (_: Result<RecordReader, NodeError>) -> Void in busy.wait()
             }

@@ -259,7 +259,8 @@ import Threading
         fatal: @escaping @Sendable (String) -> Void
     ) throws -> Applier {
         Applier(
-            stores: [:], repair: repair(log, consensus), mailbox: mailbox, consensus: consensus,
+            stores: [:], repair: repair(log, consensus), lane: ApplyLane(mailbox: mailbox),
+            consensus: consensus,
             leases: Mailbox(capacity: 10), completions: CompletionTable(),
             remover: Remover(
                 stores: [:], engine: MemoryEngine(), metrics: NodeMetrics(), fatal: fatal),

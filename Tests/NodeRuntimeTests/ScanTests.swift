@@ -24,7 +24,7 @@ import WireProtocol
     @Test func endlessScansKeepNobodyFromReadingAKey() async throws {
         try await TestCluster.with(nodes: 1) { cluster in
             let node = try #require(cluster.running["n1"]?.node)
-            let count = 2 * (NodeLimits.readThreads + NodeLimits.scanThreads)
+            let count = 2 * (node.configuration.pools.running + node.configuration.pools.scan)
             let isOver = Mutex(false)
             // So that a read which waits for them fails, and does not wait for ever.
             let end = monotonicNanoseconds() + 20_000_000_000
@@ -74,7 +74,7 @@ import WireProtocol
             }
             let hold = Hold()
             defer { hold.letGo() }
-            for _ in 0..<NodeLimits.scanThreads {
+            for _ in 0..<node.configuration.pools.scan {
                 let waiter = ReadWaiter(deadline: .max, asked: 0) { _ in hold.keep() }
                 let work = ReadWork(group: KeyspaceID.default.group, waiters: [waiter])
                 let isTaken = node.context.mailboxes.scans.post(work)
@@ -123,7 +123,7 @@ import WireProtocol
             _ = try await running.node.proposer.submit(.operation(.put(put)), to: .default).get()
             let hold = Hold()
             defer { hold.letGo() }
-            for _ in 0..<NodeLimits.readThreads {
+            for _ in 0..<running.node.configuration.pools.read {
                 running.node.reads.read(.default, linearizable: false) {
                     (_: Result<RecordReader, NodeError>) -> Void in hold.keep()
                 }

@@ -63,7 +63,8 @@ import Threading
             }
             let fatal: @Sendable (String) -> Void = { exits.postRegardless($0) }
             let environment = SnapshotFetcher.Environment(
-                stores: [group: store], mailbox: mailbox, apply: apply, consensus: consensus,
+                stores: [group: store], mailbox: mailbox,
+                apply: ApplyLanes([ApplyLane(mailbox: apply)]), consensus: consensus,
                 leases: Mailbox(capacity: 1), watchFeed: WatchFeed {},
                 remover: Remover(
                     stores: [group: store], engine: engine, metrics: metrics, fatal: fatal),

@@ -85,7 +85,8 @@ import WireProtocol
             mailbox.postRegardless(.found(found, from: NodeID(1)))
             mailbox.postRegardless(.fetch(group, fetch))
             let environment = SnapshotFetcher.Environment(
-                stores: stores, mailbox: mailbox, apply: Mailbox(capacity: 1), consensus: consensus,
+                stores: stores, mailbox: mailbox, apply: ApplyLanes([ApplyLane()]),
+                consensus: consensus,
                 leases: Mailbox(capacity: 1), watchFeed: WatchFeed {},
                 remover: Remover(stores: stores, engine: engine, metrics: metrics, fatal: fatal),
                 stateGuard: stateGuard, metrics: metrics, logger: logger,

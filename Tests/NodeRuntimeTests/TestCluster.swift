@@ -97,7 +97,7 @@ final class TestCluster {
         let logger = Logger(label: name) { _ in SwiftLogNoOpLogHandler() }
         let loops = MultiThreadedEventLoopGroup.singleton
         let node = try Node.open(
-            try configuration(name), eventLoops: loops, peerLoop: loops.next(), logger: logger,
+            try configuration(name), eventLoops: loops, peerLoops: loops, logger: logger,
             fatal: fatal)
         try await node.start()
         let methods = EtcdService(store: NodeStore(node)).methods

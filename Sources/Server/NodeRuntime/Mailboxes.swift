@@ -7,17 +7,28 @@ final class Mailboxes: Sendable {
     /// Decides which thread processes `consensus` (decision 0014).
     let turns: Turns<NodeEvent>
     let log = Mailbox<AppendBatch>(capacity: NodeLimits.internalMailbox)
-    let apply = Mailbox<ApplyEvent>(capacity: NodeLimits.internalMailbox)
+    let apply: ApplyLanes
     let fetch = Mailbox<FetchWork>(capacity: NodeLimits.internalMailbox, sharedByTakers: true)
-    let reads = Mailbox<ReadWork>(capacity: NodeLimits.readMailbox, sharedByTakers: true)
-    let scans = Mailbox<ReadWork>(capacity: NodeLimits.waitingScans, sharedByTakers: true)
-    let feeds = Mailbox<ReadWork>(capacity: NodeLimits.waitingFeeds, sharedByTakers: true)
+    let reads: WorkerPool<ReadWork>
+    let scans: WorkerPool<ReadWork>
+    let feeds: WorkerPool<ReadWork>
+    let prefetches: WorkerPool<PrefetchWork>
     let leases = Mailbox<LeaseEvent>(capacity: NodeLimits.leaseQuestions)
     let snapshotSource = Mailbox<SnapshotSource.Event>(capacity: NodeLimits.snapshotMessages)
     let snapshotFetcher = Mailbox<SnapshotFetcher.Event>(capacity: NodeLimits.snapshotMessages)
     let digests = Mailbox<DigestExchange.Event>(capacity: NodeLimits.integrityMessages)
 
-    init() { turns = Turns(mailbox: consensus) }
+    init(_ sizes: PoolSizes) {
+        turns = Turns(mailbox: consensus)
+        apply = ApplyLanes((0..<sizes.apply).map { _ in ApplyLane() })
+        reads = WorkerPool(
+            "read", capacity: NodeLimits.readMailbox, threads: sizes.read, running: sizes.running)
+        scans = WorkerPool("scan", capacity: NodeLimits.waitingScans, threads: sizes.scan)
+        feeds = WorkerPool("feed", capacity: NodeLimits.waitingFeeds, threads: sizes.scan)
+        prefetches = WorkerPool(
+            "prefetch", capacity: NodeLimits.waitingPrefetches, threads: sizes.prefetch,
+            running: sizes.running)
+    }
 
     /// Runs within a turn of consensus, and must not block.
     ///

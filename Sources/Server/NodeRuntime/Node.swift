@@ -30,11 +30,12 @@ package final class Node: Sendable {
     let level: LevelManager
     let prober: PeerProber
     let exporter: MetricsExporter
+    package let pools: PoolMetrics
     private let placementKeeper = MembershipKeeper()
     private let zones: ZoneMonitor
     let sickness: SicknessMonitor
     private let healing: SelfHealing
-    private let snapshots: SnapshotManager
+    let snapshots: SnapshotManager
     private let reclaimer: SpaceReclaimer
     private let rewriter: TableRewriter
     private let integrity: IntegrityChecker
@@ -55,14 +56,14 @@ package final class Node: Sendable {
     ///
     /// - Parameters:
     ///   - joining: what `ClusterJoining` found, for a first start in a running cluster.
-    ///   - peerLoop: carries all connections of the peer protocol, so that a turn responds on the thread that read.
+    ///   - peerLoops: carry the connections of the peer protocol. With one, a turn responds on the thread that read.
     ///   - removed: called once when the member has been removed from the cluster: to be stopped in
     ///     order, and not to be started again. Without it that is `fatal`.
     ///   - fatal: called once from any thread when the node cannot go on (a failed sync,
     ///     a state machine that cannot apply): the process must end, and may then be started again.
     package static func open(
         _ configuration: NodeConfiguration, joining: ClusterOrigin? = nil,
-        eventLoops: any EventLoopGroup, peerLoop: any EventLoop, logger: Logger,
+        eventLoops: any EventLoopGroup, peerLoops: any EventLoopGroup, logger: Logger,
         removed: (@Sendable (String) -> Void)? = nil,
         fatal: @escaping @Sendable (String) -> Void
     ) throws(ConfigurationError) -> Node {
@@ -74,12 +75,12 @@ package final class Node: Sendable {
             logger: logger, fatal: fatal)
         return try Node(
             context, storage: storage, recovered: recovered, eventLoops: eventLoops,
-            peerLoop: peerLoop, removed: removed ?? fatal)
+            peerLoops: peerLoops, removed: removed ?? fatal)
     }
 
     private init(
         _ context: NodeContext, storage: NodeStorage, recovered: NodeStorage.Recovered,
-        eventLoops: any EventLoopGroup, peerLoop: any EventLoop,
+        eventLoops: any EventLoopGroup, peerLoops: any EventLoopGroup,
         removed: @escaping @Sendable (String) -> Void
     ) throws(ConfigurationError) {
         self.context = context
@@ -144,7 +145,7 @@ package final class Node: Sendable {
             security: configuration.peerSecurity?.client,
             eventLoops: eventLoops, logger: context.logger
         ) { own.hello(to: $0, in: context.origin.cluster) }
-        let transport = PeerTransport(context, own: own, eventLoops: peerLoop)
+        let transport = PeerTransport(context, own: own, eventLoops: peerLoops)
         replicator = Replicator(
             context, storage: storage, groups: groups, seed: generator.next(), transport: transport,
             stateGuard: stateGuard)
@@ -189,7 +190,11 @@ package final class Node: Sendable {
         exporter = MetricsExporter(
             context, storage: storage, proposer: proposer, reads: reads, replicator: replicator,
             watching: watching, alarms: alarms, zones: zones, prober: prober)
+        pools = PoolMetrics(context)
+        pools.add(eventLoops, as: "grpc")
+        pools.add(peerLoops, as: "peer")
         later.node = self
+        addMetrics { [pools] in pools.text }
         addMetrics { monitor.metricsText }
         addMetrics { [placements] in placements.availabilityMetrics }
         addMetrics { [locks] in locks.metricsText }

@@ -14,7 +14,7 @@ final class NodeContext: Sendable {
     let metrics = NodeMetrics()
     let board = StatusBoard()
     let conditions = ConditionBoard()
-    let mailboxes = Mailboxes()
+    let mailboxes: Mailboxes
     let decisions = DecisionLog()
     let stores: KeyspaceRegistry
     /// How long a request may take.
@@ -34,6 +34,7 @@ final class NodeContext: Sendable {
         self.logger = logger
         self.fatal = fatal
         id = origin.node
+        mailboxes = Mailboxes(configuration.pools)
         requestTimeout = configuration.requestPatience + configuration.electionTimeout * 2
     }
 

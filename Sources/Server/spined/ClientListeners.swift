@@ -82,7 +82,10 @@ struct ClientListeners {
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
             capacity.methods,
-            SettingsService(access: access, follower: follower, archive: archive).methods,
+            SettingsService(
+                access: access, follower: follower, archive: archive,
+                checks: (fhir.validation.rawValue, fhir.checksReferences)
+            ).methods,
             BackupService(store: store, scheduler: scheduler).methods,
             RevertService(store: store, patients: RecordPatients.ids).methods,
             reconcile.methods,

@@ -121,6 +121,8 @@ struct FHIRListeners {
             let sweeper = RetentionSweeper(
                 records: records, settings: settings.database, logger: logger)
             async let sweeping: Void = sweeper.run()
+            let monitor = DirectoryMonitor(records: records, settings: settings.database)
+            async let monitoring: Void = monitor.run()
             let restored = KeyspaceID(nameOrShard: name).map {
                 RestoreIndexer(store: store, keyspace: $0, zone: settings.zone)
             }
@@ -128,7 +130,7 @@ struct FHIRListeners {
             await SubscriptionDispatcher(
                 records: records, settings: settings, client: client, logger: logger
             ).run()
-            _ = await (indexing, publishing, sweeping, restoring)
+            _ = await (indexing, publishing, sweeping, monitoring, restoring)
         }
     }
 

@@ -28,14 +28,6 @@ struct LimitOptions: ParsableArguments {
     var diskReserveBytes = 256 << 20
     @Option(
         help:
-            """
-            Bytes of memory for RocksDB's block cache and write buffers. The default is at \
-            most a quarter of the cgroup's memory limit.
-            """
-    )
-    var cacheBytes = NodeConfiguration.cacheBytes(cgroupBytes: LimitOptions.cgroupBytes)
-    @Option(
-        help:
             "Bytes of memory for the requests and responses of all listeners. The default is at most an eighth of the cgroup's memory limit."
     )
     var requestMemoryBytes = ProcessLimits.requestMemoryBytes(cgroupBytes: LimitOptions.cgroupBytes)
@@ -84,10 +76,8 @@ struct LimitOptions: ParsableArguments {
         try check("--max-txn-ops", maxTxnOps, in: 1...NodeConfiguration.txnOperationsLimit)
         try check("--max-request-bytes", maxRequestBytes, in: 1...NodeConfiguration.recordBytesMax)
         try check("--disk-reserve-bytes", diskReserveBytes, in: 0...(1 << 50))
-        try check("--cache-bytes", cacheBytes, in: NodeConfiguration.cacheBytesRange)
         try check(
             "--request-memory-bytes", requestMemoryBytes, in: ProcessLimits.requestMemoryRange)
-        configuration.cacheBytes = cacheBytes
         configuration.directReads = directReads
         configuration.txnOperationsMax = maxTxnOps
         configuration.requestBytesMax = maxRequestBytes

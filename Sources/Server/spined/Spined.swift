@@ -140,6 +140,7 @@ struct Spined: AsyncParsableCommand {
     @OptionGroup var console: ConsoleOptions
     @OptionGroup var origins: OriginOptions
     @OptionGroup var limits: LimitOptions
+    @OptionGroup var machine: MachineOptions
     @OptionGroup var encryption: EncryptionOptions
     @OptionGroup var fhirOptions: FHIROptions
     @OptionGroup var clientSecurity: ClientSecurityOptions
@@ -150,6 +151,9 @@ struct Spined: AsyncParsableCommand {
         // RocksDB creates its files with 0644 and its directories with 0755.
         umask(0o077)
         raiseFileLimit()
+        let pools = try machine.pools()
+        // The FHIR port uses SwiftNIO's shared loops, whose number can be set only before their first use.
+        NIOSingletons.groupLoopCountSuggestion = pools.fhirLoops
         let logger = log.makeLogger()
         OutgoingClient.log(to: logger)
         if !Allocator.returnMemoryAtRest() {
@@ -157,11 +161,13 @@ struct Spined: AsyncParsableCommand {
                 "failed to enable jemalloc's background threads; freed memory returns to the system late"
             )
         }
-        while try await serve(until: signals, logger: logger) {}
+        while try await serve(until: signals, pools: pools, logger: logger) {}
     }
 
     /// - Returns: whether the member has stopped to rejoin under a new ID.
-    private func serve(until signals: StopSignals, logger: Logger) async throws -> Bool {
+    private func serve(until signals: StopSignals, pools: PoolSizes, logger: Logger) async throws
+        -> Bool
+    {
         var configuration = try NodeConfiguration(
             name: name, dataDirectory: dataDir, listenClientURLs: listenClientUrls,
             advertiseClientURLs: advertiseClientUrls, listenPeerURLs: listenPeerUrls,
@@ -194,6 +200,8 @@ struct Spined: AsyncParsableCommand {
         configuration.logBytesKept = logBytesKept
         let readiness = try Readiness(shutdownDelay: shutdownDelay)
         try limits.apply(to: &configuration)
+        try machine.applyMemory(to: &configuration)
+        configuration.pools = pools
         let keyReloads = try await encryption.apply(to: &configuration)
         let isSecure = !clientSecurity.certFile.isEmpty
         let listenFhirUrls =
@@ -228,9 +236,8 @@ struct Spined: AsyncParsableCommand {
                 "cloud.availability_zone": zone,
             ].filter { !$0.value.isEmpty }, logger: logger)
 
-        let eventLoopCount = 2
-        let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: eventLoopCount)
-        let peerLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: pools.grpcLoops)
+        let peerLoops = MultiThreadedEventLoopGroup(numberOfThreads: pools.peerLoops)
         let listeners = [
             ("--listen-peer-urls", configuration.peerListeners),
             ("--listen-client-urls", configuration.clientListeners),
@@ -240,7 +247,7 @@ struct Spined: AsyncParsableCommand {
         configuration.setProcessLimits(
             requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
             metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
-            eventLoops: eventLoopCount + 1, logger: logger)
+            logger: logger)
         let isJoining =
             configuration.joinsExisting || RejoinMark.exists(in: configuration.dataDirectory)
         let manager = ServiceManager(logger: logger)
@@ -249,7 +256,7 @@ struct Spined: AsyncParsableCommand {
             configuration, eventLoops: eventLoops, logger: logger)
         let (raise, format, directory) = (signals.raise, log.format, configuration.dataDirectory)
         let node = try Node.open(
-            configuration, joining: joining, eventLoops: eventLoops, peerLoop: peerLoops.next(),
+            configuration, joining: joining, eventLoops: eventLoops, peerLoops: peerLoops,
             logger: logger,
             removed: { why in
                 format.say("stopping: \(why)", level: .notice)
@@ -265,6 +272,7 @@ struct Spined: AsyncParsableCommand {
         try await node.start()
         let reloading = keyReloads?.deliver(to: node)
         defer { reloading?.cancel() }
+        if !fhirURLs.isEmpty { node.pools.add(MultiThreadedEventLoopGroup.singleton, as: "fhir") }
         node.addCertificateMetrics(client: clientPort)
         node.addMetrics { OutgoingClient.metrics() }
         node.addMetrics {

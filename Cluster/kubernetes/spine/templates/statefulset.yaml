@@ -87,6 +87,13 @@ spec:
             {{- else }}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- end }}
+            {{- /* Without a limit, the member would size itself for the whole node. */}}
+            {{- range $resource, $variable := dict "cpu" "SPINED_CORES" "memory" "SPINED_MEMORY_BYTES" }}
+            {{- if not (get (($own.resources).limits | default dict) $resource) }}
+            - name: {{ $variable }}
+              valueFrom: {resourceFieldRef: {resource: requests.{{ $resource }}}}
+            {{- end }}
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}

@@ -4,6 +4,8 @@ import Primitives
 import RecordModel
 import RecordStore
 import ReplicatedLog
+import RocksDBEngine
+import Synchronization
 import Threading
 
 /// Committed entries of a group on their way to its state machine.
@@ -23,19 +25,22 @@ enum ApplyEvent: Sendable {
     case discard(GroupID)
 }
 
-/// The thread that applies committed entries: those of a group in order, in batches, one engine write each; then it
+/// A thread that applies committed entries: those of a group in order, in batches, one engine write each; then it
 /// answers this node's clients.
 final class Applier: Sendable {
     /// Until an entry that is damaged, or needs a damaged row, is tried again: its contents or another state may
     /// have come.
     private static let stallPause: UInt64 = 1_000_000_000
+    /// Waits for the disk that do not shorten a group's next turn: a turn of few entries has nothing to prefetch.
+    private static let diskAllowance: UInt64 = 40_000_000
     /// For how long others may give back a damaged entry. They may all have cut it off, and their state takes the
     /// place of this one's only where the entry has not been handed out yet: at the next start.
     private let repairPatience: UInt64
 
     private let stores: KeyspaceRegistry
     private let repair: LogRepair
-    private let mailbox: Mailbox<ApplyEvent>
+    private let lane: ApplyLane
+    private let prefetches: WorkerPool<PrefetchWork>?
     private let consensus: Mailbox<NodeEvent>
     private let takeTurn: @Sendable () -> Void
     private let leases: Mailbox<LeaseEvent>
@@ -51,7 +56,8 @@ final class Applier: Sendable {
 
     /// - Parameter takeTurn: as for `GroupCommitter`.
     init(
-        stores: KeyspaceRegistry, repair: LogRepair, mailbox: Mailbox<ApplyEvent>,
+        stores: KeyspaceRegistry, repair: LogRepair, lane: ApplyLane,
+        prefetches: WorkerPool<PrefetchWork>? = nil,
         consensus: Mailbox<NodeEvent>, takeTurn: (@Sendable () -> Void)? = nil,
         leases: Mailbox<LeaseEvent>,
         completions: CompletionTable, remover: Remover, own: NodeID, incarnation: UInt64,
@@ -60,7 +66,8 @@ final class Applier: Sendable {
     ) {
         self.stores = stores
         self.repair = repair
-        self.mailbox = mailbox
+        self.lane = lane
+        self.prefetches = prefetches
         self.consensus = consensus
         self.takeTurn = takeTurn ?? { @Sendable in consensus.wake() }
         self.leases = leases
@@ -90,7 +97,7 @@ final class Applier: Sendable {
         var replays = Replays()
         while true {
             let nextTurn = line.groups.lazy.map(replays.resumesAt).min()
-            if !mailbox.take(into: &events, until: nextTurn ?? stalled.retryAt) {
+            if !lane.mailbox.take(into: &events, until: nextTurn ?? stalled.retryAt) {
                 if line.isEmpty { return }
                 // The node stops: there are no requests to give way to.
                 replays = Replays()
@@ -188,12 +195,25 @@ final class Applier: Sendable {
             stalled.add(Self.work(work.group, work.range.first, work.range.through))
             return true
         }
-        metrics.applyActivity.begin()
-        defer { metrics.applyActivity.end() }
+        lane.activity.begin()
+        defer { lane.activity.end() }
         guard let entries = work.range.entries else { return read(work, &line, &stalled) }
         let start = monotonicNanoseconds()
-        defer { line.took(monotonicNanoseconds() - start, entries: entries.count, of: work.group) }
-        return apply(entries, to: work.group, &stalled)
+        let waitedBefore = DiskWaits.nanoseconds
+        defer {
+            let took = monotonicNanoseconds() - start
+            let waited = min(DiskWaits.nanoseconds - waitedBefore, Self.diskAllowance, took)
+            lane.busyNanoseconds.add(Int(took))
+            line.took(took - waited, entries: entries.count, of: work.group)
+        }
+        guard let prefetches, let store = stores[work.group] else {
+            return apply(entries, to: work.group, &stalled)
+        }
+        var goesOn = false
+        prefetches.prefetching(entries, of: store) {
+            goesOn = apply(entries, to: work.group, &stalled)
+        }
+        return goesOn
     }
 
     /// To be read from the log.
@@ -278,7 +298,7 @@ final class Applier: Sendable {
                 return true
             }
             metrics.engineCommit.observe(nanoseconds: monotonicNanoseconds() - start)
-            completions.applyStart = start
+            completions.applyStarts.withLock { $0[group] = start }
             answer(applied, of: group, store)
             rest = rest.drop { $0.index <= store.appliedIndex }
         }

@@ -2,16 +2,16 @@ import Glibc
 import Gzip
 import Logging
 import NIOCore
-import NIOPosix
 import RPC
 import ResourceLimits
 import WireProtocol
 
 extension NodeConfiguration {
-    /// A quarter of the cgroup's memory limit, if that is less than the usual default. The memtables
-    /// are part of it.
-    package static func cacheBytes(cgroupBytes: Int?) -> Int {
-        min(max((cgroupBytes ?? .max) / 4, cacheBytesRange.lowerBound), cacheBytesDefault)
+    /// The process's limit on open files.
+    package static var descriptorsMax: Int {
+        var files = rlimit()
+        let isKnown = getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &files) == 0
+        return isKnown ? Int(clamping: files.rlim_cur) : .max
     }
 
     /// The settings that all RPC listeners of this node have in common.
@@ -24,23 +24,19 @@ extension NodeConfiguration {
     }
 
     /// Sets `processLimits` from the process's limits on descriptors and memory. Call it after
-    /// `logBytesKept` and `cacheBytes` are final.
-    ///
-    /// - Parameter eventLoops: of the node, without those of the FHIR server.
+    /// `logBytesKept`, `cacheBytes` and `pools` are final.
     package mutating func setProcessLimits(
         requestMemoryBytes: Int, cgroupBytes: Int?, metricsListeners: Int, fhirListeners: Int,
-        eventLoops: Int, logger: Logger
+        logger: Logger
     ) {
-        var limit = rlimit()
-        let isKnown = getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0
-        let descriptors = isKnown ? Int(clamping: limit.rlim_cur) : .max
+        let descriptors = Self.descriptorsMax
         let plan = DescriptorPlan(
             descriptors: descriptors,
             listeners: .init(
                 client: clientListeners.count, peer: peerListeners.count,
                 metrics: metricsListeners, fhir: fhirListeners),
-            eventLoops: eventLoops
-                + (fhirListeners > 0 ? NIOSingletons.groupLoopCountSuggestion : 0),
+            eventLoops: pools.grpcLoops + pools.peerLoops
+                + (fhirListeners > 0 ? pools.fhirLoops : 0),
             // Every segment stays open. The log grows to four times `logBytesKept` for a slow member.
             logSegments: 4 * (logBytesKept / logSegmentBytes + 1))
         processLimits = ProcessLimits(
@@ -53,6 +49,9 @@ extension NodeConfiguration {
                 "descriptors": "\(descriptors)",
                 "openTables": "\(plan.tableFiles?.description ?? "all")",
             ])
+        var sizes: Logger.Metadata = [:]
+        for (name, size) in pools.byName { sizes[name] = "\(size)" }
+        logger.info("thread pools", metadata: sizes)
         if plan.missingDescriptors > 0 {
             logger.warning(
                 "the limit on open files is too low to reserve descriptors for storage: raise it with ulimit -n or LimitNOFILE",

@@ -126,9 +126,11 @@ package struct NodeConfiguration: Sendable {
     package var diskReserveBytes: UInt64 = 256 << 20
     var spaceWatch: SpaceWatch { SpaceWatch(diskReserve: diskReserveBytes, quota: quotaBytes) }
     /// Bytes of memory for blocks of table files and for what is not yet in one.
-    package var cacheBytes = NodeConfiguration.cacheBytesDefault
-    package static let cacheBytesDefault = RocksDBSettings().cacheBytes
-    package static let cacheBytesRange = (64 << 20)...(1 << 50)
+    package var cacheBytes = RocksDBSettings().cacheBytes
+    package static let cacheBytesRange = (4 << 20)...(1 << 50)
+    /// Of one memtable; nil follows `cacheBytes`.
+    package var memtableBytes: Int?
+    package var pools = PoolSizes(cores: 2)
     /// The memory budget and the limits on connections and open files.
     package var processLimits = ProcessLimits()
     /// Whether records are read past the kernel's page cache.
@@ -158,6 +160,9 @@ package struct NodeConfiguration: Sendable {
     var engineSettings: RocksDBSettings {
         var settings = RocksDBSettings()
         settings.cacheBytes = cacheBytes
+        settings.memtableBytes = memtableBytes ?? min(max(cacheBytes / 64, 64 << 20), 256 << 20)
+        // One more flushes.
+        settings.backgroundJobs = pools.compaction + 1
         settings.directReads = directReads
         settings.openFilesMax = processLimits.descriptors.tableFiles
         settings.routineDeletionPrefixes = Set(Table.withRoutineDeletions.map(\.rawValue))

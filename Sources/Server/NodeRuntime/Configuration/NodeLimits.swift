@@ -20,17 +20,13 @@ package enum NodeLimits {
     static let leaseQuestions = 65_536
     /// Batches of reads that wait for a reading thread.
     static let readMailbox = 65_536
-    /// Threads that serve reads from the engine.
-    static let readThreads = 2
-    /// Nanoseconds for which one of them goes through a long read; what takes longer is for the next ones.
+    /// Nanoseconds after which a read moves to a scan thread, without its waits for the disk.
     static let scanNanoseconds: UInt64 = 50_000_000
-    /// Threads for reads that take long. Each may gather an answer of `AnswerLimits.read`.
-    static let scanThreads = 2
     /// Such reads that wait for a thread.
     static let waitingScans = 1_024
-    /// Threads that read changes back for feeds, a piece of one after a piece of another.
-    static let feedThreads = 2
-    /// Feeds that wait for one of them.
+    /// Batches that wait for a prefetch thread. Apply makes the reads of further ones itself.
+    static let waitingPrefetches = 256
+    /// Feeds that wait for a feed thread.
     static let waitingFeeds = 65_536
     /// Questions for parts of group snapshots, and parts, that wait for their thread. What there is no
     /// room for is asked for again.

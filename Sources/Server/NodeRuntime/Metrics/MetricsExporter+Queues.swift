@@ -16,6 +16,10 @@ struct QueueLength: Sendable {
         self.limit = limit
     }
 
+    init(_ name: String, _ pool: WorkerPool<ReadWork>) {
+        self.init(name, pool.count, of: pool.capacity)
+    }
+
     init<Element: Sendable>(_ name: String, _ mailbox: Mailbox<Element>) {
         self.init(name, mailbox.count, of: mailbox.capacity)
     }
@@ -37,7 +41,7 @@ extension MetricsExporter {
             QueueLength("reads", reads.waiting, of: reads.limit ?? NodeLimits.waitingReads),
             QueueLength("raft", mailboxes.consensus),
             QueueLength("log", mailboxes.log),
-            QueueLength("apply", mailboxes.apply),
+            QueueLength("apply", mailboxes.apply.count, of: NodeLimits.internalMailbox),
             QueueLength(
                 "apply_entries", unapplied.reduce(0, max), of: Int(NodeLimits.applyBacklogEntries)),
             QueueLength("read_batches", mailboxes.reads),

@@ -63,7 +63,6 @@ final class NodeMetrics: Sendable {
     let contractBreaches = Counter()
     let stalls = StallMonitor()
     let logActivity = DiskActivity()
-    let applyActivity = DiskActivity()
     let readIndexesServed = Counter()
     let logSync = Histogram()
     let engineCommit = Histogram()

@@ -68,7 +68,7 @@ final class UsageMonitor: NodeComponent, UsageAccounting {
     private static func sample(_ context: NodeContext) -> UsageWindow.Sample {
         var sample = UsageWindow.Sample(seconds: UsageBoard.seconds)
         sample.cpuSeconds = ProcessStatistics.cpuSeconds
-        sample.applySeconds = context.metrics.engineCommit.seconds
+        sample.applySeconds = context.mailboxes.apply.sampleBusiestSeconds()
         sample.stalls = context.metrics.stalls.summary
         for group in context.stores.keys {
             let status = context.board.status(of: group)

@@ -1,11 +1,39 @@
 import Primitives
 import RecordModel
 import RecordStore
+import RocksDBEngine
 import StoreAPI
 import Synchronization
 import Threading
 
-/// Reads that may go through a whole keyspace, whatever they answer with. Reading threads are few and everybody's,
+/// How long a read may stay on its read thread. Waits for the disk do not count while there are threads to spare:
+/// otherwise every search with fifty uncached matches would queue for the few scan threads.
+private final class ReadBudget: Sendable {
+    private let deadline: UInt64
+    private let waitedBefore = DiskWaits.nanoseconds
+    private let slowReads: Slots
+    private let slot = Mutex<Slots.Slot?>(nil)
+
+    init(nanoseconds: UInt64, slowReads: Slots) {
+        deadline = monotonicNanoseconds() + nanoseconds
+        self.slowReads = slowReads
+    }
+
+    /// On the thread that made it.
+    var isLeft: Bool {
+        let now = monotonicNanoseconds()
+        if now < deadline { return true }
+        guard now + waitedBefore < deadline + DiskWaits.nanoseconds else { return false }
+        return slot.withLock { slot in
+            slot = slot ?? slowReads.take()
+            return slot != nil
+        }
+    }
+
+    func end() { slot.withLock { $0 = nil } }
+}
+
+/// Reads that may go through a whole keyspace, whatever they answer with. Reading threads are everybody's,
 /// so they give such a read a moment. What takes longer begins anew on threads where only its like waits for it, and
 /// ends when its client has gone.
 extension ReadCoordinator {
@@ -20,8 +48,9 @@ extension ReadCoordinator {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
-        let end = monotonicNanoseconds() + configuration.scanNanoseconds
-        let first = attempt(found, while: { monotonicNanoseconds() < end && isWanted() }, body)
+        let budget = ReadBudget(nanoseconds: configuration.scanNanoseconds, slowReads: slowReads)
+        let first = attempt(found, while: { budget.isLeft && isWanted() }, body)
+        budget.end()
         if let first { return completion(first) }
         guard isWanted() else { return completion(.failure(.readTimedOut)) }
         // What is applied here by now holds all that the read had to see.
@@ -44,7 +73,7 @@ extension ReadCoordinator {
         }
         let isGivenUp = Atomic(false)
         reader.isAwaited = {
-            if goesOn() { return true }
+            if !isGivenUp.load(ordering: .relaxed), goesOn() { return true }
             isGivenUp.store(true, ordering: .relaxed)
             return false
         }

@@ -12,22 +12,20 @@ final class ReadCoordinator: NodeComponent {
     let context: NodeContext
     /// Reads in flight, from clients and from this node.
     let waitingReads = Mutex(Backlog())
+    /// Read threads that reads may keep beyond `scanNanoseconds` because the disk is slow.
+    let slowReads: Slots
     private let stateGuard: StateGuard
 
     init(_ context: NodeContext, stateGuard: StateGuard) {
         self.context = context
         self.stateGuard = stateGuard
+        slowReads = Slots(context.configuration.pools.read * 3 / 4)
     }
 
     func start(in threads: ThreadGroup) {
-        let pools = [
-            ("read", mailboxes.reads, NodeLimits.readThreads),
-            ("scan", mailboxes.scans, NodeLimits.scanThreads),
-            ("feed", mailboxes.feeds, NodeLimits.feedThreads),
-        ]
-        for (name, mailbox, count) in pools {
-            let pool = ReadPool(stores: stores, mailbox: mailbox, stateGuard: stateGuard)
-            for number in 0..<count { threads.start("spine-\(name)-\(number)") { pool.run() } }
+        for pool in [mailboxes.reads, mailboxes.scans, mailboxes.feeds] {
+            pool.start(in: threads) { [stores, stateGuard] in $0.serve($1, from: stores, stateGuard)
+            }
         }
     }
 

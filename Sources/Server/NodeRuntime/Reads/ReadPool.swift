@@ -3,56 +3,41 @@ import Primitives
 import RecordStore
 import ReplicatedLog
 import StoreAPI
+import Synchronization
 import Threading
 
-/// Reads that may be answered from the state as it is now.
-struct ReadWork: Sendable {
-    var group: GroupID
-    var waiters: [ReadWaiter]
-}
+/// Reads that may be answered from the state as it is now. Several threads may serve them, from one reader.
+final class ReadWork: JobBatch {
+    private let group: GroupID
+    private let waiters: [ReadWaiter]
+    private let shared = Mutex<RecordReader?>(nil)
 
-/// The threads that read from the engine, so that neither consensus nor an event loop waits for the
-/// disk.
-final class ReadPool: Sendable {
-    private let stores: KeyspaceRegistry
-    private let mailbox: Mailbox<ReadWork>
-    private let stateGuard: StateGuard
+    init(group: GroupID, waiters: [ReadWaiter]) { (self.group, self.waiters) = (group, waiters) }
 
-    init(
-        stores: KeyspaceRegistry, mailbox: Mailbox<ReadWork>, stateGuard: StateGuard
-    ) {
-        self.stores = stores
-        self.mailbox = mailbox
-        self.stateGuard = stateGuard
+    var count: Int { waiters.count }
+
+    /// May wait for the disk.
+    func serve(_ index: Int, from stores: KeyspaceRegistry, _ stateGuard: StateGuard) {
+        let waiter = waiters[index]
+        do throws(RecordStoreError) {
+            guard let reader = try reader(from: stores),
+                !stores.isReplaced(group, since: waiter.asked)
+            else { return waiter.run(.failure(.untrusted)) }
+            // Nobody waits for it any more; a scan would only hold up the others.
+            let isLate = waiter.deadline <= enduringNanoseconds()
+            waiter.run(isLate ? .failure(.readTimedOut) : .success(reader))
+        } catch {
+            let goesOn = stateGuard.failed(error, in: group, "the state cannot be read")
+            waiter.run(.failure(goesOn ? .untrusted : .storage("\(error)")))
+        }
     }
 
-    /// A thread's body. Takes one batch at a time, so that a long scan holds up its own batch and
-    /// the other threads go on with the rest.
-    func run() {
-        while let work = mailbox.takeOne() {
-            guard let store = stores[work.group] else {
-                for waiter in work.waiters { waiter.run(.failure(.untrusted)) }
-                continue
-            }
-            do throws(RecordStoreError) {
-                let reader = try store.makeReader()
-                for waiter in work.waiters {
-                    // Nobody waits for it any more; a scan would only hold up the others.
-                    if waiter.deadline <= enduringNanoseconds() {
-                        waiter.run(.failure(.readTimedOut))
-                    } else if stores.isReplaced(work.group, since: waiter.asked) {
-                        waiter.run(.failure(.untrusted))
-                    } else {
-                        waiter.run(.success(reader))
-                    }
-                }
-            } catch {
-                let goesOn = stateGuard.failed(error, in: work.group, "the state cannot be read")
-                for waiter in work.waiters {
-                    waiter.run(.failure(goesOn ? .untrusted : .storage("\(error)")))
-                }
-            }
-        }
+    private func reader(from stores: KeyspaceRegistry) throws(RecordStoreError) -> RecordReader? {
+        if count > 1, let known = shared.withLock({ $0 }) { return known }
+        // Without the lock, since it may wait for the disk. Any reader made after the batch was posted is new enough.
+        let made = try stores[group]?.makeReader()
+        if count > 1 { shared.withLock { $0 = made } }
+        return made
     }
 }
 

@@ -1,3 +1,4 @@
+import Primitives
 import StoreAPI
 import Synchronization
 
@@ -10,14 +11,10 @@ final class CompletionTable: Sendable {
         var backlog = Backlog()
     }
     private let state = Mutex(State())
-    private let batchStart = Atomic<UInt64>(0)
 
     /// For a completion that is called with a result: when the apply thread began the batch of its command, in
     /// nanoseconds of CLOCK_MONOTONIC.
-    var applyStart: UInt64 {
-        get { batchStart.load(ordering: .relaxed) }
-        set { batchStart.store(newValue, ordering: .relaxed) }
-    }
+    let applyStarts = Mutex<[GroupID: UInt64]>([:])
 
     /// False at a limit of `NodeLimits`, unless it is to be inserted `regardless`.
     func insert(

@@ -16,8 +16,8 @@ final class ConsensusLoop: TurnTaking {
     /// What the loop needs of the rest of the node.
     struct Environment: Sendable {
         var log: Mailbox<AppendBatch>
-        var apply: Mailbox<ApplyEvent>
-        var reads: Mailbox<ReadWork>
+        var apply: ApplyLanes
+        var reads: WorkerPool<ReadWork>
         var fetches: Mailbox<FetchWork>
         var leases: Mailbox<LeaseEvent>
         var snapshotSource: Mailbox<SnapshotSource.Event>

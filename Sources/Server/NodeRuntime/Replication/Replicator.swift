@@ -52,21 +52,26 @@ final class Replicator: NodeComponent {
     func startApply(completions: CompletionTable, watchFeed: WatchFeed, in threads: ThreadGroup) {
         let repair = LogRepair(
             log: storage.log, consensus: mailboxes.consensus, metrics: metrics, logger: logger)
-        let applier = Applier(
-            stores: stores, repair: repair, mailbox: mailboxes.apply,
-            consensus: mailboxes.consensus, takeTurn: { [turns = mailboxes.turns] in turns.take() },
-            leases: mailboxes.leases, completions: completions, remover: remover, own: id,
-            incarnation: context.incarnation, metrics: metrics, watchFeed: watchFeed,
-            stateGuard: stateGuard, board: board, fatal: context.fatal)
+        for lane in mailboxes.apply.lanes {
+            let applier = Applier(
+                stores: stores, repair: repair, lane: lane, prefetches: mailboxes.prefetches,
+                consensus: mailboxes.consensus,
+                takeTurn: { [turns = mailboxes.turns] in turns.take() },
+                leases: mailboxes.leases, completions: completions, remover: remover, own: id,
+                incarnation: context.incarnation, metrics: metrics, watchFeed: watchFeed,
+                stateGuard: stateGuard, board: board, fatal: context.fatal)
+            threads.start("spine-apply") { applier.run() }
+        }
+        mailboxes.prefetches.start(in: threads) { $0.run($1) }
         let fetcher = LogFetcher(
             repair: repair, mailbox: mailboxes.fetch, consensus: mailboxes.consensus)
-        threads.start("spine-apply") { applier.run() }
         threads.start("spine-fetch") { fetcher.run() }
         threads.start("spine-removal") { [remover] in remover.run() }
     }
 
     func closeApply() {
         mailboxes.apply.close()
+        mailboxes.prefetches.close()
         mailboxes.fetch.close()
         remover.close()
     }

@@ -3,6 +3,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import Synchronization
 import Telemetry
 import WireProtocol
 
@@ -14,10 +15,11 @@ extension NodeStore {
     {
         guard let trace = context.trace, trace.isRecorded else { return completion }
         let (start, attributes) = (NIODeadline.now(), attributes(of: context))
-        return { [completions = node.proposer.completions] result in
+        return { [completions = node.proposer.completions, group = context.located.group] result in
             switch result {
             case .success:
-                let applying = NIODeadline.uptimeNanoseconds(completions.applyStart)
+                let applying = NIODeadline.uptimeNanoseconds(
+                    completions.applyStarts.withLock { $0[group] ?? 0 })
                 trace.step("consensus", from: start, to: applying, attributes)
                 trace.step("apply", from: applying, to: .now(), attributes)
             case .failure(let error):

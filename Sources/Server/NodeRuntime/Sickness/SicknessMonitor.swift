@@ -68,12 +68,13 @@ final class SicknessMonitor: NodeComponent {
     func run() async {
         // One entry can take long to apply on a sound disk.
         var log = HangDetector(samplesToHang: 20, samplesToRecover: 6)
-        var apply = HangDetector(samplesToHang: 60, samplesToRecover: 6)
+        let lanes = mailboxes.apply.lanes
+        var apply = lanes.map { _ in HangDetector(samplesToHang: 60, samplesToRecover: 6) }
         var milestone = 5
         while (try? await Task.sleep(for: .milliseconds(500))) != nil {
             log.observe(metrics.logActivity.current)
-            apply.observe(metrics.applyActivity.current)
-            findings.withLock { $0.isHung = log.isHung || apply.isHung }
+            for index in lanes.indices { apply[index].observe(lanes[index].activity.current) }
+            findings.withLock { $0.isHung = log.isHung || apply.contains(where: \.isHung) }
             enforce()
             if milestone <= CrashHistory.stableSeconds, uptime >= .seconds(milestone) {
                 _ = DedicatedThread(name: "spine-runs") { [runs, milestone] in

@@ -24,7 +24,7 @@ final class SnapshotFetcher {
     struct Environment: Sendable {
         var stores: KeyspaceRegistry
         var mailbox: Mailbox<Event>
-        var apply: Mailbox<ApplyEvent>
+        var apply: ApplyLanes
         var consensus: Mailbox<NodeEvent>
         var leases: Mailbox<LeaseEvent>
         var watchFeed: WatchFeed
