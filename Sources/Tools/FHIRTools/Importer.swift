@@ -147,9 +147,11 @@ package final class Importer: Sendable {
         guard let first = group.first else { return }
         let response = try post(group, client)
         if response.isSuccess {
-            guard response.json?["type"] == "transaction-response" else {
+            guard let result = response.json, result["type"] == "transaction-response" else {
                 throw ToolError("the response is not a transaction-response Bundle; check --url")
             }
+            for text in response.warnings { notify(Notice(.warning, first.origin, text)) }
+            ImportUnit.warnings(of: group, in: result["entry"]?.array ?? []).forEach(notify)
             return accepted(group)
         }
         let issues = response.issues

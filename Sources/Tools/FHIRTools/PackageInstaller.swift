@@ -64,7 +64,9 @@ package struct PackageInstaller {
                         value = try profiles.addingSnapshot(to: value)
                     }
                     do {
-                        try store(value, type, key, name, &summary)
+                        for text in try store(value, type, key, name, &summary) {
+                            notify(Notice(.warning, document.origin, text))
+                        }
                     } catch let error as Rejection
                         where error.cause.contains("cannot be active: a path selects nothing")
                     {
@@ -87,9 +89,11 @@ package struct PackageInstaller {
     }
 
     /// Every write is conditional, and is followed by a new search if its condition fails.
-    private func store(
+    ///
+    /// - Returns: the server's warnings.
+    @discardableResult private func store(
         _ value: JSONValue, _ type: String, _ key: String, _ name: String, _ summary: inout Summary
-    ) throws {
+    ) throws -> [String] {
         let variant = Self.variant(value)
         let derived = try JSONValue.array([.string(name), .string(variant ?? "")]).derivedID()
         let own = value["id"]?.string.flatMap { ResourceID.isValid($0) ? $0 : nil }
@@ -97,7 +101,7 @@ package struct PackageInstaller {
             let match = try stored(type, key, name).first { Self.variant($0) == variant }
             if let match, Self.content(match) == Self.content(value) {
                 summary.unchanged += 1
-                return
+                return []
             }
             let id = match?["id"]?.string ?? newID
             var headers: HTTPHeaders = ["Prefer": "return=minimal"]
@@ -115,7 +119,7 @@ package struct PackageInstaller {
                 throw ToolError("the server refused to store a \(type): \(response.cause)")
             }
             if match == nil { summary.created += 1 } else { summary.updated += 1 }
-            return
+            return response.warnings
         }
         throw Rejection(cause: "its id is in use, or another client keeps changing it")
     }

@@ -120,7 +120,11 @@ final class MigrationWriter {
             if response.isRejection || response.status == 403 && Self.entry(of: response) != nil {
                 return (plan.versions, response)
             }
-            let ids: [String?] = try MigrationTarget.results(response, count: names.count).map {
+            let results = try MigrationTarget.results(response, count: names.count)
+            for (name, result) in zip(names, results) {
+                for text in result.entryWarnings { report.add(.remark, name, text) }
+            }
+            let ids: [String?] = results.map {
                 let id = VersionLabel(response: $0["response"]).id
                 return id.isEmpty ? nil : id
             }
