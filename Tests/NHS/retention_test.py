@@ -96,8 +96,10 @@ def test_empty_downloads_and_receipts_leave_the_disk(clusters):
     scr.upload(first := summaries.upload(number), {"X-Request-ID": rx.new_id()}).ok(201)
     second, receipts = scr.add(number, summaries.id_of(first)), keys(cluster, b"$request")
     assert len(receipts) >= 5
+    cluster.ok("put", "$removing/0", "damaged", "--keyspace", "fhir")
     cluster.ok("settings", "set", "receipt-retention", "1s")
     until("the removal", lambda: len(keys(cluster, b"$request")) == 2 and not keys(cluster, b"$recent") and not keys(cluster, b"$removing"))
+    assert "damaged retention batch" in cluster.nodes[0].log_tail(5000)
     for key in {*notes, *receipts} - set(keys(cluster, b"$request")):
         marker, = records.versions(key)
         assert marker < 0

@@ -1,6 +1,7 @@
 import AccessModel
 import FHIRCore
 import FHIRSearch
+import Logging
 import Primitives
 import RecordModel
 import RecordStore
@@ -103,7 +104,7 @@ struct RecordRemoval: Sendable {
     }
 
     /// - Returns: false if no batch can be erased now.
-    func eraseBatch() async throws -> Bool {
+    func eraseBatch(logger: Logger) async throws -> Bool {
         let batch: Record? = try await partition.withReader(linearizable: false) { reader in
             let key = try reader.keys(in: .prefix(RetentionRecords.batchPrefix), limit: 1).first
             guard let key, let batch = try reader.record(key) else { return (nil, 0) }
@@ -115,6 +116,11 @@ struct RecordRemoval: Sendable {
         guard let batch else { return false }
         // The versions decide what is erased, so a damaged or forged batch erases nothing else.
         let keys: [Bytes] = (try? [Bytes](wireBytes: batch.value)) ?? []
+        if keys.isEmpty {
+            logger.error(
+                "dropping a damaged retention batch; the records deleted at its revision keep their history until you expunge them",
+                metadata: ["revision": "\(batch.createRevision)"])
+        }
         try await partition.db.writing(as: Self.authorship) { db in
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for (index, key) in keys.enumerated() {

@@ -64,7 +64,7 @@ package struct RetentionSweeper: Sendable {
                 ($0.transfer.phase == .serving && !$0.restoreProgress.isClosed, 0)
             }
             guard isServing else { return }
-            hasMore = try await RecordRemoval(partition: partition).eraseBatch()
+            hasMore = try await RecordRemoval(partition: partition).eraseBatch(logger: logger)
             for kind in kinds {
                 try await advance(&passes[kind, default: Pass()], kind)
                 hasMore = hasMore || passes[kind]?.rest.isEmpty == false
