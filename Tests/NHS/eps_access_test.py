@@ -6,6 +6,7 @@ from lib import processes
 from lib.secured import SecuredCluster
 from NHS import eps_client as e
 from NHS import people
+from NHS.clients import FHIR
 from NHS.eps_client import EPS
 
 OURS, THEIRS = "FA001", "FA002"
@@ -69,6 +70,19 @@ def test_only_the_holder_may_send_a_task_under_the_prescribers_code(cluster):
     theirs.ok(p.release(THEIRS))
     assert (ours.send(task, request_id).text, ours.statuses(p.id)) == (first.text, "0002")
     ours.send(task).error(403)
+
+
+@pytest.mark.parametrize("label", ["U", "R"])
+def test_only_the_prescriber_gets_the_details_of_a_restricted_patients_pharmacy(cluster, label):
+    patient = FHIR(cluster.nodes[0], cluster.fhir_token("system/*.cruds spine/override")).put(people.patient(meta=people.security(label)))
+    p, caller = e.new(patient=patient, repeats=1), as_caller(cluster, f"{PRESCRIBER} {DISPENSER} spine/eps.dispenser:{THEIRS} spine/eps.prescriber:Y11111")
+    caller.ok(p.order(), p.release(OURS), first := p.dispense(OURS), p.release(THEIRS), p.withdraw(OURS, rx.message_id(first)))
+    for practice in (p.prescriber, "Y11111"):
+        response = caller.send(rx.Prescription(p.id, patient, practice, items=p.items).cancel())
+        assert response.status == 400 and e.outcome(response)[1] in ("R-0002", "R-0007")
+        assert OURS in response.text and THEIRS in response.text, "a new practice must be able to stop the supply"
+        details = (rx.organisation(OURS)["name"], "DispensingPerformer")
+        assert [each in response.text for each in details] == [label == "U" or practice == p.prescriber] * 2
 
 
 def test_a_request_id_means_nothing_to_another_caller(cluster):

@@ -3,7 +3,7 @@
 import pytest
 from Harness.cluster import LONG_BASES
 from lib import prescriptions as rx
-from lib import processes
+from lib import processes, signing
 from NHS import eps_client as e
 from NHS import people
 from NHS.eps_client import EPS, outcome
@@ -103,6 +103,9 @@ def test_an_old_order_warns_at_each_step(eps, age, schedule, expected):
     p = e.new(nominated=code, start=people.day(-age))
     messages = (order(p, schedule), rx.nominated_release(code), p.release(code), p.dispense(code))
     assert [warnings(eps, message) for message in messages] == [expected] * 4
+    for dates, names in (({"authoredOn": p.start}, expected), ({}, "")):
+        prepared = eps.request("POST", signing.PREPARE, order(p, schedule, **dates)).ok()
+        assert [tag["code"] for tag in prepared.json.get("meta", {}).get("tag", [])] == names.split()
 
 
 def test_the_date_is_the_later_of_the_signature_and_the_start(eps):
@@ -117,7 +120,8 @@ def test_a_supply_is_in_time_until_local_midnight(eps, schedule, issue, last, ru
     p = e.new(start="2020-04-01", repeats=1)
     for message in [order(p, schedule), p.release(A)] + [supply(p), p.release(A)] * (issue - 1):
         assert eps.send(message).status == 200
-    eps.ok(timely := supply(p, when=f"{last}T22:59:59Z", issue=issue))
+    assert warnings(eps, impossible := supply(p, when="2020-03-31", issue=issue)).endswith(rule)
+    assert warnings(eps, timely := supply(p, when=f"{last}T22:59:59Z", issue=issue, replaces=rx.message_id(impossible))) == "notice"
     assert warnings(eps, supply(p, when=f"{last}T23:00:00Z", issue=issue, replaces=rx.message_id(timely))) == rule
 
 
@@ -168,6 +172,7 @@ def test_refusals_and_due_dates_cover_orders_from_before_the_upgrade(clusters):
     assert eps.download(code) == []
     for message in (old.release(A), drug.release(A), held.dispense(A)):
         eps.send(message).error(400, "PRESCRIPTION_EXPIRED", "eps-refuse")
+    eps.request("POST", signing.PREPARE, order(drug, "CD2", authoredOn=drug.start)).error(400, "PRESCRIPTION_EXPIRED", "eps-refuse")
     eps.send(foreign_cancellation(drug)).error(403, "ACCESS_DENIED", "foreign-cancellation")
     assert eps.statuses(old.id) == eps.statuses(drug.id) == "0001"
     eps.ok(held.release(A), held.dispense(A, [rx.NOT_DISPENSED]))

@@ -298,6 +298,7 @@ def test_revocation_and_a_restore(clusters, spinectl, folder, nodes, others):
         spinectl.ok("snapshot", "restore", folder / "point", "--data-dir", restored.nodes[0].data)
         service.use(restored.serve())
         assert service.eps.send(waiting.release("FA123")).status == 503
+        assert "signature was not checked" in warnings(service.eps.send(kept.dispense("FA123")))
         service.publish(base64.b64decode(b"".join(current.splitlines()[1:-1])))
         until("the list in DER", lambda: service.has_metric(r"\nspine_eps_revocation_lists_failing 0"))
         assert service.passes(waiting) == ""

@@ -52,9 +52,15 @@ struct MessageReview {
                 of: order, prescription, read.identity, call.settings)
         case (.dispense, let order?):
             // A supply that has happened is recorded, even if the signature cannot be checked now.
-            let check = try? store.checkSignature(
-                of: order, prescription, read.identity, call.settings)
-            texts = check?.warnings ?? []
+            do throws(ServiceError) {
+                texts = try store.checkSignature(
+                    of: order, prescription, read.identity, call.settings
+                ).warnings
+            } catch {
+                texts = [
+                    "The supply is recorded, but the signature was not checked. \(error.diagnostics)"
+                ]
+            }
         default: break
         }
         warnings += texts.map { EPSWarning(nil, $0) }

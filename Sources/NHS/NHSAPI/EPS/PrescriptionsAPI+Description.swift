@@ -81,7 +81,7 @@ extension PrescriptionsAPI {
             summary: "Get what the prescriber signs, for an order without its Provenance",
             scopes: Self.prescribing.scopes, body: PrescriptionSchemas.prescribing,
             responses: [.init(200, "Nothing is stored", PrescriptionSchemas.prepared)],
-            errors: faults)
+            errors: [400: [.tooFewValues, .tooManyValues, .prescriptionExpired]])
         var (message, others) = (Self.prescribing, Self.dispensing)
         switch side {
         case .prescribing: return [prepare, message, validate]

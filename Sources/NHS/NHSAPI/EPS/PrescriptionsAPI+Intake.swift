@@ -23,16 +23,37 @@ extension PrescriptionsAPI {
     }
 
     /// `$prepare`. It refuses a faulty order before the prescriber signs it.
-    func prepare(_ message: PrescriptionMessage, _ store: ResourceStore) async throws
+    func prepare(_ call: Call, _ store: ResourceStore) async throws
         -> FacadeResponse
     {
-        guard case .order = message.content else {
+        let (message, now) = (call.message, store.milliseconds)
+        guard case .order(let order) = message.content, let id = message.prescription,
+            let patient = message.patient
+        else {
             throw ServiceError(
                 .invalidValue,
                 "MessageHeader.eventCoding.code must be prescription-order at this path")
         }
         _ = try await check(message, wantsWarnings: false, store)
-        return try settings.prepare(message.body, at: store.milliseconds)
+        do { try await store.checkOrganisations(of: message, patient: nil) } catch {
+            // Only a refusal depends on PDS.
+            let identity = try await store.identity(of: patient)
+            try await store.checkOrganisations(of: message, patient: identity)
+        }
+        store.warnOfSender(of: message)
+        // The date of an earlier signature will not count.
+        let entries: [JSONValue] = message.body.items("entry").filter {
+            $0["resource"]?["resourceType"] != "Provenance"
+        }
+        let received = call.received(try call.receipt(), at: now, for: patient, nil, store)
+        let warnings = Prescription(order, id: id, received).warnings(
+            order: message.body.with("entry", items: entries), zone: store.zone)
+        for warning in warnings {
+            if let refusal = warning.refusal(under: settings.refused) { throw refusal }
+        }
+        var response = try settings.prepare(message.body, at: now)
+        response.body = store.warned(response.body, warnings)
+        return response
     }
 
     func submit(_ call: Call, _ store: ResourceStore) async throws -> FacadeResponse {

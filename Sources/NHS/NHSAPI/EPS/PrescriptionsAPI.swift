@@ -135,7 +135,7 @@ struct PrescriptionsAPI: FHIRFacade {
             if let id = call.message.prescription { store.noteWrite(about: "Task/\(id.taskID)") }
             throw sender.denial(call.message.organisation)
         }
-        if action == .prepare { return try await prepare(call.message, store) }
+        if action == .prepare { return try await prepare(call, store) }
         return try await submit(call, store)
     }
 

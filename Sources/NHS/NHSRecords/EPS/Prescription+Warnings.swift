@@ -130,7 +130,7 @@ extension Prescription {
             guard let handedOver = days.max() else { continue }
             // A notification restates the items that an earlier one has finished.
             if before?.items[item].isOpen != false {
-                found += lapses(of: [item], on: min(handedOver, today), order, zone)
+                found += lapses(of: item, handedOver: handedOver, order, zone)
                     .filter { [found] in !found.contains($0) }
                 supplies += earlier.flatMap { self.supplies(of: item, in: $0) }
             }
@@ -139,6 +139,20 @@ extension Prescription {
                 over: request["dispenseRequest"]?["quantity"])
         }
         return found
+    }
+
+    /// A late report of a timely supply is lawful, and looks like a back-dated one. It gets a warning that never refuses.
+    private func lapses(of item: Int, handedOver: Int, _ order: JSONValue, _ zone: LocalZone)
+        -> [EPSWarning]
+    {
+        let today = zone.day(at: lastStep.time)
+        let now = lapses(of: [item], on: today, order, zone)
+        guard handedOver < today, handedOver >= date(of: order, zone) else { return now }
+        let then = lapses(of: [item], on: handedOver, order, zone)
+        guard then.isEmpty, let lapse = now.last else { return then }
+        let text =
+            "\(lapse.text). The notification is later, so the supply was in time only if whenHandedOver, \(Self.text(ofDay: handedOver)), is right"
+        return [EPSWarning(nil, text)]
     }
 
     /// The MedicationDispenses that hand over some of an item.
