@@ -1,5 +1,6 @@
 import ArgumentParser
 import BackupRepository
+import NHSRecords
 import Primitives
 import RecordModel
 import RecoveryTools
@@ -85,6 +86,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
         var orphans: [Orphan]
         var heldSubscriptions: [String]
         var partialTransactions: Int
+        var directoryWarnings: [String]?
     }
 
     private var expectedHash: String? { plan?.lowercased().filter { !$0.isWhitespace } }
@@ -175,13 +177,20 @@ struct BackupRevertCommand: AsyncParsableCommand {
             )
         }
         var listed: [RevertPlan.Action: [Listed]] = [:]
-        var hasSubscriptions = false
+        var (hasSubscriptions, imports) = (false, [String]())
         func note(_ step: RevertPlan.Step) {
             let changes = step.action == .restore || step.action == .delete
             if step.action == .restore, step.keyspace.isFHIR,
                 step.key.starts(with: "Subscription/".utf8)
             {
                 hasSubscriptions = true
+            }
+            if changes, step.keyspace.isFHIR, step.key.starts(with: OrganisationList.headPrefix) {
+                let list = display(Bytes(step.key.dropFirst(OrganisationList.headPrefix.count)))
+                let text =
+                    "the revert undoes an import of \(list), so new organisations may be refused and closed ones accepted; run `spinectl ods import` afterwards"
+                imports.append(text)
+                trust.workspace.warn(text)
             }
             if step.needsNewPrescription {
                 trust.workspace.warn(
@@ -220,7 +229,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
             records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] },
             amended: count(.switchOff, .uncancel, .restrict), receipts: plan.revertedReceipts,
             orphaned: orphaned, orphans: orphans, heldSubscriptions: subscriptions,
-            partialTransactions: partial)
+            partialTransactions: partial, directoryWarnings: imports.isEmpty ? nil : imports)
         if count(.keepTransaction) > 0 {
             trust.workspace.warn(
                 "the revert leaves \(count(.keepTransaction).counting("record")), because others of the same transactions are kept or outside --prefix; `backup revert --allow-partial-transactions` undoes them too"

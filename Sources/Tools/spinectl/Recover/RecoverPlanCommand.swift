@@ -277,7 +277,7 @@ struct RecoverPlanCommand: AsyncParsableCommand {
             identity: trust.identity, scratchDir: trust.scratchDir)
         if plan.method == .revert {
             let found = try await verbs.revert(isDryRun: true)
-            plan.warnings += found.heldSubscriptions
+            plan.warnings += found.heldSubscriptions + (found.directoryWarnings ?? [])
             plan.revertPlan = found.plan
             plan.expected.append(
                 "records: \(found.restored) to restore, \(found.deleted) to delete, \(found.amended) to amend, \(found.kept) to keep and review"

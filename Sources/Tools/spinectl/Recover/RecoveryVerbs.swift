@@ -15,6 +15,7 @@ struct RecoveryVerbs {
         var plan: String
         var restored, deleted, amended, kept, unchanged, orphaned: Int
         var heldSubscriptions: [String]
+        var directoryWarnings: [String]?
 
         var written: Int { restored + deleted + amended }
     }
