@@ -7,10 +7,11 @@ import random
 from urllib.parse import urlencode
 
 import pytest
+from FHIR.questionnaire_cases import TEXT, ask, pair
 from Harness.calls import eventually
 from Harness.checks import check
 from Harness.cluster import LONG_BASES
-from lib import backups
+from lib import backups, signing
 from lib.secured import SecuredCluster
 from NHS import descriptions, eps_client, harness
 from NHS import people as p
@@ -145,6 +146,7 @@ def test_new_codes_are_checked(node, directory, fhir):
 
     for code, expected in {"FA001": "ok", "A11111": "ok", "FA002": "refused", "FA999": "refused", "RR801": "warned"}.items():
         assert (order(node, code), patched("/extension/-", p.pharmacy(code))) == (expected, expected), code
+        assert verdict(EPS(node).request("POST", signing.PREPARE, eps_client.new(nominated=code).order())) == expected, code
     for code, registered, custodian in (("A11111", "ok", "ok"), ("A22222", "refused", "refused"), ("B99999", "refused", "refused"),
                                         ("A33333", "warned", "warned"), ("A44444", "warned", "warned"), ("FA001", "refused", "ok"),
                                         ("V81997", "warned", "ok"), ("S10002", "warned", "ok"), ("RR8", "warned", "ok")):
@@ -157,6 +159,35 @@ def test_new_codes_are_checked(node, directory, fhir):
     with check("an extract refuses only closed codes"):
         directory.load(PHARMACIES, replace=True).ok()
         assert (order(node, "FA999"), order(node, "FA002")) == ("warned", "refused")
+
+
+def test_a_write_at_fhir_gets_warnings(node, directory, fhir):
+    def warning(resource, body=None):
+        answer = fhir.request("PATCH" if body else "PUT", f"{resource['resourceType']}/{resource['id']}", body or resource)
+        assert answer.status in (200, 201), answer
+        return answer.headers.get("warning", "")
+
+    sound, odd, closed = (p.patient(generalPractitioner=[p.practice(code)]) for code in ("A11111", 'a"\nb', "A22222"))
+    assert warning(sound) == warning(closed | {"id": "local"}) == ""
+    assert "A22222 is closed" in warning(closed) and "practice code is not in" in warning(odd)
+    deletion = [{"name": "type", "valueCode": "delete"}, {"name": "path", "valueString": "Patient.gender"}]
+    patched = warning(closed, {"resourceType": "Parameters", "parameter": [{"name": "operation", "part": deletion}]})
+    assert "directory" in patched and "A22222" not in patched
+    made = NRL(node, "producer", "A33333").add(pointer(p.number(), custodian="A33333"))
+    assert "A33333 is dormant" in warning(fhir.get(f"DocumentReference/{made}"))
+
+
+def test_import_and_migrate_print_the_servers_warnings(spinectl, node, directory, folder):
+    closed = p.patient(generalPractitioner=[p.practice("A22222")])
+    form, wrong = (each | {"id": "q"} for each in pair("urn:test:form", ask("boolean"), TEXT))
+    entries = [{"resource": each, "request": {"method": "PUT", "url": f"{each['resourceType']}/q"}} for each in (form, wrong)]
+    lines = (p.patient(), closed, {"resourceType": "Bundle", "type": "transaction", "entry": entries})
+    (file := folder / "in.ndjson").write_text("\n".join(map(json.dumps, lines)))
+    first, second = sorted(spinectl.json("fhir", "import", file, "--url", node.fhir)["notices"], key=lambda each: each["line"])
+    assert (first["line"], first["severity"], second["line"], second["location"]) == (2, "warning", 3, "Bundle.entry[1]")
+    assert "A22222 is closed" in first["message"] and "takes a value of type" in second["message"]
+    file.write_text(json.dumps(wrong | {"id": "moved", "meta": {"versionId": "1", "lastUpdated": "2020-01-01T00:00:00Z"}}))
+    assert "takes a value of type" in spinectl.run("fhir", "migrate", file, "--state", folder / "state", "--url", node.fhir, code=2).stderr
 
 
 def test_a_closure_blocks_nothing_that_has_begun(node, directory, fhir):
@@ -218,6 +249,10 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
     target.ok(*replay, "--plan", target.json(*replay, "--dry-run")["plan"], "--out", folder / "review")
     assert restored.name("Y99999") == "RENAMED"
 
+    assert "undoes an import of epraccur" in plain_cluster.run("backup", "revert", *archive, *period, "--dry-run").stderr
+    plain_cluster.ok("recover", "plan", folder / "incident", *archive, "--signer", plain_cluster.json("backup", "status")["signer"],
+                     "--exclude", f"{start}..{period[3]}")
+    assert "undoes an import of epraccur" in (folder / "incident/plan.json").read_text()
     plain_cluster.ok("backup", "revert", *archive, *period, "--no-holds")
     assert (directory.name("Y99999"), directory.name("A11111")) == (PRACTICES[0][1], "SITE A11111")
 
@@ -245,9 +280,23 @@ def test_a_damaged_list_refuses_nothing_and_an_import_repairs_it(clusters):
     cluster = at_level_four(clusters.serving(nodes=1))
     directory = load_all(Directory(cluster.nodes[0]))
     cluster.ok("put", "$ods/head/edispensary", "{}", "--keyspace", "fhir")
-    assert order(cluster.nodes[0], "FA999") == "ok"
+    assert order(cluster.nodes[0], "FA999") == "warned"
+    eventually("the finding", lambda: "edispensary is damaged" in cluster.run("doctor").stdout)
     directory.get("Organization/FA001").error(503, naming="import it again")
     assert load_all(directory).name("FA001") == "SITE FA001"
+    directory.load(PRACTICES, replace=True).ok()
+    eventually("the next finding", lambda: "epraccur is partial" in cluster.run("doctor").stdout)
+    assert "edispensary" not in cluster.run("doctor").stdout
+
+
+@pytest.mark.full
+def test_a_file_that_may_be_cut_short_refuses_no_later_code(spinectl, node, directory, folder):
+    (folder / "cut.csv").write_text(text([row(f"F{letter}{n:03}") for letter in "BCDEFGHJKL" for n in range(1000)]))
+    command = ["ods", "import", folder / "cut.csv", "--url", node.fhir]
+    assert "10000 rows are taken as the national list up to FL999" in spinectl.ok(*command).stderr
+    assert (order(node, "FA999"), order(node, "FM001")) == ("refused", "warned")
+    spinectl.ok(*command, "--complete")
+    assert order(node, "FM001") == "refused"
 
 
 @pytest.mark.full

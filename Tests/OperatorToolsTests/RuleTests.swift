@@ -81,6 +81,8 @@ import Testing
             "warning certificates n2 signatures"
         ),
         (["spine_fhir_faulty_search_parameters": 1], "warning keyspaces - upgrades"),
+        ([#"spine_ods_list_state{state="outdated"}"#: 1], "warning keyspaces - ods"),
+        ([#"spine_ods_list_state{state="complete"}"#: 1], nil),
         (["spine_keyspaces_not_restored": 1], "warning keyspaces - recovery"),
         (
             [#"spine_transaction_in_doubt_seconds{keyspace="a.2",decider="a.1"}"#: 9],

@@ -144,7 +144,14 @@ package final class FHIRMetrics: Sendable {
                     ("rule=\"\($0.rawValue)\"", "\(counts[$0]?.value ?? 0)")
                 })
         }
+        let lists = MetricLine(
+            name: "spine_ods_list_state", help: "1 for the state of each list of organisations.",
+            type: "gauge",
+            samples: database.directoryLists.map {
+                ("list=\"\($0.name)\",state=\"\($0.state)\"", "1")
+            })
         let others: [MetricLine] = [
+            lists,
             byRule(
                 "spine_fhir_policy_overrides_total",
                 "Requests that used a right to override a rule of the record policy.",

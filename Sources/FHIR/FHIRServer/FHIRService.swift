@@ -80,10 +80,12 @@ struct FHIRService: Sendable {
     func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
         var writes = writes
         writes.provenance = writes.provenance ?? request.provenance
-        return try await db.commit(
+        var committed = try await db.commit(
             writes, base: request.base,
             wantsWarnings: request.prefer.returning == .operationOutcome,
             subscriptions: subscriptionRules)
+        await db.addDirectoryWarnings(to: &committed)
+        return committed
     }
 
     /// The response to a write of one resource, with the body that the client prefers.
@@ -114,9 +116,9 @@ struct FHIRService: Sendable {
         {
             answer.findings.append(ValidationIssue(.warning, .processing, at: resource.type, text))
         }
-        answer.warning =
-            committed.warnings[committed.resources[number].key] ?? committed.warning
-            ?? answer.warning
+        if let text = committed.warnings[resource.key] ?? committed.warning {
+            answer.warning = answer.warning.map { "\(text). \($0)" } ?? text
+        }
         switch request.prefer.returning {
         case .minimal: break
         case .operationOutcome:

@@ -1,4 +1,4 @@
-/// The stored settings, custom search parameters, and the keyspaces that a restore has left out.
+/// The stored settings, custom search parameters, the directory, and the keyspaces that a restore has left out.
 /// Earlier releases lack the metrics.
 extension Examination {
     mutating func checkSettings() {
@@ -50,6 +50,23 @@ extension Examination {
             action:
                 "Searches miss those values, and they are not kept unique. `GET $reindex` on each FHIR base names it. Correct its expression.",
             .upgrades)
+    }
+
+    mutating func checkDirectory() {
+        let effects = [
+            "damaged": "its codes are not checked", "partial": "unknown codes are accepted",
+            "outdated": "unknown and newly closed codes are accepted",
+        ]
+        var faults: Set<String> = []
+        for sample in facts.scrapes.flatMap({ $0["spine_ods_list_state"] }) {
+            guard let state = sample.labels["state"], let effect = effects[state] else { continue }
+            faults.insert("\(sample.labels["list"] ?? "") is \(state), so \(effect)")
+        }
+        for fault in faults.sorted() {
+            report(
+                .warning, nil, "the directory's list \(fault)",
+                action: "Run `spinectl ods import --complete` with ODS's current file.", .ods)
+        }
     }
 
     mutating func checkNotRestored() {

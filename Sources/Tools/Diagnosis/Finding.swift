@@ -10,12 +10,12 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
 /// A page of the operations manual.
 package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case install, upgrades, rotate, alerts, backup, space, clocks, stalls, zones, integrity
-    case membership, recovery, tls, audit, keyspaces, encryption, signatures
+    case membership, recovery, tls, audit, keyspaces, encryption, signatures, ods
     case replaceNode = "replace-node"
     case loseZone = "lose-zone"
     case loseQuorum = "lose-quorum"
 
-    package var path: String { "docs/operations/\(rawValue).md" }
+    package var path: String { "docs/\(self == .ods ? "reference" : "operations")/\(rawValue).md" }
 
     package func encode(to encoder: any Encoder) throws {
         var container = encoder.singleValueContainer()

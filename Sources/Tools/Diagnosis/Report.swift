@@ -95,6 +95,7 @@ extension Examination {
             checkKeyspaces()
             checkNotRestored()
             checkSearchParameters()
+            checkDirectory()
             checkTransactions()
         case .members:
             checkMembers()

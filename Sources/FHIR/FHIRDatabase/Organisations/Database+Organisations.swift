@@ -1,4 +1,6 @@
 import FHIRSearch
+import FHIRValidation
+import JSON
 import NHSRecords
 import Primitives
 import RecordModel
@@ -12,6 +14,8 @@ extension Database {
     private static let idleAge = Duration.seconds(30)
     /// After this, a request goes on without the directory.
     private static let directoryWaitMax = Duration.seconds(3)
+    /// For one resource, so that they fit into a header.
+    private static let warningsMax = 5
 
     private var hasDirectory: Bool { settings.directoryBase != nil && clusterLevel >= .four }
 
@@ -53,6 +57,40 @@ extension Database {
             warning.isRefusal = false
             return warning
         }
+    }
+
+    /// For PDS's Patients and the NRL's pointers that were written at `/fhir`. Loads and corrections need old codes, so
+    /// nothing is refused there.
+    package func addDirectoryWarnings(to committed: inout Committed) async {
+        guard hasDirectory, committed.succeeded else { return }
+        let uses: [[OrganisationUse]] = committed.resources.map(organisations)
+        guard await !findings(of: uses.flatMap { $0 }).isEmpty else { return }
+        for (resource, own) in zip(committed.resources, uses) {
+            var texts: [String] = unconfirmedFindings(of: own).prefix(Self.warningsMax).map(\.text)
+            guard !texts.isEmpty else { continue }
+            // The writer of a patch may have no right to read the stored codes.
+            if resource.isEdit {
+                texts = [
+                    "The directory of organisations does not confirm all of the resource's ODS codes"
+                ]
+            }
+            if let earlier = committed.warnings[resource.key] ?? committed.warning {
+                texts.insert(earlier, at: 0)
+            }
+            committed.warnings[resource.key] = texts.joined(separator: ". ")
+        }
+    }
+
+    private func organisations(in resource: KeptResource) -> [OrganisationUse] {
+        if resource.type == "Patient", settings.serviceBases[.pds] == settings.mount,
+            NHSNumber.isValid(resource.id)
+        {
+            return OrganisationUse.all(inPatient: .object(resource.tree), replacing: nil)
+        }
+        guard resource.type == "DocumentReference", settings.serviceBases[.nrl] == settings.mount,
+            let pointer = Pointer(stored: .object(resource.tree))
+        else { return [] }
+        return OrganisationUse.all(in: pointer)
     }
 
     /// nil if the read fails or is slow.

@@ -66,7 +66,7 @@ package struct DirectoryCopy: Sendable {
     /// An import compares its list's head.
     package let heads: [Record]
 
-    fileprivate init(_ records: [Record] = []) {
+    init(_ records: [Record] = []) {
         heads = records.filter { $0.key.starts(with: OrganisationList.headPrefix) }
         directory = OrganisationDirectory(
             records: Dictionary(records.map { ($0.key, $0.value) }) { $1 })

@@ -235,8 +235,8 @@ package struct ResourceStore: Sendable {
 
     /// - Returns: the version of the first resource; nil if a condition failed and nothing was written.
     package func commit(_ changes: Changes) async throws(FHIRFailure) -> Revision? {
-        let committed = try await service.commit(
-            changes.writes, FHIRRequest(method: .post, route: .base, base: base))
+        let committed = try await service.db.commit(
+            changes.writes, base: base, subscriptions: service.subscriptionRules)
         return committed.succeeded ? committed.applied.revision : nil
     }
 }

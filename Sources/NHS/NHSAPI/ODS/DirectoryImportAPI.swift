@@ -79,9 +79,15 @@ struct DirectoryImportAPI: FHIRFacade {
             )
         }
         let file = try OrganisationFile(text)
-        let isComplete: Bool =
-            body["complete"].map { $0 == true }
-            ?? (file.organisations.count >= OrganisationList.nationalRowsMin)
+        let isComplete: Bool? = body["complete"].map { $0 == true }
+        var notes = file.notes
+        if isComplete == nil, file.organisations.count >= OrganisationList.nationalRowsMin,
+            let last = file.organisations.keys.max()
+        {
+            notes.append(
+                "its \(file.organisations.count) rows are taken as the national list up to \(last): an earlier code that it lacks is refused, and a later one gets a warning. Check that the file is whole, and give --complete to confirm it"
+            )
+        }
         return try await store.transact { () -> FacadeResponse? in
             let copy = try await store.directory()
             let old = copy.directory.lists[file.kind] ?? OrganisationList(file.kind)
@@ -96,7 +102,7 @@ struct DirectoryImportAPI: FHIRFacade {
             return FacadeResponse(
                 200,
                 summary(new ?? old, store).with("counts", json(counts))
-                    .with("notes", .array(file.notes.map(JSONValue.string))))
+                    .with("notes", .array(notes.map(JSONValue.string))))
         }
     }
 
@@ -120,11 +126,7 @@ struct DirectoryImportAPI: FHIRFacade {
     }
 
     private static func summary(_ list: OrganisationList, _ store: ResourceStore) -> JSONValue {
-        let state: String =
-            list.organisations.isEmpty
-            ? "empty"
-            : list.completed == nil
-                ? "partial" : list.isCurrent(at: store.now) ? "complete" : "outdated"
+        let state = list.state(at: store.now)
         let summary: JSONValue = [
             "list": .string(list.kind.rawValue), "state": .string(state),
             "organisations": .number("\(list.organisations.count)"),

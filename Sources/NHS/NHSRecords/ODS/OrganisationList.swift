@@ -21,6 +21,8 @@ package struct OrganisationList: Sendable {
     package private(set) var organisations: [String: Organisation] = [:]
     /// When a complete file last changed it, as a FHIR instant; nil if it holds only extracts.
     package private(set) var completed: String?
+    /// The highest code of a file that was only assumed to be complete. A sorted file that was cut short lacks the later ones.
+    package private(set) var lastCode: String?
 
     package init(_ kind: Organisation.Kind) { self.kind = kind }
 
@@ -35,7 +37,7 @@ package struct OrganisationList: Sendable {
         }
         guard let head = try? JSONParser.parse(stored), head["checksum"] == Self.checksum(pages)
         else { return nil }
-        completed = head["completed"]?.string
+        (completed, lastCode) = (head["completed"]?.string, head["lastCode"]?.string)
         for row in pages.flatMap({ $0.split(separator: 0x0A) }) {
             guard let organisation = Organisation(kind, stored: row) else { return nil }
             organisations[organisation.code] = organisation
@@ -48,7 +50,8 @@ package struct OrganisationList: Sendable {
         for (code, organisation) in organisations.sorted(by: { $0.key < $1.key }) {
             pages[Int(CRC32C.checksum(Bytes(code.utf8))) % Self.pageCount] += organisation.stored
         }
-        let head: JSONValue = ["checksum": Self.checksum(pages)]
+        var head: JSONValue = ["checksum": Self.checksum(pages)]
+        head = head.with("lastCode", lastCode.map(JSONValue.string))
         var records = [
             (key: kind.headKey, value: head.with("completed", completed.map(JSONValue.string)))
         ]
@@ -70,9 +73,10 @@ package struct OrganisationList: Sendable {
 
     /// A missing row closes nothing: ODS lists closed organisations, and a file may have been filtered.
     ///
+    /// - Parameter isComplete: nil judges by the number of rows.
     /// - Returns: nil in place of the list if nothing changes.
     package func importing(
-        _ file: OrganisationFile, isComplete: Bool, replaces: Bool, at time: String
+        _ file: OrganisationFile, isComplete: Bool?, replaces: Bool, at time: String
     )
         -> (list: OrganisationList?, counts: Counts)
     {
@@ -93,8 +97,13 @@ package struct OrganisationList: Sendable {
         }
         let missing = organisations.count + counts.added - file.organisations.count
         if replaces { counts.removed = missing } else { counts.kept = missing }
-        if isComplete { list.completed = time }
-        let isSame = counts.unchanged == file.organisations.count && counts.removed == 0
+        if isComplete ?? (file.organisations.count >= Self.nationalRowsMin) {
+            list.completed = time
+            list.lastCode = isComplete == nil ? file.organisations.keys.max() : nil
+        }
+        let isSame =
+            counts.unchanged == file.organisations.count && counts.removed == 0
+            && list.lastCode == lastCode
         return (isSame && (list.completed == nil) == (completed == nil) ? nil : list, counts)
     }
 

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import JSON
 
@@ -67,20 +68,25 @@ package struct OrganisationUse: Equatable, Sendable {
 
     /// - Parameter now: in microseconds since 1970.
     package func finding(in directory: OrganisationDirectory, at now: UInt64) -> Finding? {
-        guard !directory.lists.isEmpty else { return nil }
+        guard !directory.lists.isEmpty || !directory.damaged.isEmpty else { return nil }
+        // At `/fhir` it can be any text.
+        let shown = ServiceGrant.isOrganisation(code) ? code : "code"
         func finding(_ fault: String, refuses: Bool) -> Finding {
             Finding(
-                text: "The \(role.rawValue) \(code) \(fault) in the directory of organisations",
+                text: "The \(role.rawValue) \(shown) \(fault) in the directory of organisations",
                 isRefusal: refuses && mayBeRefused)
         }
         guard let found = directory[code] else {
             let expected: Organisation.Kind? =
                 role == .practice ? .practice : role == .dispenser ? .dispenser : nil
-            guard let list = (listing ?? expected).flatMap({ directory.lists[$0] }) else {
-                return nil
+            guard let kind = listing ?? expected else { return nil }
+            if directory.damaged.contains(kind) {
+                return finding("was not checked: \(kind.rawValue) is damaged", refuses: false)
             }
+            guard let list = directory.lists[kind] else { return nil }
+            let isCovered: Bool = listing != nil && code <= list.lastCode ?? code
             return finding(
-                "is not", refuses: listing != nil && !isOnRecord && list.isCurrent(at: now))
+                "is not", refuses: isCovered && !isOnRecord && list.isCurrent(at: now))
         }
         let day = Moment.day(microseconds: now)
         if found.isClosed(on: day) { return finding("is closed", refuses: true) }
@@ -109,6 +115,12 @@ package struct OrganisationUse: Equatable, Sendable {
 }
 
 extension OrganisationList {
+    /// As docs/reference/ods.md names it.
+    package func state(at now: UInt64) -> String {
+        if organisations.isEmpty { return "empty" }
+        return completed == nil ? "partial" : isCurrent(at: now) ? "complete" : "outdated"
+    }
+
     /// Whether a code that it lacks is refused.
     package func isCurrent(at now: UInt64) -> Bool {
         guard let time = completed.flatMap({ DateInterval($0) }) else { return false }

@@ -58,7 +58,9 @@ struct ODSCommand: AsyncParsableCommand {
                     }
                     throw error
                 }
-                for note in file.content.notes { complain(printable("\(file.path): \(note)")) }
+                for note in results.last?.notes ?? [] {
+                    complain(printable("\(file.path): \(note)"))
+                }
             }
             let names = ["added", "changed", "closed", "unchanged", "kept", "removed"]
             let rows: [[String]] = results.map { result in
