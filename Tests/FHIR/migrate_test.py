@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from FHIR.other_servers import OtherServer, assert_migrated, history
+from FHIR.other_servers import SOFT_DELETED, OtherServer, assert_migrated, history
 from Harness.calls import eventually
 from Harness.checks import check, sized
 from lib import fhir, processes, reindexing
@@ -368,7 +368,9 @@ def test_memory_is_far_below_the_size_of_the_data(clusters, binaries, folder):
     target, count = Target(binaries, folder, clusters.serving(nodes=1).nodes[0].fhir), sized(10, 4000)
     with (folder / "large.ndjson").open("w") as file:
         for version, number in itertools.product("21", range(count)):
-            print(json.dumps({"resourceType": "Binary", "id": f"b{number}", "meta": {"versionId": version, "lastUpdated": f"202{version}"},
+            # A history without any deletion is a deviation.
+            marker = {"extension": [SOFT_DELETED]} if (version, number) == ("2", 0) else {}
+            print(json.dumps({"resourceType": "Binary", "id": f"b{number}", "meta": {"versionId": version, "lastUpdated": f"202{version}"} | marker,
                               "contentType": "image/png", "data": base64.b64encode(os.urandom(96 << 10)).decode()}), file=file)
     command = target.ctl.command("fhir", "migrate", "--state", target.state, file.name, *target.options)
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
