@@ -5,6 +5,7 @@ import HTTPTypes
 import JSON
 import RecordModel
 import Testing
+import TimeZones
 
 @Suite struct TimeZoneTests {
     @Test(

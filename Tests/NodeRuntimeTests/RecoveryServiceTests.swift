@@ -39,7 +39,8 @@ import Testing
                     received[name]?.count = count
                     received[name]?.digest = digest
                 }
-            case .end, .details, .confirmed, .missing, .moments, .policy, .settings: break
+            case .end, .details, .confirmed, .missing, .moments, .policy, .settings, .indexRows:
+                break
             }
         }
         return received.withLock { $0 }

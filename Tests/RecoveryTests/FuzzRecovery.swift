@@ -8,7 +8,9 @@ import Foundation
 import ObjectStorage
 import Primitives
 import RecordModel
+import RecordStore
 import SnapshotArchive
+import StorageEngine
 
 import RecoveryTools
 import StoreAPI
@@ -21,6 +23,7 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
     let text = String(decoding: bytes, as: UTF8.self)
     switch (input.first ?? 0) % 11 {
     case 0:
+        try? stageRows(bytes)
         guard let identity = try? AgeIdentity(secret: Bytes(repeating: 1, count: 32)) else {
             return false
         }
@@ -92,6 +95,9 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
             return (try? KeyspaceMetadata(decoding: metadata.encoded[...])) == metadata
         }
     case 5:
+        try? PackedRows(bytes).forEach { _, value in
+            try ExportedEntry(value).forEachTerm { _ = PharmacyQueue.isDeferral($0) }
+        }
         var rest = bytes[...]
         while let row = try? RowView(taking: &rest) {
             if let authorship = try? row.decoded().authorship {
@@ -156,4 +162,18 @@ private func fuzzAuditIndex(_ blocks: Bytes) -> Bool {
     guard let encoded = try? index.encoded(as: "", signedBy: key) else { return false }
     return (try? AuditIndexObject.decode(encoded, named: "").index.encoded(as: "", signedBy: key))
         == encoded
+}
+
+/// As a part of a restore by ingestion.
+private func stageRows(_ bytes: Bytes) throws {
+    let store = try RecordStore(
+        engine: MemoryEngine(), group: KeyspaceID.fhir.group, keyspace: .fhir, startsClosed: true)
+    let stage = Command(
+        id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1),
+        body: .restore(.stage(restoreID: RestoreProgress.awaitedID)))
+    let entry = LogEntry(
+        term: Term(1), index: LogIndex(1), timestamp: .zero,
+        semantics: ClusterLevel.latest.semantics, payload: .command(stage.encode()))
+    _ = try store.apply([entry])
+    try StagedRestore(into: store, attempt: entry.index)?.add(PackedRows(bytes))
 }

@@ -185,12 +185,13 @@ import Testing
         #expect(export.nextTimestamp?.microseconds == shard.now.microseconds)
     }
 
-    @Test func theSorterIsStableOverManyRuns() throws {
+    @Test(arguments: [0, 5, 13]) func theSorterIsStableOverManyRuns(sharedBytes: Int) throws {
         var random = SeededGenerator(seed: 7)
         let sorter = ExternalSorter(scratch: quiet.scratch, memoryBytes: 2_000, runsMax: 4)
         let entries = (0..<3_000).map { number in
-            (
-                key: (0..<random.next() % 4).map { _ in UInt8(random.next() % 3) * 127 },
+            let tail: Bytes = (0..<random.next() % 4).map { _ in UInt8(random.next() % 3) * 127 }
+            return (
+                key: Bytes(repeating: 0xFF, count: sharedBytes) + tail,
                 value: Bytes("\(number)".utf8)
             )
         }

@@ -285,23 +285,8 @@ final class Archive {
 func load(_ source: any RestoreSource, index: Int = 0, batchBytes: Int = 300) async throws -> Shard
 {
     let (engine, keyspace) = (MemoryEngine(), source.keyspaces[index])
-    let loader = try ShardLoader(
-        engine: engine, keyspace: keyspace.id, point: keyspace.point, metadata: keyspace.metadata)
-    let batches = RowBatches(
-        try source.rows(of: keyspace.id, skippingThrough: nil), after: nil, bytesTarget: batchBytes)
-    var (found, derived) = (ShardLoader.Tally(), [(key: Bytes, value: Bytes)]())
-    while let batch = try await batches.next() {
-        try loader.ingest(batch.pieces, after: batch.lower)
-        found.append(
-            try loader.readBack(
-                after: batch.lower, through: batch.upper, emit: { derived.append(($0, $1)) }))
-    }
-    derived += loader.stateRows(restoreID: "r", found)
-    guard found.digest == keyspace.digest, found.rowCount == keyspace.rowCount else {
-        throw BackupProblem(.digestMismatch, "the restored rows differ")
-    }
-    derived.sort { $1.key.lexicographicallyPrecedes($0.key) }
-    try loader.install { derived.popLast() }
+    try await ParallelLoad(source, as: "r", into: engine, of: nil, batchBytes: batchBytes, quiet)
+        .run([keyspace])
     let shard = try Shard(engine, keyspace: keyspace.id)
     try shard.run(.restore(.activate(restoreID: "r", clockMicroseconds: shard.now.microseconds)))
     return shard

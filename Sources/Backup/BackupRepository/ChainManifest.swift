@@ -64,6 +64,8 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         package var agreeing = 0
         package var voters = 0
         package var packs: [Pack] = []
+        /// The derived index of a FHIR group, in a point that has all its rows. A restore can do without them.
+        package var indexPacks: [Pack]?
         /// nil for a built-in keyspace.
         package var created: KeyspaceCreation?
         /// A shard's `ShardMap.identity`. Release 0.2.0 does not write it.
@@ -80,6 +82,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         var needsVersion3: Bool {
             ancestors != nil || covered != nil || isStalled != nil || isRestored != nil
         }
+        package var allPacks: [Pack] { packs + (indexPacks ?? []) }
         package var identity: String { KeyspaceCreation.identity(of: name, created) }
         package var isAgreed: Bool { agreeing > voters / 2 }
 
@@ -141,7 +144,9 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         UInt64(key.dropFirst(prefix.count).prefix(12)).flatMap { Self.key($0) == key ? $0 : nil }
     }
 
-    package var packs: [Pack] { keyspaces.flatMap(\.packs) }
+    package var packs: [Pack] { keyspaces.flatMap(\.allPacks) }
+    /// Those that a restore needs.
+    package var rowPacks: [Pack] { keyspaces.flatMap(\.packs) }
 
     /// Every write that was acknowledged before this time is archived, in all groups.
     package var complete: UTCTime { keyspaces.compactMap(\.covered).reduce(covered, min) }
@@ -213,7 +218,8 @@ extension ChainManifest {
             else {
                 return "the restored keyspace \(keyspace.name) lacks rows or its revision jump"
             }
-            guard keyspace.packs.allSatisfy(\.isValid),
+            guard keyspace.indexPacks == nil || kind == .point && keyspace.rowCount > 0,
+                keyspace.allPacks.allSatisfy(\.isValid),
                 keyspace.packs.reduce(0, { $0 + UInt64($1.rowCount) }) == keyspace.rowCount
             else { return "the packs of keyspace \(keyspace.name) are invalid" }
         }

@@ -78,6 +78,11 @@ package struct ManifestBuilder: Sendable {
     /// - Parameter rows: whole rows.
     package mutating func append(_ rows: Bytes) async throws { try await writer.append(rows) }
 
+    /// - Parameter rows: as for `PartWriter.appendIndex`.
+    package mutating func appendIndex(_ rows: Bytes) async throws {
+        try await writer.appendIndex(rows)
+    }
+
     /// Waits for the keyspace's uploads.
     package mutating func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int)
         async throws

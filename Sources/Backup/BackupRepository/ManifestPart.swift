@@ -11,7 +11,7 @@ package struct ManifestPart: Sendable {
     package var moment: UTCTime?
 
     package var isClosed: Bool { details.metadata.isClosed }
-    package var bytes: Int { keyspace.packs.reduce(0) { $0 + $1.bytes } }
+    package var bytes: Int { keyspace.allPacks.reduce(0) { $0 + $1.bytes } }
 
     /// For a segment's part with all rows of a restored group. Their timestamps are older than the keyspace, so its first
     /// write is its activation, whose time is the revision at which it resumed.

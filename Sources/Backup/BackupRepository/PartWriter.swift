@@ -5,7 +5,7 @@ import RecordModel
 import SnapshotArchive
 import Threading
 
-/// Seals and uploads one group's rows: `append`…, then `finish`.
+/// Seals and uploads one group's rows: `append`…, `appendIndex`…, then `finish`.
 package struct PartWriter: Sendable {
     /// Packs that are compressed, sealed or uploaded at once. `append` waits at the limit.
     private static let uploadsMax = 2
@@ -13,9 +13,9 @@ package struct PartWriter: Sendable {
     private struct Uploaded: Sendable {
         var pack: Pack
         var digest = LogicalDigest()
-        var lastKey: Bytes
-        var revision: Revision
-        var times: ClosedRange<UInt64>
+        var lastKey: Bytes = []
+        var revision = Revision.none
+        var times: ClosedRange<UInt64> = 0...0
     }
 
     private let store: any ObjectStore
@@ -27,6 +27,8 @@ package struct PartWriter: Sendable {
     private var buffer: Bytes = []
     private var uploads: [Task<Uploaded, any Error>] = []
     private var uploaded: [Uploaded] = []
+    /// The number of packs before the index; nil until it begins.
+    private var indexStart: Int?
 
     package init(
         _ kind: ChainManifest.Kind, origin: ChainManifest.Origin, store: any ObjectStore,
@@ -50,6 +52,15 @@ package struct PartWriter: Sendable {
         buffer += rows
     }
 
+    /// - Parameter rows: whole rows of the group's derived index, each a key and a value with their lengths.
+    package mutating func appendIndex(_ rows: Bytes) async throws {
+        if indexStart == nil {
+            try await closePack()
+            indexStart = uploaded.count + uploads.count
+        }
+        try await append(rows)
+    }
+
     /// Waits for the uploads. The writer can then take another group's rows.
     ///
     /// - Returns: `head` with the packs.
@@ -60,6 +71,10 @@ package struct PartWriter: Sendable {
         while !uploads.isEmpty { try await collect() }
         defer { uploaded = [] }
         var (keyspace, details) = (head.keyspace, head.details)
+        if let start = indexStart.take() {
+            keyspace.indexPacks = uploaded[start...].map(\.pack)
+            uploaded.removeSubrange(start...)
+        }
         keyspace.packs = uploaded.map(\.pack)
         keyspace.rowCount = keyspace.packs.reduce(0) { $0 + UInt64($1.rowCount) }
         let received = uploaded.reduce(into: LogicalDigest()) { $0.add($1.digest) }
@@ -94,15 +109,29 @@ package struct PartWriter: Sendable {
         // The cluster computes the digest of the very bytes that it seals.
         let isInCluster = origin == .scheduled
         uploads.append(
-            TaskScope.spawn { [rows = buffer, store, policy] in
+            TaskScope.spawn { [rows = buffer, store, policy, isIndex = indexStart != nil] in
                 let (result, file) = try await offload(isBackground: isInCluster) {
-                    try Self.seal(rows, policy.recipients, digests: !isInCluster)
+                    try isIndex
+                        ? Self.seal(index: rows, policy.recipients)
+                        : Self.seal(rows, policy.recipients, digests: !isInCluster)
                 }
                 // The name is the hash of fresh ciphertext, so only an earlier attempt can have taken it.
                 _ = try await store.create(result.pack.key, file, lock: lock)
                 return result
             })
         buffer = []
+    }
+
+    private static func seal(index rows: Bytes, _ recipients: [AgeRecipient]) throws -> (
+        Uploaded, file: Bytes
+    ) {
+        var (reader, count) = (ByteReader(rows), 0)
+        while reader.remaining > 0 {
+            _ = (try reader.readLengthPrefixed("key"), try reader.readLengthPrefixed("value"))
+            count += 1
+        }
+        let (pack, file) = try Pack.seal(rows, count: count, to: recipients)
+        return (Uploaded(pack: pack), file)
     }
 
     private static func seal(

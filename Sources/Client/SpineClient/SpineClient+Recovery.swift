@@ -19,6 +19,8 @@ package enum SnapshotEvent: Sendable {
     case confirmed(agreeing: Int, voters: Int)
     /// Whole rows, as `VersionRow` encodes them, one after another.
     case rows(bytes: [UInt8], count: UInt64)
+    /// Rows of the derived index, after `rows`, if they were asked for.
+    case indexRows([UInt8])
     case keyspaceEnd(rowCount: UInt64, digest: [UInt8])
     /// Users and roles. Precedes `end` if metadata was asked for and authentication is on.
     case policy([UInt8])
@@ -184,6 +186,7 @@ extension SpineClient {
             return .rows(bytes: [UInt8](rows.encodedRows), count: UInt64(rows.count))
         case .keyspaceEnd(let end):
             return .keyspaceEnd(rowCount: end.rowCount, digest: [UInt8](end.digest))
+        case .indexRows(let rows): return .indexRows([UInt8](rows))
         case .end: return .end
         case nil:
             throw SpineError(

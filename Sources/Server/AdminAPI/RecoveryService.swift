@@ -206,7 +206,8 @@ package struct RecoveryService: StoreService {
             )
             if isClosed { return streamClosed(start, to: writer) }
             return try stream(
-                try ConfirmedExport(reader, holds: holds, store, context), from: start, to: writer)
+                try ConfirmedExport(reader, holds: holds, store, context), from: start,
+                withIndex: request.withIndex, to: writer)
         } catch {
             finish(writer, after: error, of: reader)
             return false
@@ -257,6 +258,7 @@ package struct RecoveryService: StoreService {
     /// False when the client has gone.
     private func stream(
         _ export: ConfirmedExport, from start: Spine_V1_SnapshotChunk.KeyspaceStart,
+        withIndex: Bool,
         to writer: RPCStreamWriter
     ) throws -> Bool {
         var chunk = Spine_V1_SnapshotChunk()
@@ -270,6 +272,10 @@ package struct RecoveryService: StoreService {
             part.count = UInt32(export.count - sent)
             sent = export.count
             chunk.rows = part
+            guard send(chunk, to: writer) else { return false }
+        }
+        while withIndex, let rows = export.nextIndexRows() {
+            chunk.indexRows = Data(rows)
             guard send(chunk, to: writer) else { return false }
         }
         var end = Spine_V1_SnapshotChunk.KeyspaceEnd()

@@ -160,16 +160,19 @@ import Testing
     @Test func aRestoreRebuildsTheIndexAndRefusesTheTimeThatItLost() throws {
         let (reader, engine) = (try lateShard().store.makeReader(), MemoryEngine())
         let loader = try ShardLoader(
-            engine: engine, keyspace: .default, point: reader.restorePoint,
-            metadata: KeyspaceMetadata())
-        try loader.ingest([reader.exportedRows()[...]], after: nil)
-        var rows: [(Bytes, Bytes)] = []
-        let tally = try loader.readBack(
-            after: nil, through: bytes("z"), emit: { rows.append(($0, $1)) })
-        var sorted = (rows + loader.stateRows(restoreID: "r", tally)).sorted {
-            $0.0.precedes($1.0)
-        }[...]
-        try loader.install { sorted.popFirst() }
+            keyspace: .default, point: reader.restorePoint, metadata: KeyspaceMetadata())
+        let batch = ShardLoader.Batch(
+            pieces: [try reader.exportedRows()[...]], lower: nil, upper: bytes("z"))
+        try loader.ingest(batch, into: engine)
+        var (rows, sorted) = ([(Bytes, Bytes)](), PackedRows())
+        let tally = try loader.derive(
+            batch, emit: { try $0.forEach { rows.append((Bytes($0), Bytes($1))) } })
+        let state = loader.stateRows(restoreID: "r", tally)
+        for row in (rows + state).sorted(by: { $0.0.precedes($1.0) }) {
+            sorted.append(row.0, row.1)
+        }
+        try loader.install(sorted, in: KeySpan(lower: [], upper: [0xFF]), of: engine)
+        try loader.complete(state, in: engine)
         let (shard, now) = (try Shard(engine: engine), UInt64(1_800_000_000_000_000))
         try shard.run(.restore(.activate(restoreID: "r", clockMicroseconds: now)), stamp: now)
         try shard.run(.operation(put("a", "2")), stamp: now + 5)

@@ -39,7 +39,11 @@ package struct PointCreator {
         var request = Spine_V1_CreateSnapshotRequest()
         (request.stale, request.confirm, request.withMetadata) = (isStale, isConfirmed, true)
         let (sink, workspace) = (sink, workspace)
+        // Only the sealed format holds an index.
+        let repository = sink as? RepositorySink
+        request.withIndex = repository != nil
         var copied: [Keyspace] = []
+        var indexBytes = 0
         var head: KeyspaceHead?
         var users: Policy?
         var stated = ClusterSettings()
@@ -87,6 +91,10 @@ package struct PointCreator {
                 workspace.progress(
                     "copying the versions of \(copied[copied.count - 1].name)",
                     copied[copied.count - 1].versions, of: 0)
+            case .indexRows(let rows):
+                try await repository?.appendIndex(rows)
+                indexBytes += rows.count
+                workspace.progress("copying the search index, in MiB", indexBytes >> 20, of: 0)
             case .confirmed(let agreeing, let voters): agreement = (agreeing, voters)
             case .keyspaceEnd(let count, let bytes):
                 guard let digest = LogicalDigest(bytes: bytes) else {

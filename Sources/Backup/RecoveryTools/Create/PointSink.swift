@@ -144,6 +144,8 @@ package final class RepositorySink: PointSink {
             rowCount: rowCount, digest: digest, agreeing: agreeing, voters: voters)
     }
 
+    func appendIndex(_ rows: Bytes) async throws { try await open?.builder.appendIndex(rows) }
+
     package func state(_ moments: [String: UTCTime?]) { open?.builder.state(moments) }
 
     package func finish(policy users: Policy?, settings: ClusterSettings) async throws -> String {

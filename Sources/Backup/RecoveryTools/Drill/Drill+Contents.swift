@@ -66,6 +66,7 @@ extension Drill {
             }
         }
         try await compareDigests(node, source)
+        try await checkIndex(of: source)
         let total = report.keyspaces.reduce(0) { $0 + $1.records }
         record(
             "Counts", miscounted.isEmpty ? .pass : .fail, principle: 3,

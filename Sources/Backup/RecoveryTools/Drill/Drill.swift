@@ -193,8 +193,16 @@ private final class HeldSource: RestoreSource {
 
     var id: String { source.id }
     var cluster: ClusterID? { source.cluster }
-    /// A base URL would make the disposable node link to the production cluster.
-    var settings: ClusterSettings? { nil }
+    /// Only the time zone, which the point's index needs. A base URL would make the disposable node link to the
+    /// production cluster, and any settings would close a built-in keyspace that the backup lacks.
+    var settings: ClusterSettings? {
+        guard let stated = source.settings, stated.chosen.contains(.timeZone),
+            source.keyspaces.count(where: { !$0.id.isPlaced && !$0.isClosed }) == 2
+        else { return nil }
+        var settings = ClusterSettings()
+        settings.values[.timeZone] = stated[.timeZone]
+        return settings
+    }
 
     /// Without the limits, which would throttle the checks.
     var policy: Policy? {

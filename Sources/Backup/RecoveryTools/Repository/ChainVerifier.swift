@@ -41,6 +41,8 @@ package struct ChainVerifier {
 
     private struct Outcome: Sendable {
         var problems: [BackupProblem] = []
+        /// They prevent no restore.
+        var indexProblems: [BackupProblem] = []
         var contents: [String: Contents] = [:]
         var packs: [String] = []
     }
@@ -140,7 +142,7 @@ package struct ChainVerifier {
         for (index, entry) in entries.enumerated() {
             workspace.progress("verifying manifests", index, of: entries.count)
             guard let outcome = try await outcomes.next() else { break }
-            add(outcome.problems)
+            add(outcome.problems + outcome.indexProblems)
             if outcome.problems.contains(where: { $0.kind != .wrongKey }) {
                 damaged.insert(entry.sequence)
             }
@@ -179,6 +181,11 @@ package struct ChainVerifier {
         }
         for (index, keyspace) in manifest.keyspaces.enumerated() {
             let keys = details == nil ? [] : identities
+            if let packs = keyspace.indexPacks {
+                outcome.indexProblems += try await problems(
+                    in: ArchivedIndex(packs: packs, store: chain.store, identities: keys),
+                    of: entry, workspace)
+            }
             // A differential point has changes, in the order of a segment.
             let kind: ChainManifest.Kind =
                 keyspace.afterRevision > 0
@@ -223,6 +230,31 @@ package struct ChainVerifier {
                 digest: total.digest)
         }
         return outcome
+    }
+
+    private static func problems(
+        in index: ArchivedIndex, of entry: Chain.Entry, _ workspace: Workspace
+    ) async throws -> [BackupProblem] {
+        var checks = Prefetcher(index.packs, bytes: \.uncompressedBytes) {
+            pack -> [BackupProblem] in
+            do {
+                if index.identities.isEmpty {
+                    _ = try await pack.fetch(from: index.store)
+                } else {
+                    _ = try await index.read(pack)
+                }
+                return []
+            } catch var problem as BackupProblem {
+                problem.reason += entry.indexAttribution
+                return [problem]
+            }
+        }
+        var found: [BackupProblem] = []
+        for number in index.packs.indices {
+            workspace.progress("verifying index packs", number, of: index.packs.count)
+            found += try await checks.next() ?? []
+        }
+        return found
     }
 
     private static func follow(

@@ -3,9 +3,9 @@ import ObjectStorage
 
 /// The packs that a chain names and its repository lacks, or has with another size. Finding them takes one listing.
 package struct MissingPacks: Sendable {
-    /// The manifests that name one.
+    /// The manifests that cannot be restored without one.
     package private(set) var manifests: Set<UInt64> = []
-    /// One for each of those manifests.
+    /// One for each manifest that names one.
     package private(set) var problems: [BackupProblem] = []
 
     package init(in chain: Chain) async throws {
@@ -16,14 +16,18 @@ package struct MissingPacks: Sendable {
             }
         }
         for entry in chain.entries where !entry.packs.allSatisfy(stored.contains) {
-            let lost = try await chain.manifest(of: entry).packs.filter {
-                !stored.contains(Self.fingerprint(key: $0.key, bytes: $0.bytes))
+            let manifest = try await chain.manifest(of: entry)
+            func isLost(_ pack: Pack) -> Bool {
+                !stored.contains(Self.fingerprint(key: pack.key, bytes: pack.bytes))
             }
-            manifests.insert(entry.sequence)
+            let needed = manifest.rowPacks.first(where: isLost)
+            if needed != nil { manifests.insert(entry.sequence) }
             problems.append(
                 BackupProblem(
-                    .missing, object: lost.first?.key ?? entry.key,
-                    "the pack is missing or has the wrong size" + entry.attribution))
+                    .missing,
+                    object: (needed ?? manifest.packs.first(where: isLost))?.key ?? entry.key,
+                    "the pack is missing or has the wrong size"
+                        + (needed == nil ? entry.indexAttribution : entry.attribution)))
         }
     }
 
@@ -37,6 +41,10 @@ package struct MissingPacks: Sendable {
 }
 
 extension Chain.Entry {
+    var indexAttribution: String {
+        " (an index pack of manifest \(sequence), which still restores, but more slowly)"
+    }
+
     /// Ends the description of a problem with one of the manifest's packs.
     var attribution: String {
         " (named by manifest \(sequence)"

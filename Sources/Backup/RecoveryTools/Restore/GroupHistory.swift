@@ -47,6 +47,9 @@ final class GroupHistory {
         keyspace.point = point.keyspace.point ?? keyspace.point
         (keyspace.rowCount, keyspace.digest) = (point.keyspace.rowCount, point.sealed.digest)
         keyspace.metadata = point.sealed.metadata
+        keyspace.index = point.keyspace.indexPacks.map {
+            ArchivedIndex(packs: $0, store: chain.store, identities: identities)
+        }
         keys = shard(in: point.sealed.metadata.shardMap)?.keys ?? .everything
     }
 

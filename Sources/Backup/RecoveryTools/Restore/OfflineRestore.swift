@@ -70,7 +70,7 @@ package struct OfflineRestore {
             do {
                 try await ParallelLoad(
                     scope, as: id, into: engine, of: first, batchBytes: batchBytes, workspace
-                ).run()
+                ).run(scope.keyspaces)
             } catch {
                 try? engine.close()
                 throw error

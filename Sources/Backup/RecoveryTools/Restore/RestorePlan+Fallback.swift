@@ -32,7 +32,7 @@ extension RestorePlan {
         for entry in [fullPoint, point].compactMap(\.self) {
             let isHashed = entry.bytes <= Self.hashedBytesMax
             var checks = Prefetcher(
-                try await chain.manifest(of: entry).packs, countMax: 32,
+                try await chain.manifest(of: entry).rowPacks, countMax: 32,
                 bytes: { isHashed ? $0.bytes : 0 }
             ) { pack -> Void in
                 guard isHashed else { return try await pack.checkPresence(in: chain.store) }

@@ -23,6 +23,8 @@ package struct RestoredKeyspace: Sendable {
     var omission: Omission?
     /// The archived changes include versions of transactions across groups.
     var hasLaterTransactions = false
+    /// The derived index of the point that the rows start from.
+    var index: ArchivedIndex?
 
     /// It waited for its own restore when it was backed up.
     package var isClosed: Bool { metadata.isClosed }

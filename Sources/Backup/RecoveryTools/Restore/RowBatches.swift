@@ -1,14 +1,10 @@
 import Primitives
 import RecordModel
+import RecordStore
 
 /// Cuts a stream of rows into batches that end between keys.
 final class RowBatches {
-    struct Batch: Sendable {
-        var pieces: [ArraySlice<UInt8>] = []
-        /// The last key before the batch, and its own last key.
-        var lower: Bytes?
-        var upper: Bytes
-    }
+    typealias Batch = ShardLoader.Batch
 
     private let stream: any RowStream
     private let bytesTarget: Int

@@ -1,15 +1,11 @@
 import Primitives
 import RecordModel
-import StorageEngine
 
-/// Builds a restored shard in the engine of a node that has never run, by ingesting sorted files.
+/// Computes the engine rows of a restored shard from its versions.
 ///
-/// 1. `ingest` stores a batch of keys in `current` and `history`.
-/// 2. `readBack` reads a range of keys again, checks it, and produces its rows of every other table, unsorted.
-/// 3. `stateRows` adds the shard's own rows, and `install` ingests them all in order. The shard is then a verified
-///    restore at log index 1, which the cluster activates when it first has a leader.
-///
-/// Several threads may run the first two steps on different keys.
+/// For each batch, `versionRows` gives the rows of `current` and `history` in order, and `derive` checks the versions and
+/// gives their rows of every other table, unsorted. Several threads may work on different batches. `stateRows` then adds
+/// the shard's own rows.
 package struct ShardLoader: Sendable {
     /// Starts the ID of a restore that the cluster activates by itself.
     package static let restoreIDPrefix = "offline:"
@@ -17,9 +13,9 @@ package struct ShardLoader: Sendable {
 
     /// The derived index to build.
     package struct Index: Sendable {
-        let generation: UInt64
+        package let generation: UInt64
         let definition: Bytes
-        let terms: @Sendable (Record) -> DerivedTerms
+        package let terms: @Sendable (Record) -> DerivedTerms
 
         package init(
             generation: UInt64, definition: Bytes,
@@ -29,141 +25,132 @@ package struct ShardLoader: Sendable {
         }
     }
 
-    /// What `readBack` has found.
+    /// All versions of some keys.
+    package struct Batch: Sendable {
+        /// Whole rows in key order, the versions of a key from the oldest on.
+        package var pieces: [ArraySlice<UInt8>]
+        /// The last key before the batch, and its own last key.
+        package var lower: Bytes?
+        package var upper: Bytes
+
+        package init(pieces: [ArraySlice<UInt8>], lower: Bytes?, upper: Bytes) {
+            (self.pieces, self.lower, self.upper) = (pieces, lower, upper)
+        }
+
+        /// Throws if the rows are out of order.
+        package func forEach(_ body: (_ key: Bytes, RowView, _ isCurrent: Bool) throws -> Void)
+            throws
+        {
+            // Whether a row is the live version depends on the next one.
+            var (key, pending) = (lower ?? [], RowView?.none)
+            for var rest in pieces {
+                while !rest.isEmpty {
+                    let row = try RowView(taking: &rest)
+                    let next = Bytes(row.key)
+                    if key.precedes(next) {
+                        if let pending { try body(key, pending, !pending.isDeletion) }
+                    } else if let pending, key == next {
+                        guard
+                            (pending.modRevision, pending.subRevision) < (
+                                row.modRevision, row.subRevision
+                            )
+                        else {
+                            throw RecordStoreError.inconsistent(
+                                "versions in the backup are out of order")
+                        }
+                        try body(key, pending, false)
+                    } else {
+                        throw RecordStoreError.inconsistent(
+                            "keys in the backup are empty or out of order")
+                    }
+                    (key, pending) = (next, row)
+                }
+            }
+            if let pending { try body(key, pending, !pending.isDeletion) }
+        }
+    }
+
+    /// What `derive` has found.
     package struct Tally: Sendable {
         package fileprivate(set) var rowCount: UInt64 = 0
         package fileprivate(set) var digest = LogicalDigest()
-        fileprivate var records: UInt64 = 0
-        fileprivate var newest = HybridTimestamp.zero
-        fileprivate var last: RestoreState.Position?
+        package fileprivate(set) var records: UInt64 = 0
+        /// Records whose terms came from an archived entry.
+        package fileprivate(set) var reused: UInt64 = 0
+        fileprivate(set) var newest = HybridTimestamp.zero
+        fileprivate(set) var last: RestoreState.Position?
 
         package init() {}
 
         /// - Parameter next: of the following keys.
         package mutating func append(_ next: Tally) {
             (rowCount, records) = (rowCount + next.rowCount, records + next.records)
+            reused += next.reused
             digest.add(next.digest)
             (newest, last) = (max(newest, next.newest), next.last ?? last)
         }
     }
 
-    private let engine: any StorageEngine
-    private let layout: KeyLayout
-    private let point: RestoreCommand.Point
-    private let metadata: KeyspaceMetadata
+    let layout: KeyLayout
+    let point: RestoreCommand.Point
+    let metadata: KeyspaceMetadata
     private let leases: Set<LeaseID>
     package var index: Index?
 
     package init(
-        engine: any StorageEngine, keyspace: KeyspaceID, point: RestoreCommand.Point,
+        keyspace: KeyspaceID, point: RestoreCommand.Point,
         metadata: KeyspaceMetadata
     ) throws(RecordStoreError) {
         if let fault = point.fault ?? point.jumpFault { throw .inconsistent(fault) }
-        (self.engine, self.point, self.metadata) = (engine, point, metadata)
+        (self.point, self.metadata) = (point, metadata)
         layout = KeyLayout(group: keyspace.group, keyspace: keyspace)
         leases = Set(metadata.leases.map(\.id))
     }
 
-    /// Whether `install` has finished.
-    package func isInstalled() throws(RecordStoreError) -> Bool {
-        try AppliedState.load(from: try view(), layout).restore != nil
-    }
-
-    private func view() throws(RecordStoreError) -> any ReadView {
-        try storage { () throws(StorageError) in try engine.makeReadOnceView() }
-    }
-
-    // MARK: Versions
-
-    /// Durable when it returns.
-    ///
-    /// - Parameters:
-    ///   - pieces: all versions of some keys: whole rows in key order, the versions of a key from the oldest on.
-    ///   - lower: the last key of the batch before.
-    package func ingest(_ pieces: [ArraySlice<UInt8>], after lower: Bytes?) throws {
-        // Batches must not overlap, or RocksDB would have to merge them.
-        let spans = [
-            KeySpan(
-                lower: lower.map { layout.current($0) + [0, 0] } ?? layout.currentRange.lower,
-                upper: layout.currentRange.upper),
-            KeySpan(
-                lower: lower.map { layout.history(of: $0).upper + [0] }
-                    ?? layout.historyRange.lower, upper: layout.historyRange.upper),
-        ]
-        var tables: [(any Replacement)?] = [nil, nil]
-        func write(_ key: Bytes, _ row: RowView, isNewest: Bool) throws {
-            let table = isNewest && !row.isDeletion ? 0 : 1
-            if tables[table] == nil {
-                tables[table] = try engine.makeReplacement(of: [spans[table]])
-            }
-            try tables[table]?.add(
-                table == 0
+    /// - Parameter emit: receives each row, and whether it belongs in `current` or in `history`.
+    package func versionRows(
+        of batch: Batch, emit: (Bytes, Bytes, _ isCurrent: Bool) throws -> Void
+    ) throws {
+        try batch.forEach { key, row, isCurrent in
+            try emit(
+                isCurrent
                     ? layout.current(key) : layout.history(key, row.modRevision, row.subRevision),
-                StoredVersion.encode(key: key, fields: row.fields))
+                StoredVersion.encode(key: key, fields: row.fields), isCurrent)
         }
-        // Which table a row belongs in depends on the next one.
-        var pending: (key: Bytes, row: RowView)?
-        for var rest in pieces {
-            while !rest.isEmpty {
-                let row = try RowView(taking: &rest)
-                let key = Bytes(row.key)
-                if let (last, before) = pending, last == key {
-                    guard
-                        (before.modRevision, before.subRevision) < (
-                            row.modRevision, row.subRevision
-                        )
-                    else {
-                        throw RecordStoreError.inconsistent(
-                            "versions in the backup are out of order")
-                    }
-                } else if !(pending?.key ?? lower ?? []).precedes(key) {
-                    throw RecordStoreError.inconsistent(
-                        "keys in the backup are empty or out of order")
-                }
-                if let pending { try write(pending.key, pending.row, isNewest: pending.key != key) }
-                pending = (key, row)
-            }
-        }
-        guard let (last, row) = pending else { return }
-        try write(last, row, isNewest: true)
-        try tables[0]?.install(below: layout.current(last) + [0])
-        try tables[1]?.install(below: layout.history(of: last).upper)
     }
 
-    // MARK: The other tables
-
-    /// - Parameter emit: receives the engine key and value of each row for `install`.
-    package func readBack(
-        after lower: Bytes?, through upper: Bytes, progress: (UInt64) -> Void = { _ in },
-        emit: (Bytes, Bytes) throws -> Void
+    /// - Parameter archived: finds a live version's entry of the index's generation. Other versions' terms are derived.
+    package func derive(
+        _ batch: Batch, archived: (RowView) throws -> ExportedEntry? = { _ in nil },
+        progress: (UInt64) -> Void = { _ in }, emit: (PackedRows) throws -> Void
     ) throws -> Tally {
-        var (restore, tally) = (RestoreState("", to: point), Tally())
-        let scan = try RowScan(
-            layout, TableView(view: try view(), pending: nil),
-            after: lower.map {
-                .init(key: $0, revision: Revision(.max), subRevision: .max, isCurrent: true)
-            })
-        var undigested = ByteWriter()
-        while let row = try scan.next(), !upper.precedes(row.key) {
+        var (restore, tally, rows) = (RestoreState("", to: point), Tally(), PackedRows())
+        func flush() throws {
+            try emit(rows)
+            rows.bytes.removeAll(keepingCapacity: true)
+            progress(restore.progress.rowCount - tally.rowCount)
+            tally.rowCount = restore.progress.rowCount
+        }
+        try batch.forEach { key, row, isCurrent in
             var fields = ByteReader(row.fields)
-            let version = try RecordVersion(key: row.key, decodingFields: &fields)
+            let version = try RecordVersion(key: key, decodingFields: &fields)
             try fields.expectEnd()
             if let fault = restore.fault(in: version, skipped: point.skippedRevisions) {
                 throw RecordStoreError.inconsistent("a row of the backup: \(fault)")
             }
-            try derive(version, isCurrent: row.place.isCurrent, after: restore.last, emit)
+            addChange(version, after: restore.last, to: &rows)
             restore.take(version)
-            if row.place.isCurrent { tally.records += 1 }
-            VersionRow.encode(key: row.key, fields: row.fields, into: &undigested)
-            if undigested.count >= 64 << 10 {
-                progress(tally.digest.add(rows: undigested.bytes[...]))
-                undigested = ByteWriter(reserving: 80 << 10)
+            if isCurrent, let record = version.record {
+                let entry = try archived(row)
+                try addLive(record, row, entry, to: &rows)
+                tally.records += 1
+                if entry != nil { tally.reused += 1 }
             }
+            if rows.bytes.count >= 64 << 10 { try flush() }
         }
-        progress(tally.digest.add(rows: undigested.bytes[...]))
-        (tally.rowCount, tally.newest, tally.last) = (
-            restore.progress.rowCount, restore.newestTimestamp, restore.last
-        )
+        try flush()
+        for piece in batch.pieces { tally.digest.add(rows: piece) }
+        (tally.newest, tally.last) = (restore.newestTimestamp, restore.last)
         return tally
     }
 
@@ -202,45 +189,66 @@ package struct ShardLoader: Sendable {
         ]
     }
 
-    private func derive(
-        _ version: RecordVersion, isCurrent: Bool, after last: RestoreState.Position?,
-        _ emit: (Bytes, Bytes) throws -> Void
-    ) throws {
+    private func addChange(
+        _ version: RecordVersion, after last: RestoreState.Position?, to rows: inout PackedRows
+    ) {
         let previous = last.flatMap { $0.version > 0 && $0.key == version.key ? $0 : nil }
             .map { VersionPosition(revision: $0.modRevision, subRevision: $0.subRevision) }
         let change = layout.change(version, over: previous)
-        try emit(change.row, change.value)
-        if let late = layout.late(version) { try emit(late.row, late.value) }
-        guard isCurrent, let record = version.record else { return }
-        for term in record.terms {
-            try emit(layout.index(term, record.key), StoredIndexEntry.value)
-        }
-        if record.lease != 0, leases.contains(LeaseID(record.lease)) {
-            try emit(layout.leaseKey(LeaseID(record.lease), record.key), StoredLeaseKey.value)
-        }
-        guard let terms = index?.terms(record) else { return }
-        let position = VersionPosition(
-            revision: version.modRevision, subRevision: version.subRevision)
-        let entry = layout.derivedRow(of: terms, at: position, version.timestamp)
-        try emit(entry.key, entry.value)
-        for term in terms.terms ?? [] {
-            try emit(layout.derived(term: term, position), StoredIndexEntry.value)
-        }
+        rows.append(change.row, change.value)
+        if let late = layout.late(version) { rows.append(late.row, late.value) }
     }
 
-    /// - Parameter next: the rows of `readBack` and `stateRows` in key order; nil after the last.
-    package func install(next: () throws -> (key: Bytes, value: Bytes)?) throws {
-        let loaded = [layout.currentRange.lower, layout.historyRange.lower]
-        let replacement = try engine.makeReplacement(
-            of: layout.replacedSpans.filter { !loaded.contains($0.lower) })
-        var last: Bytes = []
-        while let (key, value) = try next() {
-            guard last.precedes(key) else {
-                throw RecordStoreError.inconsistent("two rows of the backup share one revision")
-            }
-            try replacement.add(key, value)
-            last = key
+    private func addLive(
+        _ record: Record, _ row: RowView, _ entry: ExportedEntry?, to rows: inout PackedRows
+    ) throws {
+        for term in record.terms {
+            rows.append(layout.index(term, record.key), StoredIndexEntry.value)
         }
-        try replacement.install()
+        if record.lease != 0, leases.contains(LeaseID(record.lease)) {
+            rows.append(layout.leaseKey(LeaseID(record.lease), record.key), StoredLeaseKey.value)
+        }
+        guard let index else { return }
+        if let entry { return try addDerived(entry.terms, of: row, to: &rows) }
+        guard let terms = index.terms(record).terms else {
+            return rows.append(layout.derived(.oversized, key: record.key), StoredIndexEntry.value)
+        }
+        var list = ByteWriter(reserving: 1_024)
+        list.writeList(terms) { $0.writeLengthPrefixed($1) }
+        try list.bytes.withUnsafeBytes { try addDerived($0, of: row, to: &rows) }
+    }
+
+    /// The rows of `KeyLayout.derivedRow` and `derived(term:_:)`, without an allocation per term.
+    private func addDerived(_ terms: PackedRows.Raw, of row: RowView, to rows: inout PackedRows)
+        throws
+    {
+        let entry = layout.derived(
+            entry: VersionPosition(revision: row.modRevision, subRevision: row.subRevision))
+        let value = DerivedValue.encode(under: entry) {
+            $0.writeLengthPrefixed(row.key)
+            $0.writeVarint(row.microseconds)
+            $0.writeRaw(terms.assumingMemoryBound(to: UInt8.self))
+        }
+        rows.append(entry, value)
+        let start = KeyLayout.derivedPrefixBytes
+        let tail: Bytes = [OrderedBytes.escape, OrderedBytes.terminator] + entry[start...]
+        // Escaping at most doubles a term.
+        let key = UnsafeMutablePointer<UInt8>.allocate(
+            capacity: start + 2 * terms.count + tail.count)
+        defer { key.deallocate() }
+        key.initialize(from: layout.derived(.term), count: start)
+        try StoredIndexEntry.value.withUnsafeBytes { present in
+            try ExportedEntry.forEach(of: terms) { term in
+                var (read, end) = (0, start)
+                while read < term.count {
+                    let byte = term[read]
+                    (key[end], key[end + 1]) = (byte, OrderedBytes.escapedZero)
+                    (read, end) = (read + 1, end + (byte == OrderedBytes.escape ? 2 : 1))
+                }
+                (key + end).initialize(from: tail, count: tail.count)
+                rows.append(field: PackedRows.Raw(start: key, count: end + tail.count))
+                rows.append(field: present)
+            }
+        }
     }
 }

@@ -129,7 +129,7 @@ struct ArchiveSource: Sendable {
         guard case .uploaded(let part, _) = result else { return result }
         do {
             try await ChainMonitor.checkPresence(
-                of: part.keyspace.packs,
+                of: part.keyspace.allPacks,
                 in: isPoint ? repository.retrying(.patient) : repository)
         } catch let problem as BackupProblem {
             throw ArchiveClient.Failure(
@@ -193,7 +193,7 @@ struct ArchiveSource: Sendable {
                 return try await writer.finish(
                     head, rowCount: last.rowCount, digest: digest, agreeing: Int(last.agreeing),
                     voters: Int(last.voters))
-            case .keyspaceStart, .end, nil: throw invalid
+            case .keyspaceStart, .indexRows, .end, nil: throw invalid
             }
         }
     }

@@ -105,9 +105,12 @@ struct ConfirmedChanges: Sendable {
 
     /// Blocks until the next page is confirmed.
     ///
+    /// - Parameter isPaced: back off in favour of client requests.
     /// - Returns: false after the last page.
-    mutating func advance() throws -> Bool {
+    mutating func advance(isPaced: Bool = false) throws -> Bool {
+        let step = isPaced ? PatientStep() : nil
         guard let page = try export.next() else { return false }
+        if page.chunks.count > 1 { step?.rest() }
         chunks = page.chunks
         guard let digest = page.digest, !chunks.isEmpty else { return true }
         let result = try Confirmation(
@@ -128,7 +131,9 @@ final class ConfirmedExport: @unchecked Sendable {
     private let store: any Store
     private let context: RequestContext
     private let holds: [PointHold]
+    private let isPaced: Bool
     private var export: RowExport
+    private var index: IndexExport?
     private var piece: KeyPiece
     private var pieceStart = (digest: LogicalDigest(), bytes: 0)
     private var bytes = 0
@@ -141,13 +146,21 @@ final class ConfirmedExport: @unchecked Sendable {
     var digest: LogicalDigest { export.digest }
 
     /// - Parameter holds: of all keyspaces of the point, which this export renews; empty to confirm nothing.
-    init(_ reader: RecordReader, holds: [PointHold], _ store: any Store, _ context: RequestContext)
+    /// - Parameter isPaced: back off in favour of client requests.
+    init(
+        _ reader: RecordReader, holds: [PointHold], isPaced: Bool = true, _ store: any Store,
+        _ context: RequestContext
+    )
         throws
     {
         self.store = store
         self.context = context.with(reader.keyspace)
         self.holds = holds
+        self.isPaced = isPaced
         export = try reader.exportRows()
+        if store.clusterLevel >= .four {
+            index = try? store.reporting(reader) { try IndexExport(reader) }
+        }
         piece = KeyPiece(
             after: [], through: [], revision: reader.revision,
             floor: max(reader.historyFloor, .initial))
@@ -155,12 +168,8 @@ final class ConfirmedExport: @unchecked Sendable {
 
     /// nil after the last rows, once all are confirmed.
     func next() throws -> Bytes? {
-        let rows = try export.nextRows(maxBytes: Self.chunkBytes)
+        let rows = try step { try export.nextRows(maxBytes: Self.chunkBytes) }
         guard !holds.isEmpty else { return rows.isEmpty ? nil : rows }
-        if monotonicNanoseconds() - renewedAt > UInt64(PointHold.seconds) * 1_000_000_000 / 4 {
-            for hold in holds { hold.renew() }
-            renewedAt = monotonicNanoseconds()
-        }
         guard !rows.isEmpty else {
             try confirm(through: [], digest: export.digest)
             try settle()
@@ -168,6 +177,28 @@ final class ConfirmedExport: @unchecked Sendable {
         }
         bytes += rows.count
         if bytes - pieceStart.bytes >= Self.pieceBytes { try endPiece(in: rows) }
+        return rows
+    }
+
+    /// The derived index, after the last rows. Damage is reported to the store and ends the index early: a restore
+    /// derives the rest, and the confirmed rows are worth keeping.
+    func nextIndexRows() -> Bytes? {
+        guard count > 0 else { return nil }
+        let rows = try? store.reporting(export.reader) {
+            try step { try index?.next(bytesTarget: Self.chunkBytes)?.bytes ?? [] }
+        }
+        return rows?.isEmpty == false ? rows : nil
+    }
+
+    private func step(_ read: () throws -> Bytes) rethrows -> Bytes {
+        if monotonicNanoseconds() - renewedAt > UInt64(PointHold.seconds) * 1_000_000_000 / 4 {
+            for hold in holds { hold.renew() }
+            renewedAt = monotonicNanoseconds()
+        }
+        let step = PatientStep()
+        let rows = try read()
+        // Many small groups would otherwise each cost a whole rest.
+        if isPaced, rows.count >= Self.chunkBytes / 2 { step.rest() }
         return rows
     }
 

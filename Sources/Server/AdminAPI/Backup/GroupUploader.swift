@@ -172,10 +172,17 @@ final class GroupUploader: Sendable {
         var writer = try writer(
             request.isPoint ? .point : .segment, request.settings, isWhole: true)
         let (export, metadata) = try await work(on: reader) { [store] in
-            (try ConfirmedExport(reader, holds: [hold], store, context), try reader.metadata())
+            (
+                try ConfirmedExport(
+                    reader, holds: [hold], isPaced: request.isPoint, store, context),
+                try reader.metadata()
+            )
         }
         while let rows = try await work(on: reader, { try export.next() }) {
             try await writer.append(rows)
+        }
+        while request.isPoint, let rows = try await work(on: reader, { export.nextIndexRows() }) {
+            try await writer.appendIndex(rows)
         }
         let head = ManifestPart(
             reader.keyspace.name, reader.restorePoint,
@@ -206,7 +213,7 @@ final class GroupUploader: Sendable {
                 on: reader,
                 { [changes] in
                     var next = changes
-                    return try next.advance() ? next : nil
+                    return try next.advance(isPaced: request.isPoint) ? next : nil
                 })
             {
                 changes = next

@@ -1,9 +1,8 @@
 import Glibc
-import Threading
 
 /// A step of work that requests go before. Where it had to wait for a processor or the disk, they wait, too: so its
 /// thread rests after it, for a multiple of what it waited (docs/formats/group-snapshot.md, "Pace").
-struct PatientStep {
+package struct PatientStep {
     /// A disk makes a thread wait also where nobody else wants it.
     private static let diskFactor: UInt64 = 2
     /// A processor does not.
@@ -15,8 +14,10 @@ struct PatientStep {
     private let workedBefore = threadNanoseconds()
     private let queuedBefore = queuedNanoseconds()
 
+    package init() {}
+
     /// Nanoseconds. To be asked at the end of the step, on its thread.
-    var restDue: UInt64 {
+    package var restDue: UInt64 {
         var queued: UInt64 = 0
         if let queuedBefore, let now = queuedNanoseconds() { queued = now - min(queuedBefore, now) }
         let worked = threadNanoseconds() - workedBefore
@@ -25,7 +26,7 @@ struct PatientStep {
 
     /// Sleeps for `restDue`, and returns it.
     @discardableResult
-    func rest() -> UInt64 {
+    package func rest() -> UInt64 {
         let rest = restDue
         usleep(UInt32(rest / 1_000))
         return rest
@@ -33,7 +34,7 @@ struct PatientStep {
 
     /// - Parameters: nanoseconds: all of the step's, those in which its thread had a processor, and those in which it
     ///   waited for one.
-    static func rest(after took: UInt64, worked: UInt64, queued: UInt64) -> UInt64 {
+    package static func rest(after took: UInt64, worked: UInt64, queued: UInt64) -> UInt64 {
         let blocked = took - min(worked + queued, took)
         return min(blocked * diskFactor + queued * processorFactor, restMax)
     }

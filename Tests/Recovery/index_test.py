@@ -1,0 +1,142 @@
+"""The search index in sealed points: when a restore uses it, and that it never changes what a search finds."""
+
+import hashlib
+import json
+import subprocess
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from Harness.calls import PATIENCE, http
+from Harness.checks import check
+from Harness.cluster import log
+from lib import processes
+from lib.backups import wait_archived
+from Recovery.support import content, manifests, moment
+
+LONDON = ["--fhir-time-zone", "Europe/London"]
+RANK = {"resourceType": "SearchParameter", "id": "rank", "url": "urn:example:rank", "name": "Rank", "status": "active", "code": "rank",
+        "description": "Birth order", "base": ["Patient"], "type": "number", "expression": "Patient.multipleBirth.ofType(integer)"}
+QUERIES = ["family=okafor", "family=later", "birthdate=1981-06-01", "death-date=2020-06-02"]
+
+
+def send(cluster, method, path, body=None):
+    status, text = http(method, cluster.nodes[0].fhir + path, body, content_type="application/fhir+json")
+    assert status in (200, 201, 204), text
+    return json.loads(text or "{}")
+
+
+def write(cluster, numbers, family, base=""):
+    for n in numbers:
+        send(cluster, "PUT", f"{base}/Patient/p{n}", {
+            "resourceType": "Patient", "id": f"p{n}", "name": [{"family": family}], "birthDate": f"{1980 + n % 3}-06-01",
+            "deceasedDateTime": f"2020-06-01T{22 + n % 2}:30:00Z", "multipleBirthInteger": n % 4})
+
+
+def searches(cluster, queries=QUERIES, base=""):
+    def find(query):
+        url = f"{cluster.nodes[0].fhir}{base}/Patient?{query}&_count=200"
+        processes.wait_until("the index", lambda: http("GET", url)[0] == 200, PATIENCE)
+        return sorted(entry["resource"]["id"] for entry in json.loads(http("GET", url)[1]).get("entry", []))
+
+    return [find(query) for query in queries]
+
+
+def wait_indexed(cluster, base=""):
+    processes.wait_until("the index", lambda: '"complete"' in json.dumps(send(cluster, "GET", f"{base}/$reindex")), PATIENCE)
+
+
+def restore(site, repository, *words):
+    """The started cluster, and the restore's messages."""
+    cluster = site.clusters.new(nodes=1)
+    said = site.ctl.ok("snapshot", "restore", repository, *site.identity, *words, "--data-dir", cluster.nodes[0].data).stderr
+    cluster.start()
+    cluster.wait_serving()
+    return cluster, said
+
+
+def index_packs(repository):
+    return [repository / "packs" / f"{pack['sha256']}.age" for path in manifests(repository)
+            for group in content(path)["keyspaces"] for pack in group.get("indexPacks", [])]
+
+
+def filled(site):
+    source = site.cluster(flags=LONDON)
+    wait_indexed(source)
+    write(source, range(12), "Okafor")
+    wait_indexed(source)
+    return source, site.path("repository")
+
+
+def test_a_restore_uses_the_entries_of_unchanged_records(site):
+    source, live = filled(site)
+    source.ok("backup", "enable", "--repository", live, "--recipient", site.recipient, "--archive-interval", "1s")
+    wait_archived(site.ctl, source, PATIENCE)
+    write(source, range(10, 14), "Later")
+    send(source, "DELETE", "/Patient/p1")
+    expected, target = searches(source), ["--to-time", moment()]
+    assert all(expected)
+    send(source, "PUT", "/SearchParameter/rank", RANK)
+    wait_archived(site.ctl, source, PATIENCE)
+    source.kill()
+    repository = site.path("copy")
+    site.ctl.ok("backup", "copy", "--repository", live, "--to", repository)
+    with check("the index is in the cluster's time zone, and later writes remove its rows"):
+        restored, said = restore(site, repository, *target)
+        assert "covers 9 of 13 records" in said and searches(restored) == expected
+        write(restored, [0], "Other")
+        assert searches(restored)[0] == expected[0][1:]
+        assert "FHIR indexing started" not in log(restored.nodes[0])
+    with check("a later search parameter is indexed for all records"):
+        restored, said = restore(site, repository, "--latest")
+        assert "derived again" in said and searches(restored, ["rank=3"]) == [["p11", "p3", "p7"]]
+    with check("a lost index pack is reported, and prevents no restore"):
+        (pack,) = index_packs(repository)
+        pack.unlink()
+        verified = site.ctl.run("snapshot", "verify", repository, *site.identity)
+        assert verified.returncode == 1 and "still restores" in verified.stdout + verified.stderr
+        restored, said = restore(site, repository, *target)
+        assert "an index pack cannot be read" in said and searches(restored) == expected
+        assert "FHIR indexing started" not in log(restored.nodes[0])
+    with check("a repair brings it back"):
+        assert site.ctl.json("backup", "repair", "--repository", repository, "--from", live)["packs"] == 1
+        site.ctl.ok("snapshot", "verify", repository, *site.identity)
+
+
+@pytest.mark.full
+def test_partitions_have_the_parameters_of_their_base(site):
+    source, point = site.cluster(), site.path("point")
+    source.ok("keyspace", "create", "fhir-parts", "--partitions", 4, "--replicas", 1)
+    send(source, "PUT", "-parts/SearchParameter/rank", RANK)
+    write(source, range(40), "Okafor", "-parts")
+    expected = searches(source, [*QUERIES, "rank=3"], "-parts")
+    wait_indexed(source, "-parts")
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    restored, said = restore(site, point)
+    assert said.count("search index covers") == 4, said
+    assert len(expected[-1]) == 10 and searches(restored, [*QUERIES, "rank=3"], "-parts") == expected
+
+
+@pytest.mark.full
+def test_a_drill_finds_a_wrong_entry(site, monkeypatch):
+    def drill(*words):
+        result = site.ctl.run("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"), "-o", "json", *words)
+        assert "covers 12 of 12" in result.stderr, result
+        return {one["name"]: one["status"] for one in json.loads(result.stdout)["checks"]}["FHIR index"], result.returncode
+
+    def pipe(script, argument, data):
+        return subprocess.check_output(["sh", "-c", script, "sh", argument], input=data)
+
+    source, point = filled(site)
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+    assert drill() == drill("--first", "default") == ("pass", 0)
+    rows = pipe('age -d -i "$1" | zstd -d', site.identity_file, index_packs(point)[0].read_bytes())
+    sealed = pipe(f'zstd --stream-size={len(rows)} | age -r "$1"', site.recipient, rows.replace(b"okafor", b"okafos", 1))
+    manifest, key, name = content(manifests(point)[0]), Ed25519PrivateKey.generate(), hashlib.sha256(sealed).hexdigest()
+    (point / "packs" / f"{name}.age").write_bytes(sealed)
+    manifest["keyspaces"][1]["indexPacks"][0].update(sha256=name, bytes=len(sealed))
+    manifests(point)[0].write_text(json.dumps({
+        "content": manifest, "signer": "ed25519:" + key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw).hex(),
+        "signature": key.sign(json.dumps(manifest, separators=(",", ":")).encode()).hex()}))
+    assert drill() == ("fail", 1)
