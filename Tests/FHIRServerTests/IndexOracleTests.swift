@@ -204,6 +204,53 @@ import Testing
         }
     }
 
+    @Test func namePairsAndNarrowingFindWhatAScanFinds() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            var chance = Chance(generator: SeededGenerator(seed: 1))
+            for number in 0..<100 {
+                // Every tenth has too many pairs.
+                let names: [String] = (0..<(number % 10 == 0 ? 8 : 1)).map { _ in
+                    "{'family':'\(chance.name())','given':['\(chance.name())']}"
+                }
+                try await fhir.store(
+                    "Patient/p\(number) 'name':[\(names.joined(separator: ","))],'birthDate':'\(1900 + chance.below(99))',"
+                        + "'gender':'\(chance.pick("male", "female", "other"))'")
+            }
+            let plain = try SearchView(fhir.service.reader())
+            plain.ignoreIndex()
+            var (limits, paired, sieved) = (SearchLimits(), 0, 0)
+            for round in 0..<150 {
+                limits.probeRows = [2, 8, 256][chance.below(3)]
+                let indexed = try SearchView(fhir.service.reader(), limits: limits)
+                var items = [("_sort", chance.pick("_id", "_lastUpdated", "-_lastUpdated"))]
+                if round % 3 == 0 {
+                    items += [
+                        ("birthdate", "gt19\(20 + chance.below(70))"),
+                        ("gender", chance.pick("male", "female,other")),
+                    ]
+                } else {
+                    items.append(
+                        (
+                            "given" + chance.pick("", "", ":exact"),
+                            chance.name() + chance.pick("", ",aba")
+                        ))
+                }
+                items.append(
+                    (
+                        chance.pick("family", "family", "family:contains"),
+                        String(chance.name().prefix(1 + chance.below(4)))
+                    ))
+                let expected = try Self.run("Patient", items, plain, pageSize: 1_000)
+                #expect(
+                    try Self.run("Patient", items, indexed, pageSize: 9) == expected, "\(items)")
+                let plan = expected.isEmpty ? "" : indexed.plan.description
+                if plan.contains("name-pairs") { paired += 1 }
+                if plan.contains("lookup Patient:intersection") { sieved += 1 }
+            }
+            #expect(paired > 5 && sieved > 0, "\(paired) \(sieved)")
+        }
+    }
+
     private static func run(
         _ type: String, _ items: [(String, String)], _ view: SearchView, pageSize: Int
     ) throws -> [VersionPosition] {

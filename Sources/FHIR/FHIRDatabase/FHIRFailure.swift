@@ -140,7 +140,7 @@ package struct FHIRFailure: Error, Sendable {
         case let error as SearchError:
             switch error.kind {
             case .invalid: self.init(400, .value, error.message)
-            case .unsupported: self.init(400, .notSupported, error.message)
+            case .unsupported, .unindexed: self.init(400, .notSupported, error.message)
             case .tooCostly: self.init(400, .tooCostly, error.message)
             case .indexing: self.init(503, .transient, error.message, retryAfterSeconds: 5)
             case .expired: self.init(410, .tooCostly, error.message)

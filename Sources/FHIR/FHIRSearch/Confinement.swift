@@ -176,8 +176,21 @@ extension SearchView {
         }
         for filter in rule.filters {
             do {
-                guard let parsed = try criterion(filter.name, filter.value, of: type) else {
+                guard
+                    var parsed = try allowingUnindexed({
+                        try criterion(filter.name, filter.value, of: type)
+                    })
+                else {
                     return nil
+                }
+                // A read or a write tests one resource. Only a search needs the index.
+                if let parameter = Parameter.standard(
+                    String(filter.name.prefix { $0 != ":" }), of: type)
+                {
+                    parsed.locate = { [unowned self, parsed] in
+                        try requireIndex(of: parameter)
+                        return parsed
+                    }
                 }
                 criteria.append(parsed)
             } catch let failure as RecordReadFailure {

@@ -152,6 +152,7 @@ extension SearchView {
         guard let link = try parameter(parts[2], of: source), link.kind == .reference else {
             throw SearchError.invalid(name, "\(source) has no reference parameter '\(parts[2])'")
         }
+        try requireIndex(of: link)
         let outer = joins?.seen
         guard
             var inner = try criterion(
@@ -337,6 +338,7 @@ extension SearchView {
                     Parameter.standard($0, of: start.type)
                 }).first
         else { throw parser.invalid("\(start.type) has no hierarchy") }
+        if isBelow { try requireIndex(of: link) }
         depend(on: start.type + "/")
         var (members, next) = ([start.id], 0)
         while next < members.count {

@@ -125,6 +125,9 @@ extension SearchView {
         guard parameter != nil || Parameter.general.contains(where: { $0.code == code }) else {
             return nil
         }
+        if let parameter, !allowsUnindexed || depth > 0 || head.count < name.count {
+            try requireIndex(of: parameter)
+        }
         if head.count < name.count {
             guard let parameter, parameter.kind == .reference else {
                 throw SearchError.invalid(name, "only a reference parameter can be chained")

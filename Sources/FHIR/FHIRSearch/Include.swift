@@ -16,6 +16,14 @@ struct Include {
 
 extension SearchView {
     func include(_ name: String, _ value: String) throws -> Include {
+        let include = try parseInclude(name, value)
+        if include.isReverse, let source = include.source {
+            for link in links(include, of: source) { try requireIndex(of: link) }
+        }
+        return include
+    }
+
+    private func parseInclude(_ name: String, _ value: String) throws -> Include {
         let modifier = name.split(separator: ":", maxSplits: 1).dropFirst().first.map(String.init)
         // `recurse` is the name in STU3, which many clients still send.
         if let modifier, modifier != "iterate", modifier != "recurse" {

@@ -14,8 +14,8 @@ package struct IndexDefinition: Sendable {
     /// cluster level, when any resource would get other terms. That starts a reindex.
     ///
     /// Version 3 adds word and link terms and changes no others, so searches by the terms of version 2 stay
-    /// complete during its first pass.
-    private static let extractorVersions = 2...3
+    /// complete during its first pass. Version 4 adds `NamePairs` in the same way, and allows `unindexed` and `changes`.
+    private static let extractorVersions = 2...4
     /// A resource whose terms take more is not indexed; every search of its type examines it.
     static let termBytesMax = 4 << 20
 
@@ -27,17 +27,24 @@ package struct IndexDefinition: Sendable {
     private(set) var inherited: Set<UInt64>?
     /// Whether every entry had its word terms when the pass began.
     private let inheritsWords: Bool
-    let zone: LocalZone
+    package let zone: LocalZone
     /// Whether some entries had the date terms of another zone when the pass began.
     let changesZone: Bool
+    package let unindexed: UnindexedParameters
+    let changes: IndexChanges
     package private(set) var generation: UInt64 = 0
 
-    static func extractorVersion(at level: ClusterLevel) -> Int { level >= .three ? 3 : 2 }
+    static func extractorVersion(at level: ClusterLevel) -> Int {
+        level >= .four ? 4 : level >= .three ? 3 : 2
+    }
 
     init(
         _ specs: [ParameterSpec], version: Int, inherited: Set<UInt64>?, inheritsWords: Bool,
-        zone: LocalZone = .utc, changesZone: Bool = false
+        zone: LocalZone = .utc, changesZone: Bool = false,
+        unindexed: UnindexedParameters, changes: IndexChanges = IndexChanges()
     ) {
+        self.unindexed = unindexed
+        self.changes = changes
         self.zone = zone
         self.changesZone = changesZone
         self.inheritsWords = inheritsWords
@@ -45,8 +52,10 @@ package struct IndexDefinition: Sendable {
         self.version = version
         self.inherited = inherited?.intersection(specs.map(\.digest))
         let zoneBytes: Bytes = zone.json?.serialized() ?? []
+        let digests: Bytes = specs.flatMap { Term.bytes($0.digest) }
+        let omitted = Bytes(unindexed.names.sorted().joined(separator: " ").utf8)
         generation = fingerprint(
-            Term.bytes(UInt64(version)) + specs.flatMap { Term.bytes($0.digest) } + zoneBytes)
+            [Term.bytes(UInt64(version)), digests, zoneBytes, omitted].joined())
         for spec in specs {
             if let parameter = try? Parameter(custom: spec) {
                 custom[spec.type, default: []].append(parameter)
@@ -66,7 +75,10 @@ package struct IndexDefinition: Sendable {
         self.init(
             listed.compactMap(ParameterSpec.init), version: version,
             inherited: inherited.map(Set.init), inheritsWords: json["inheritsWords"] == true,
-            zone: zone, changesZone: json["changesZone"] == true)
+            zone: zone, changesZone: json["changesZone"] == true,
+            unindexed: UnindexedParameters(
+                Set(json["unindexed"]?.array?.compactMap(\.string) ?? [])),
+            changes: IndexChanges(json))
     }
 
     var encoded: Bytes {
@@ -77,6 +89,10 @@ package struct IndexDefinition: Sendable {
         if inheritsWords { json["inheritsWords"] = true }
         json["zone"] = zone.json
         if changesZone { json["changesZone"] = true }
+        if !unindexed.names.isEmpty {
+            json["unindexed"] = .array(unindexed.names.sorted().map { .string($0) })
+        }
+        changes.write(to: &json)
         return JSONValue.object(json).serialized()
     }
 
@@ -85,12 +101,24 @@ package struct IndexDefinition: Sendable {
         version < Self.extractorVersion(at: level)
     }
 
+    func has(_ wanted: [ParameterSpec], _ omitted: UnindexedParameters) -> Bool {
+        wanted.map(\.digest) == specs.map(\.digest) && (version < 4 || omitted == unindexed)
+    }
+
     private var writesWords: Bool { version >= 3 }
 
     /// Whether every entry has its word terms.
     func hasWords(in state: DerivedIndexState) -> Bool {
         writesWords && (state.cursor == nil || inheritsWords)
     }
+
+    /// Whether every Patient's entry has its `NamePairs`.
+    func hasNamePairs(in state: DerivedIndexState) -> Bool {
+        version >= 4 && (state.cursor == nil || !changes.addsNamePairs)
+    }
+
+    /// The types that the pass visits; nil for all records.
+    package var visitedTypes: [String]? { changes.types }
 
     /// As `inherited`, for the index as it is now.
     func complete(in state: DerivedIndexState) -> Set<UInt64>? {
@@ -112,13 +140,15 @@ package struct IndexDefinition: Sendable {
         // The bit of `id` is always set, so that a parameter without leading elements is never skipped.
         let present = node.presentElements | 1
         for parameters in [Parameter.standard(of: type), custom[type] ?? []] {
-            for parameter in parameters where parameter.leadingElements & present != 0 {
+            for parameter in parameters
+            where parameter.leadingElements & present != 0 && !unindexed.contains(parameter) {
                 parameter.findValues(in: node, zone: zone, &values)
                 while let value = values.popLast() {
                     Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)
                 }
             }
         }
+        if type == "Patient", version >= 4 { terms += NamePairs.terms(joining: terms) }
         if type == "Patient" { terms += TraceTerms.terms(of: resource) }
         terms += Self.referencedKeys(in: node.json).map(Term.referring)
         if version >= 3 { terms += ResourceLink.terms(of: node.json) }

@@ -30,8 +30,10 @@ extension Parameter {
             spec, id: [Term.typeByte(spec.type), Term.customOrdinal] + Term.bytes(spec.digest))
     }
 
-    /// One for each base type. R4's own definitions yield none, since they are built in.
+    /// One for each base type. R4's own definitions yield none, since they are built in, and neither
+    /// does a resource that switches one of them off.
     static func specs(of resource: JSONValue) throws(SearchError) -> [ParameterSpec] {
+        guard try UnindexedParameters.names(in: resource) == nil else { return [] }
         let url = resource["url"]?.string ?? ""
         guard resource["status"]?.string == "active", Schema.r4.searchParameter(url: url) == nil
         else { return [] }

@@ -13,15 +13,22 @@ package enum Reindexing {
     /// The index that an offline restore builds, at the latest cluster level.
     ///
     /// - Parameter parameters: the live SearchParameters.
-    package static func index(restoring parameters: [Record]) -> ShardLoader.Index {
+    package static func index(restoring parameters: [Record], zone: LocalZone = .utc)
+        -> ShardLoader.Index
+    {
         let active = parameters.sorted { $0.modRevision < $1.modRevision }.compactMap(\.resource)
             .filter { $0["status"]?.string == "active" }
         let definition = IndexDefinition(
             Array(ParameterSpec.all(in: active) { $0 }.prefix(Parameter.customIndexedMax)),
             version: IndexDefinition.extractorVersion(at: .latest), inherited: nil,
-            inheritsWords: false)
-        return ShardLoader.Index(generation: definition.generation, definition: definition.encoded)
-        { definition.terms(of: $0) }
+            inheritsWords: false, zone: zone, unindexed: UnindexedParameters(definedBy: active))
+        return index(of: definition)
+    }
+
+    package static func index(of definition: IndexDefinition) -> ShardLoader.Index {
+        ShardLoader.Index(generation: definition.generation, definition: definition.encoded) {
+            definition.terms(of: $0)
+        }
     }
 
     /// The records of one step of a pass, and the key at which the next begins.
@@ -74,29 +81,12 @@ package enum Reindexing {
         _ view: SearchView, level: ClusterLevel, zone: LocalZone = .utc, restart: Bool = false,
         recordsMax: Int = recordsMax
     ) throws -> DerivedCommand? {
-        let (state, current) = (view.indexState, view.definition)
-        let complete = state.flatMap { current?.complete(in: $0) }
-        let specs: [ParameterSpec]
-        do {
-            specs = Array(try view.customSpecs(code: nil).prefix(Parameter.customIndexedMax))
-        } catch let error as SearchError where error.kind == .indexing {
-            specs = current?.specs ?? []
-        }
-        // A new leader may not have learned yet of the level at which the current pass began.
-        let version = max(IndexDefinition.extractorVersion(at: level), current?.version ?? 0)
-        let zone = version >= 3 ? zone : .utc
-        guard let state, let current, specs.map(\.digest) == current.specs.map(\.digest),
-            !current.isOutdated(at: level), current.zone.name == zone.name, !restart
-        else {
-            let changesZone =
-                current.map { $0.zone != zone || $0.changesZone && state?.cursor != nil } ?? false
-            let wanted = IndexDefinition(
-                specs, version: version, inherited: complete, inheritsWords: view.hasWordTerms,
-                zone: zone, changesZone: changesZone)
+        if let wanted = try newDefinition(view, level: level, zone: zone, restart: restart) {
             return .begin(
                 generation: wanted.generation, definition: wanted.encoded,
-                replacing: state?.pass ?? 0)
+                replacing: view.indexState?.pass ?? 0)
         }
+        guard let state = view.indexState, let current = view.definition else { return nil }
 
         var entries: [DerivedCommand.Entry] = []
         var bytes = 0
@@ -118,15 +108,70 @@ package enum Reindexing {
             return entries.isEmpty ? nil : .step(pass: state.pass, entries: entries, advance: nil)
         }
         var next: Bytes?
-        try view.reader.forEachRecord(in: KeyRange(lower: from, end: .unbounded)) { record in
-            if isFull { next = record.key } else { add(record) }
-            return next == nil
+        for range in current.changes.ranges(from: from) where next == nil {
+            try view.reader.forEachRecord(in: range) { record in
+                if isFull { next = record.key } else { add(record) }
+                return next == nil
+            }
+        }
+        if current.visitedTypes != nil {
+            entries = try entries.map { try emptied(ifStored: $0, view) }
         }
         // A scan that was given up looks like the end of the keyspace.
         try view.checkWanted()
         return .step(
             pass: state.pass, entries: entries,
             advance: DerivedCommand.Advance(from: from, to: next))
+    }
+
+    /// An entry without a revision only counts as visited.
+    private static func emptied(ifStored entry: DerivedCommand.Entry, _ view: SearchView) throws
+        -> DerivedCommand.Entry
+    {
+        let key = entry.terms.key
+        guard let stored = try view.reader.derivedTerms(of: key), stored == entry.terms.terms else {
+            return entry
+        }
+        return DerivedCommand.Entry(revision: .none, terms: DerivedTerms(key: key, terms: []))
+    }
+
+    /// nil if no new pass is needed.
+    private static func newDefinition(
+        _ view: SearchView, level: ClusterLevel, zone local: LocalZone, restart: Bool
+    ) throws -> IndexDefinition? {
+        var (specs, unindexed) = (
+            view.definition?.specs ?? [], view.definition?.unindexed ?? UnindexedParameters()
+        )
+        do {
+            (specs, unindexed) = try view.wantedParameters()
+        } catch let error as SearchError where error.kind == .indexing {
+            // The SearchParameters are too many to read before they are indexed themselves.
+        }
+        // A new leader may not have learned yet of the level at which the current pass began.
+        let version = max(
+            IndexDefinition.extractorVersion(at: level), view.definition?.version ?? 0)
+        var zone = version >= 3 ? local : .utc
+        if version < 4 { unindexed = UnindexedParameters() }
+        guard let state = view.indexState, let current = view.definition else {
+            return IndexDefinition(
+                specs, version: version, inherited: nil, inheritsWords: false, zone: zone,
+                unindexed: unindexed)
+        }
+        let visitsAll = restart || current.zone.name != zone.name
+        guard visitsAll || current.version < version || !current.has(specs, unindexed) else {
+            return nil
+        }
+        let changes =
+            version < 4
+            ? IndexChanges()
+            : IndexChanges(from: current, in: state, to: specs, unindexed, visitsAll: visitsAll)
+        // Another version of the zone's rules would change the terms of every type.
+        if changes.types != nil { zone = current.zone }
+        return IndexDefinition(
+            specs, version: version, inherited: current.complete(in: state),
+            inheritsWords: view.hasWordTerms, zone: zone,
+            changesZone: current.zone != zone || current.changesZone && state.cursor != nil,
+            unindexed: unindexed, changes: changes)
     }
 }
 

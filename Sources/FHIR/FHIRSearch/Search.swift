@@ -121,11 +121,13 @@ package struct Search {
         }
         for key in sort where key.code != "_id" && key.code != "_lastUpdated" {
             for type in types where try view.sortChain(key.code, of: type) == nil {
-                guard let kind = try view.parameter(key.code, of: type)?.kind, kind != .composite,
-                    kind != .special
+                guard let parameter = try view.parameter(key.code, of: type),
+                    parameter.kind != .composite,
+                    parameter.kind != .special
                 else {
                     throw SearchError.invalid("_sort", "\(type) cannot be sorted by '\(key.code)'")
                 }
+                try view.requireIndex(of: parameter)
             }
         }
     }

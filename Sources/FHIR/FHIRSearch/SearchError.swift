@@ -6,6 +6,8 @@ package struct SearchError: Error, Equatable, Sendable {
         case tooCostly
         /// The search needs the index, which is still being built.
         case indexing
+        /// An operator has switched the parameter off. Unlike `unsupported`, it fails a chain with other targets too.
+        case unindexed
         /// Too much has been written since the first page.
         case expired
         /// A record fails its checksum.
@@ -64,6 +66,8 @@ package struct SearchLimits: Sendable {
     package static let resourceWork = 20
     /// Rows of one term are cheaper, because they are not copied.
     static let stepsPerWork = 4
+    /// Index rows that are worth reading to save one entry, which is a random read.
+    static let rowsPerEntry = 32
     /// Index rows of one parameter that are gathered in memory. A sort that cannot walk an index may not have more candidates.
     package var candidatesMax = 200_000
     /// Matches that a page may skip.

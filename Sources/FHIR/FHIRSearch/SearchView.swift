@@ -75,6 +75,8 @@ package final class SearchView {
     package private(set) var work = 0
     package internal(set) var plan = SearchPlan()
     private(set) var prefersIndexOrder = false
+    /// Set within `allowingUnindexed`.
+    var allowsUnindexed = false
 
     /// Conditions on the other resources that the criteria parsed so far depend on.
     var dependencies: [DerivedGuard] = []
@@ -146,6 +148,8 @@ package final class SearchView {
     /// Whether all indexed resources have the terms of `ResourceLink`, which came with the word terms.
     var indexesAllLinks: Bool { hasWordTerms }
 
+    var hasNamePairs: Bool { indexState.flatMap { definition?.hasNamePairs(in: $0) } ?? false }
+
     /// Makes every search examine all resources of its type, to check the index against.
     package func ignoreIndex() { indexed = nil }
 
@@ -186,6 +190,7 @@ package final class SearchView {
 
     func chargeSeek() throws {
         plan.rows += 1
+        plan.seeks += 1
         try charge(SearchLimits.entryWork)
     }
 
@@ -324,10 +329,24 @@ package final class SearchView {
         return Parameter.standardCodes(of: types) + custom.map(\.code)
     }
 
-    /// Whether the index's definition has the custom parameters that are active now.
+    /// Whether the index's definition follows the SearchParameters that are active now.
     package func indexesCurrentParameters() throws -> Bool {
-        try customSpecs(code: nil).prefix(Parameter.customIndexedMax).map(\.digest)
-            == definition?.specs.map(\.digest)
+        let (specs, unindexed) = try wantedParameters()
+        return definition?.has(specs, unindexed) == true
+    }
+
+    /// The custom parameters to index, and the standard ones to leave out.
+    func wantedParameters() throws -> ([ParameterSpec], UnindexedParameters) {
+        if let shared = try partitions?.definitions() {
+            return (Array(shared.specs.prefix(Parameter.customIndexedMax)), shared.unindexed)
+        }
+        var names: Set<String> = []
+        let specs = try ParameterSpec.all(in: activeDefinitions(code: nil)) { hit in
+            let tree = try hit.resource(in: self).tree
+            names.formUnion(UnindexedParameters(definedBy: [tree]).names)
+            return tree
+        }
+        return (Array(specs.prefix(Parameter.customIndexedMax)), UnindexedParameters(names))
     }
 
     /// Of several definitions of one code for a type, the newest counts.
@@ -335,12 +354,16 @@ package final class SearchView {
         if let shared = try partitions?.definitions() {
             return shared.specs.filter { code == nil || $0.code == code }
         }
+        return try ParameterSpec.all(in: activeDefinitions(code: code)) {
+            try $0.resource(in: self).tree
+        }
+    }
+
+    private func activeDefinitions(code: String?) throws -> [Hit] {
         var criteria = [try criterion(equal: "active", "status", of: "SearchParameter")]
         if let code { criteria.append(try criterion(equal: code, "code", of: "SearchParameter")) }
         // Definitions apply to every caller.
-        return try ParameterSpec.all(
-            in: try confined(to: nil) { try findAll("SearchParameter", criteria) }
-        ) { try $0.resource(in: self).tree }
+        return try confined(to: nil) { try findAll("SearchParameter", criteria) }
     }
 
     /// Whether the parameter's index terms hold its sort values.
@@ -351,7 +374,11 @@ package final class SearchView {
     }
 
     func isIndexed(_ parameter: Parameter) -> Bool {
-        !parameter.isCustom || ownReader == nil
+        guard parameter.isCustom else {
+            return definition?.unindexed.contains(parameter) != true
+                && returningParameters?.contains(parameter) != true
+        }
+        return ownReader == nil
             || indexed?.contains { parameter.id.suffix(8).elementsEqual(Term.bytes($0)) } == true
     }
 }

@@ -56,13 +56,17 @@ extension ShardWriter {
         _ index: DerivedIndexState, _ entries: [DerivedCommand.Entry],
         _ advance: DerivedCommand.Advance?
     ) throws(RecordStoreError) {
-        for entry in entries {
+        for entry in entries where entry.revision != .none {
             let key = entry.terms.key
             guard let row = try shard.newest(key), row.record.modRevision == entry.revision else {
                 continue
             }
-            try removeDerived(key, at: row.position)
-            addDerived(entry.terms, at: row.position, row.record.timestamp)
+            let old = try shard.derivedEntry(at: row.position)?.terms
+            // An unchanged entry is sent to repair its rows, so all of them are written.
+            let kept: Set<Bytes> =
+                old == entry.terms.terms ? [] : Set(old ?? []).intersection(entry.terms.terms ?? [])
+            try removeDerived(key, at: row.position, terms: old?.filter { !kept.contains($0) })
+            addDerived(entry.terms, at: row.position, row.record.timestamp, except: kept)
         }
         guard let advance, advance.from == index.cursor else { return }
         var index = index
@@ -81,7 +85,9 @@ extension ShardWriter {
         guard layout.keyspace.isFHIR, try tables.value(for: layout.derived(.state)) != nil else {
             return
         }
-        if let previous { try removeDerived(key, at: previous.position) }
+        if let position = previous?.position {
+            try removeDerived(key, at: position, terms: shard.derivedEntry(at: position)?.terms)
+        }
         guard let new else { return }
         if let terms = suppliedTerms[key] {
             addDerived(terms, at: new, timestamp)
@@ -91,20 +97,23 @@ extension ShardWriter {
     }
 
     private func addDerived(
-        _ record: DerivedTerms, at position: VersionPosition, _ timestamp: HybridTimestamp
+        _ record: DerivedTerms, at position: VersionPosition, _ timestamp: HybridTimestamp,
+        except stored: Set<Bytes> = []
     ) {
         let row = layout.derivedRow(of: record, at: position, timestamp)
         putDerived(row.key, row.value)
-        for term in record.terms ?? [] {
+        for term in record.terms ?? [] where !stored.contains(term) {
             pending.put(layout.derived(term: term, position), StoredIndexEntry.value)
         }
     }
 
-    private func removeDerived(_ key: Bytes, at position: VersionPosition) throws(RecordStoreError)
+    /// - Parameter terms: nil if the version has no entry.
+    private func removeDerived(_ key: Bytes, at position: VersionPosition, terms: [Bytes]?)
+        throws(RecordStoreError)
     {
-        if let entry = try shard.derivedEntry(at: position) {
+        if let terms {
             pending.delete(layout.derived(entry: position))
-            for term in entry.terms { pending.delete(layout.derived(term: term, position)) }
+            for term in terms { pending.delete(layout.derived(term: term, position)) }
             return
         }
         for kind in [KeyLayout.DerivedRow.pending, .oversized] {

@@ -40,7 +40,9 @@ final class ExportChunk {
         listsDeletions = file == ExportSelection.deletions
         types = Set(selection.parameters.types)
         subset = selection.parameters.subset(of: file)
-        passesFilters = try selection.filterTest(file, in: view)
+        passesFilters = try view.allowingUnindexed { [selection, file] in
+            try selection.filterTest(file, in: view)
+        }
         workAtStart = view.work
     }
 

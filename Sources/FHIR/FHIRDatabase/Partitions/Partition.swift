@@ -104,6 +104,8 @@ package struct Partition: Sendable {
             }
             return try await submit(.txn(txn))
         }
+        // A parameter may have been switched off since the criteria were evaluated.
+        guards = guards.map(definition.unindexed.removed)
         func send(_ terms: [DerivedTerms]) async throws(FHIRFailure) -> Result {
             try await submit(
                 .indexed(txn, generation: definition.generation, terms: terms, guards: guards))

@@ -100,7 +100,10 @@ package struct FHIRIndexer: Sendable {
         }
         _ = try await partition.submit(command)
         switch command {
-        case .begin: logger.info("FHIR indexing started")
+        case .begin(_, let definition, _):
+            let types = IndexDefinition(decoding: definition)?.visitedTypes ?? ["all"]
+            logger.info(
+                "FHIR indexing started", metadata: ["types": .string(types.joined(separator: ","))])
         case .step(_, _, let advance?) where advance.to == nil:
             logger.info("FHIR indexing finished")
         case .step, .txn: break

@@ -28,17 +28,23 @@ struct ReindexCall: PartitionCall {
             let reader = try view.reader
             let pending = try reader.unindexedKeys(prefix: [], oversized: false, limit: 1)
             let isCurrent: Bool =
-                try view.partitions == nil
-                || view.indexesCurrentParameters() && PartitionLayout.hasCompleteDirectory(reader)
+                try view.isIndexed && pending.isEmpty && view.indexesCurrentParameters()
+                && (view.partitions == nil || PartitionLayout.hasCompleteDirectory(reader))
             let isComplete: Bool =
                 isCurrent && view.indexState != nil && view.indexState?.cursor == nil
-                && pending.isEmpty
                 && view.definition?.isOutdated(at: level) != true
                 && (view.hasLocalDateTerms || level < .three)
+            let ranges: [KeyRange] =
+                view.definition?.visitedTypes?.map { .prefix(Bytes("\($0)/".utf8)) } ?? [
+                    .everything
+                ]
+            let counts: [Int] = try ranges.map {
+                try reader.range(RangeRequest(range: $0, countOnly: true)).count
+            }
             return IndexProgress(
                 isStarted: view.indexState != nil, isComplete: isComplete,
                 isSearchable: view.isIndexed, visited: Int(view.indexState?.visited ?? 0),
-                records: try reader.range(RangeRequest(range: .everything, countOnly: true)).count)
+                records: counts.reduce(0, +))
         }
     }
 }
@@ -69,6 +75,7 @@ package struct IndexProgress: WireValue {
     package var isComplete: Bool
     package var isSearchable: Bool
     package var visited: Int
+    /// Of the types that the current or last pass visits.
     package var records: Int
 }
 

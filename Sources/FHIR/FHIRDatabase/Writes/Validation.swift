@@ -171,15 +171,24 @@ package struct Validation: Sendable {
     }
 
     private func checkUsable(_ resource: KeptResource) throws(FHIRFailure) {
-        if resource.type == "SearchParameter",
-            let problem = Parameter.problem(withDefinition: .object(resource.tree))
-        {
+        guard resource.type == "SearchParameter" else { return }
+        for type in UnindexedParameters(definedBy: [resource.tree]).types.sorted() {
+            // It takes a search away from every client of the type.
+            try db.access.require(.all(.update, of: type))
+            guard db.clusterLevel >= .four else {
+                throw resource.located(
+                    FHIRFailure(
+                        422, .notSupported,
+                        "An unindexed parameter needs cluster level 4 (spinectl upgrade status)"))
+            }
+        }
+        if let problem = Parameter.problem(withDefinition: .object(resource.tree)) {
             throw resource.located(
                 FHIRFailure(422, .invalid, "The SearchParameter cannot be active: \(problem)"))
         }
     }
 
-    private static func claimsProfile(_ resource: JSONValue) -> Bool {
+    static func claimsProfile(_ resource: JSONValue) -> Bool {
         resource["meta"]?["profile"] != nil || inner(resource).contains(where: claimsProfile)
     }
 

@@ -10,12 +10,13 @@ import RecordModel
 enum TraceTerms {
     private enum Kind: UInt8 {
         case family = 1
-        case initials, sound, postcode, contact, practice, pharmacy
+        case initials, sound, postcode, contact, practice, pharmacy, namePair
     }
 
     /// Texts are cut here, which keeps a term within `Term.bytesMax`.
     private static let textBytesMax = 80
     private static let id: Bytes = [Term.typeByte("Patient"), Term.traceOrdinal]
+    static let namePairID: Bytes = id + [Kind.namePair.rawValue]
 
     static func terms(of patient: JSONObject) -> [Bytes] {
         guard patient["id"]?.string.map(NHSNumber.isValid) == true else { return [] }
@@ -57,8 +58,7 @@ enum TraceTerms {
             filters.append([
                 known.count == postcode.count
                     ? born(start(.postcode, postcode), trace)
-                    : .prefix(
-                        id + [Kind.postcode.rawValue] + known.prefix(textBytesMax), isExact: false)
+                    : postcodeFilter(startingWith: known, trace)
             ])
         }
         for contact in [trace.phone, trace.email].compactMap({ $0 }) {
@@ -68,6 +68,16 @@ enum TraceTerms {
             filters.append([born(start(.practice, practice), trace)])
         }
         return filters
+    }
+
+    private static func postcodeFilter(startingWith known: ArraySlice<UInt8>, _ trace: Trace)
+        -> TermFilter
+    {
+        let days = TermRange(
+            lower: bytes(trace.birth.lowerBound), upper: bytes(trace.birth.upperBound) + [0])
+        return TermFilter(
+            range: .prefix(id + [Kind.postcode.rawValue] + known.prefix(textBytesMax)),
+            accepts: { days.contains(Bytes($0.suffix(3))) })
     }
 
     private static func nameFilter(_ start: Bytes, _ trace: Trace) -> TermFilter {

@@ -207,6 +207,11 @@ extension SearchView {
 
     /// Each partition builds its index by itself, so it may lack the terms that another view expects.
     private func hasTerms(in range: TermRange) -> Bool {
+        if definition?.unindexed.contains(range) == true
+            || returningParameters?.contains(range) == true
+        {
+            return false
+        }
         let term = range.lower
         guard term.count > 2 else { return true }
         let isCustom = term[1] == Term.customOrdinal

@@ -14,6 +14,7 @@ package final class SharedDefinitions: Sendable {
     package let versions: [Bytes: RecordVersion]
     package let unique: [UniqueParameter]
     let specs: [ParameterSpec]
+    let unindexed: UnindexedParameters
     private let urls: [Bytes: String]
     private let keysByURL: [String: [Bytes]]
 
@@ -40,6 +41,7 @@ package final class SharedDefinitions: Sendable {
         specs = ParameterSpec.all(in: parameters.filter { $0.tree["status"] == "active" }) {
             $0.tree
         }
+        unindexed = UnindexedParameters(definedBy: parameters.map(\.tree))
         let inForce: [Resource] =
             uniqueSince.map { since in parameters.filter { $0.record.modRevision >= since } } ?? []
         unique = UniqueParameter.added(by: inForce.map(\.tree), to: [])

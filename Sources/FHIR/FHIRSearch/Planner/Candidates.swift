@@ -4,6 +4,13 @@ import RecordStore
 
 /// The positions that may match a search, in order and each once. `SearchView+Find` describes the method.
 struct Candidates {
+    /// The rows that one probe reads before the next has its turn.
+    private static let turnRows = 16
+    /// The entries of so few candidates cost less than the seeks of another parameter.
+    private static let fewCandidates = 2
+    /// Failed candidates before the gathered ones are narrowed.
+    private static let missesMin = 4
+
     private let view: SearchView
     private let type: String
     private let descending: Bool
@@ -11,11 +18,17 @@ struct Candidates {
     /// The positions that have not been returned yet.
     private var window: Range<VersionPosition>
     private var probes: [Probe]
+    /// Those that are streamed, or have too many rows to gather.
+    private var suspended: [Probe] = []
     /// All remaining candidates, the next one last, once a probe has ended.
     private var gathered: [VersionPosition]?
     /// Of the criteria with few terms, or else of the whole type.
     private var stream: Intersection?
+    /// Of the other criteria with few terms, if many candidates were gathered.
+    private var sieve: Intersection?
+    private var misses = 0
     private let criterionCount: Int
+    private let usesNamePairs: Bool
     private var streamsAllCriteria = false
     /// The last candidate is known to pass a filter of every criterion.
     private(set) var passesFilters = false
@@ -35,7 +48,10 @@ struct Candidates {
         self.descending = descending
         self.streams = streams
         criterionCount = filters.count
-        probes = filters.map { Probe(all: $0, filters: $0[...]) }
+        let paired = type == "Patient" && view.hasNamePairs ? NamePairs.joining(filters) : nil
+        usesNamePairs = paired != nil
+        if usesNamePairs { view.plan.note("name-pairs", on: type) }
+        probes = (paired ?? filters).map { Probe(all: $0, filters: $0[...]) }
         if !streams {
             let all = try view.reader.postings(
                 of: Term.all(of: type), in: window, descending: false)
@@ -47,8 +63,8 @@ struct Candidates {
     var isGathered: Bool { gathered != nil }
 
     mutating func next() throws -> VersionPosition? {
-        while gathered == nil, !probes.isEmpty, credit == 0 || !streams { try probe() }
-        if gathered != nil { return gathered?.popLast() }
+        while gathered == nil, !probes.isEmpty, credit <= 0 || !streams { try probe() }
+        if gathered != nil { return try nextGathered() }
         guard streams else {
             throw SearchError.tooCostly(
                 "more than \(view.limits.candidatesMax) resources are candidates")
@@ -61,32 +77,92 @@ struct Candidates {
         return next.position
     }
 
-    private mutating func probe() throws {
-        for number in probes.indices where try probes[number].advance(view) {
-            let positions = Set(probes[number].positions.filter(window.contains))
-            gathered = descending ? positions.sorted() : positions.sorted(by: >)
-            passesFilters = criterionCount == 1 && number == 0 && streams
-            view.plan.note("lookup", on: type)
+    /// The last candidate's entry was read in vain.
+    mutating func noteMiss() throws {
+        guard !passesFilters else { return }
+        guard let remaining = gathered?.count else {
+            credit -= SearchLimits.rowsPerEntry / SearchLimits.entryWork - 1
             return
         }
+        misses += 1
+        guard misses >= Self.missesMin, remaining > Self.fewCandidates else { return }
+        if misses == Self.missesMin, remaining > view.limits.probeRows {
+            let lists = try suspendProbes(withTermsUpTo: min(256, 32 + remaining / 64))
+            if !lists.isEmpty {
+                sieve = try Intersection(view, of: lists, in: window, descending: descending)
+                view.plan.note("intersection", on: type)
+            }
+        }
+        let rowsMax = min(remaining * SearchLimits.rowsPerEntry, view.limits.candidatesMax)
+        probes.removeAll { $0.rows >= rowsMax }
+        try advanceProbes(by: min(view.limits.probeRows, rowsMax))
+    }
+
+    /// After a long run of positions that the sieve rejects it returns one anyway, so that its caller can stop at the
+    /// work limit.
+    private mutating func nextGathered() throws -> VersionPosition? {
+        let end = view.work + 4 * view.limits.probeRows
+        while let position = gathered?.popLast() {
+            if try view.work > end || sieve?.contains(position) != false { return position }
+        }
+        return nil
+    }
+
+    /// Each probe that ends supplies the candidates, or narrows them.
+    private mutating func advanceProbes(by rows: Int) throws {
+        var number = 0
+        while number < probes.count, gathered?.count ?? .max > Self.fewCandidates {
+            guard try probes[number].advance(view, by: rows) else {
+                number += 1
+                continue
+            }
+            let positions = Set(probes.remove(at: number).positions.filter(window.contains))
+            gathered =
+                gathered?.filter(positions.contains)
+                ?? (descending ? positions.sorted() : positions.sorted(by: >))
+        }
+    }
+
+    private mutating func probe() throws {
+        let turn = min(Self.turnRows, view.limits.probeRows)
+        for _ in 0..<view.limits.probeRows / turn where gathered == nil {
+            try advanceProbes(by: turn)
+        }
+        if gathered != nil {
+            passesFilters = criterionCount == 1 && streams
+            probes = (probes + suspended).filter { $0.wholeType == nil }
+            return view.plan.note("lookup", on: type)
+        }
         if stream == nil, streams { try openStream() }
-        probes.removeAll { $0.rows > view.limits.candidatesMax }
+        let rowsMax = view.limits.candidatesMax
+        // Without their positions: only a sieve can use them now.
+        suspended += probes.filter { $0.rows > rowsMax }.map {
+            Probe(all: $0.all, filters: $0.all[...], wholeType: $0.wholeType, rows: $0.rows)
+        }
+        probes.removeAll { $0.rows > rowsMax }
         // As much work as one probe has just done.
         credit = max(1, view.limits.probeRows / SearchLimits.entryWork)
     }
 
-    /// The criteria that it streams need no more probing.
-    private mutating func openStream() throws {
+    /// - Returns: the terms of each criterion that has few, the sparsest first.
+    private mutating func suspendProbes(withTermsUpTo seeksMax: Int) throws -> [[Bytes]] {
         var (lists, others): ([[Bytes]], [Probe]) = ([], [])
         for probe in probes.sorted(by: { $0.spread > $1.spread }) {
-            if let few = try view.distinctTerms(probe.all) {
+            if let few = try view.distinctTerms(probe.all, seeksMax: seeksMax) {
                 lists.append(few)
+                suspended.append(probe)
             } else {
                 others.append(probe)
             }
         }
         probes = others
-        streamsAllCriteria = others.isEmpty
+        return lists
+    }
+
+    /// The criteria that it streams need no more probing.
+    private mutating func openStream() throws {
+        let lists = try suspendProbes(withTermsUpTo: 32)
+        streamsAllCriteria = probes.isEmpty && !usesNamePairs
         view.plan.note(
             lists.isEmpty ? "scan" : lists.count == 1 ? "stream" : "intersection", on: type)
         stream = try Intersection(
@@ -110,8 +186,8 @@ struct Candidates {
         }
 
         /// - Returns: true once all postings have been gathered.
-        mutating func advance(_ view: SearchView) throws -> Bool {
-            for _ in 0..<view.limits.probeRows {
+        mutating func advance(_ view: SearchView, by count: Int) throws -> Bool {
+            for _ in 0..<count {
                 if let position = try wholeType?.next() {
                     rows += 1
                     try view.charge(steps: 1)
@@ -119,7 +195,10 @@ struct Candidates {
                     continue
                 }
                 guard let filter = filters.first else { return true }
-                if cursor == nil { try view.charge(SearchLimits.entryWork) }
+                if cursor == nil {
+                    view.plan.seeks += 1
+                    try view.charge(SearchLimits.entryWork)
+                }
                 let open = try cursor ?? view.reader.postings(in: filter.range)
                 guard let posting = try open.next() else {
                     cursor = nil

@@ -52,6 +52,16 @@ final class Intersection {
         return (target, agreeing == lists.count)
     }
 
+    /// In place of `next`. The positions must be asked for in order.
+    func contains(_ position: VersionPosition) throws -> Bool {
+        try lists.allSatisfy { cursors in
+            try cursors.contains { cursor in
+                try view.charge(steps: cursor.skip(to: position))
+                return cursor.head == position
+            }
+        }
+    }
+
     private func head(of list: Int) -> VersionPosition? {
         var first: VersionPosition?
         for cursor in lists[list] {

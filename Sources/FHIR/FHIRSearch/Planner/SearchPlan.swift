@@ -6,6 +6,8 @@ package struct SearchPlan: CustomStringConvertible {
     private var hasMore = false
     /// Postings that were read. A seek within one term counts as the steps that take as long.
     package internal(set) var rows = 0
+    /// Index ranges and terms that were opened.
+    package internal(set) var seeks = 0
     package internal(set) var entries = 0
     package internal(set) var resources = 0
 
@@ -17,6 +19,6 @@ package struct SearchPlan: CustomStringConvertible {
     package var description: String {
         let names = methods.map { "\($0.type):\($0.name)" } + (hasMore ? ["..."] : [])
         return
-            "methods=\"\(names.joined(separator: " "))\", rows=\(rows), entries=\(entries), resources=\(resources)"
+            "methods=\"\(names.joined(separator: " "))\", rows=\(rows), seeks=\(seeks), entries=\(entries), resources=\(resources)"
     }
 }

@@ -79,6 +79,9 @@ struct Selection {
 /// candidates, so the cost follows the most selective parameter. While all are long, candidates are also streamed in
 /// order from the intersection of the parameters with few terms, which fills a page
 /// quickly exactly when matches are common. The order is the same either way.
+///
+/// A candidate's entry is a random read, while index rows are sequential. So each candidate that fails pays for more rows
+/// of the other parameters, which rule out later candidates without their entries.
 extension SearchView {
     /// - Parameters:
     ///   - after: continue beyond this position.
@@ -234,9 +237,12 @@ extension SearchView {
                 if isExact, candidates.passesFilters, let onProvenMatch {
                     onProvenMatch()
                 } else if let hit = try hit(
-                    at: position, criteria, isCounting: onProvenMatch != nil), try !body(hit)
+                    at: position, criteria, isCounting: onProvenMatch != nil)
                 {
-                    return nil
+                    guard try body(hit) else { return nil }
+                } else if work < min(workMax ?? .max, limits.workMax) / 4 {
+                    // Rows save disk reads but count as work, so they must not use up the limit.
+                    try candidates.noteMiss()
                 }
                 // The position goes into a page token, so it must not be that of a hidden resource.
                 if work > workMax ?? limits.workMax,
@@ -278,14 +284,14 @@ extension SearchView {
     }
 
     /// The terms in the index that pass the filters, if they are few.
-    func distinctTerms(_ filters: [TermFilter]) throws -> [Bytes]? {
-        let seeksMax = 32
+    func distinctTerms(_ filters: [TermFilter], seeksMax: Int) throws -> [Bytes]? {
         var (terms, seeks) = (Set<Bytes>(), 0)
         for filter in filters {
             var cursor = try reader.terms(in: filter.range, descending: false)
             while true {
                 seeks += 1
                 guard seeks <= seeksMax else { return nil }
+                plan.seeks += 1
                 guard let term = try cursor.next() else { break }
                 if filter.matches(term) { terms.insert(term) }
             }

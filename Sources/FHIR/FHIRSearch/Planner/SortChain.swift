@@ -52,6 +52,9 @@ extension SearchView {
         if chain.byTarget.keys.allSatisfy(hides), let target = chain.byTarget.keys.min() {
             throw SearchError.forbidden("_sort", target)
         }
+        for used in [reference] + targets.compactMap({ chain.byTarget[$0] }) {
+            try requireIndex(of: used)
+        }
         sortChains[[type, key]] = chain
         return chain
     }

@@ -27,8 +27,10 @@ extension FHIRService {
             return FHIRAnswer(status: 200, body: terminologyCapabilities(request))
         }
         // Clients ask for it before anything else, so it is served without a quorum, and even without the store.
-        let custom =
-            (try? await db.withView(linearizable: false) { try $0.customParameters() }) ?? []
+        let stored = try? await db.withView(linearizable: false) {
+            (unindexed: try $0.unindexedParameters(), custom: try $0.customParameters())
+        }
+        let custom: [Parameter] = stored?.custom ?? []
         let general = Parameter.general.map { code, kind -> JSONValue in
             ["name": .string(code), "type": .string(kind.rawValue)]
         }
@@ -42,7 +44,9 @@ extension FHIRService {
             "security": .object(security),
             "resource": .array(
                 ResourceType.all.map { type in
-                    resource(type, general, custom.filter { $0.type == type })
+                    resource(
+                        type, general, custom.filter { $0.type == type }, without: stored?.unindexed
+                    )
                 }),
             "interaction": Self.codes(["transaction", "batch", "search-system", "history-system"]),
             "searchParam": .array(general + [["name": "_type", "type": "token"]]),
@@ -82,24 +86,31 @@ extension FHIRService {
             })
     }
 
-    private static let reverseIncludes: [String: [JSONValue]] = {
-        var byTarget: [String: [JSONValue]] = [:]
+    private static let reverseIncludes: [String: [Parameter]] = {
+        var byTarget: [String: [Parameter]] = [:]
         for parameter in ResourceType.all.flatMap(Parameter.standard(of:))
         where parameter.kind == .reference {
             // Parameters that can refer to anything would be repeated for every type.
             guard parameter.targets.count < ResourceType.all.count / 2 else { continue }
             for target in parameter.targets {
-                byTarget[target, default: []].append(.string("\(parameter.type):\(parameter.code)"))
+                byTarget[target, default: []].append(parameter)
             }
         }
         return byTarget
     }()
 
-    private func resource(_ type: String, _ general: [JSONValue], _ custom: [Parameter])
+    private func resource(
+        _ type: String, _ general: [JSONValue], _ custom: [Parameter],
+        without unindexed: UnindexedParameters?
+    )
         -> JSONValue
     {
         let parameters = Parameter.standard(of: type) + custom
-        let listed = parameters.map { parameter -> JSONValue in
+        func isIndexed(_ parameter: Parameter) -> Bool { unindexed?.contains(parameter) != true }
+        let reverse: [JSONValue] = (Self.reverseIncludes[type] ?? []).filter(isIndexed).map {
+            .string("\($0.type):\($0.code)")
+        }
+        let listed = parameters.filter(isIndexed).map { parameter -> JSONValue in
             var entry = JSONObject(["name": .string(parameter.code)])
             if !parameter.url.isEmpty { entry["definition"] = .string(parameter.url) }
             entry["type"] = .string(parameter.kind.rawValue)
@@ -122,7 +133,7 @@ extension FHIRService {
                     + parameters.filter { $0.kind == .reference }.map {
                         .string("\(type):\($0.code)")
                     }),
-            "searchRevInclude": .array(["*"] + (Self.reverseIncludes[type] ?? [])),
+            "searchRevInclude": .array(["*"] + reverse),
             "searchParam": .array(general + listed),
             "operation": Self.operations {
                 $0.levels != [.system] && $0.types?.contains(type) != false

@@ -24,6 +24,9 @@ extension FHIRService {
             for fault in try await db.withView({ try $0.parameterFaults() }) {
                 progress.append(["name": "faulty-parameter", "valueString": .string(fault)])
             }
+            for name in try await db.withView({ try $0.unindexedParameters().names.sorted() }) {
+                progress.append(["name": "unindexed-parameter", "valueString": .string(name)])
+            }
         }
         return FHIRAnswer(
             status: restarts ? 202 : 200,

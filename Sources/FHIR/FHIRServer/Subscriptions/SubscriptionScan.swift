@@ -68,7 +68,8 @@ struct SubscriptionScan: Sendable {
                             unfinished: events.count > 1 ? $0["id"]?.string : nil)
                     }
                 } else if let record = version.content {
-                    let search = try compiled ?? hook.search(in: view)
+                    let search =
+                        try compiled ?? view.allowingUnindexed { try hook.search(in: view) }
                     compiled = search
                     if let stored = Resource(record, position: change.position),
                         let resource = try view.screened(stored),
