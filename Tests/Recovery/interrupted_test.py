@@ -1,18 +1,16 @@
 """An online restore that is killed at each of its stages, and then repeated, aborted or replaced by another."""
 
 import subprocess
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import NamedTuple
 
-import grpc
 import pytest
 from Harness.calls import PATIENCE, http
 from Harness.checks import check
 from lib import processes, records
 from lib.backups import endpoints, now, wait_archived
+from Recovery.relay import kill_at
 from Recovery.support import content, manifests
 
 KEYS = [b"a/1", b"m/1", b"t/1"]
@@ -20,49 +18,6 @@ KEYS = [b"a/1", b"m/1", b"t/1"]
 # and the three shards of `people`, in that order.
 STAGES = [("BeginRestore", 1), ("Create", 1), ("Create", 2), ("BeginRestore", 4), ("BeginRestore", 6), ("ApplyRestoreRows", 3),
           ("FinishRestore", 4), ("FinishRestore", 6), ("ActivateRestore", 1), ("ActivateRestore", 5)]
-
-
-class Relay(grpc.GenericRpcHandler):
-    """Passes unary calls to a member, and withholds the response to one of them."""
-
-    def __init__(self, endpoint, method, count):
-        self.channel = grpc.insecure_channel(endpoint, options=[("grpc.enable_http_proxy", 0)])
-        self.method, self.left = method, count
-        self.reached, self.released = threading.Event(), threading.Event()
-
-    def service(self, details):
-        def relay(request, context):
-            try:
-                metadata = [pair for pair in details.invocation_metadata if pair[0] != "user-agent"]
-                response = self.channel.unary_unary(details.method)(request, timeout=PATIENCE, metadata=metadata)
-            except grpc.RpcError as error:
-                context.abort(error.code(), error.details())
-            if details.method.endswith(f"/{self.method}"):
-                self.left -= 1
-                if self.left == 0:
-                    self.reached.set()
-                    self.released.wait()
-            return response
-
-        return grpc.unary_unary_rpc_method_handler(relay)
-
-
-def kill_at(site, cluster, stage, words):
-    relay = Relay(cluster.nodes[0].endpoint, *stage)
-    server = grpc.server(ThreadPoolExecutor(4), handlers=[relay])
-    port = server.add_insecure_port("127.0.0.1:0")
-    server.start()
-    command = [site.ctl.program, *words, "--endpoints", f"127.0.0.1:{port}", "--timeout", PATIENCE]
-    process = subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    try:
-        processes.wait_until("the stage", lambda: relay.reached.is_set() or process.poll() is not None, PATIENCE)
-    finally:
-        process.kill()
-        output = process.communicate()[0]
-        relay.released.set()
-        server.stop(0).wait()
-        relay.channel.close()
-    assert relay.reached.is_set(), output
 
 
 def connect(cluster, keyspace):

@@ -37,7 +37,8 @@ GROUPS = [
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
-                   "Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy Settings/Restore")),
+                   "Recovery/IngestRestoreRows Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy Settings/Restore")),
+    ({"recovery"}, "Settings/GetLoadRules"),
     # It also needs permission on the whole keyspace.
     (set(), "Reconcile/Replay"),
     ({"recovery"}, "Reconcile/Revert Reconcile/ListHolds Reconcile/PlaceHolds Reconcile/ClearHolds"),

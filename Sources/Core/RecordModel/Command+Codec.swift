@@ -99,6 +99,11 @@ extension Command {
         {
             return ClusterLevel.four.semantics
         }
+        if body + 1 < bytes.count, bytes[body] == BodyTag.restore,
+            RestoreCommand.Tag.stage...RestoreCommand.Tag.adopt ~= bytes[body + 1]
+        {
+            return ClusterLevel.four.semantics
+        }
         switch bytes[at] {
         case BodyTag.restore where bytes.dropFirst(at + 1).first == RestoreCommand.Tag.index:
             return ClusterLevel.three.semantics

@@ -37,6 +37,10 @@ package enum RestoreCommand: Hashable, Sendable {
     case abort(restoreID: String)
     /// A `begin` or `step` of the derived index, between the finish and the activation. Needs cluster level 3.
     case index(restoreID: String, DerivedCommand)
+    /// Drops the rows so far, and lets the replicas ingest them all. Needs cluster level 4, like `adopt`.
+    case stage(restoreID: String)
+    /// Finishes the restore with the rows that the replicas have ingested.
+    case adopt(restoreID: String, IngestionReceipt)
 }
 
 /// The encoding is in docs/formats/command.md.
@@ -47,6 +51,8 @@ extension RestoreCommand {
         static let abort: UInt8 = 3
         static let activateWithMetadata: UInt8 = 4
         static let index: UInt8 = 5
+        static let stage: UInt8 = 6
+        static let adopt: UInt8 = 7
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -69,6 +75,13 @@ extension RestoreCommand {
             writer.write(Tag.index)
             writer.writeLengthPrefixed(restoreID.utf8)
             command.encode(into: &writer)
+        case .stage(let restoreID):
+            writer.write(Tag.stage)
+            writer.writeLengthPrefixed(restoreID.utf8)
+        case .adopt(let restoreID, let receipt):
+            writer.write(Tag.adopt)
+            writer.writeLengthPrefixed(restoreID.utf8)
+            writer.writeRaw(receipt.encoded)
         case .abort(let restoreID):
             writer.write(Tag.abort)
             writer.writeLengthPrefixed(restoreID.utf8)
@@ -100,6 +113,8 @@ extension RestoreCommand {
                 metadata: try KeyspaceMetadata(decoding: try reader.readLengthPrefixed("metadata")))
         case Tag.abort: self = .abort(restoreID: restoreID)
         case Tag.index: self = .index(restoreID: restoreID, try DerivedCommand(decoding: &reader))
+        case Tag.stage: self = .stage(restoreID: restoreID)
+        case Tag.adopt: self = .adopt(restoreID: restoreID, try IngestionReceipt(decoding: &reader))
         default: throw .invalid(field: "restore", offset: offset)
         }
     }

@@ -21,7 +21,7 @@ package final class RecordStore: Sendable {
     private let shared: Mutex<Shared>
     let keyCounts: SharedKeyCounts
     private let preparedCache = PreparedCache()
-    /// Held by a step of removal, and while another state takes this one's place. The target of the last step;
+    /// Held by a step of removal, a wipe or an ingestion, and while another state takes this one's place. The target of the last step;
     /// nil before the first one since the store was opened.
     let removing = Mutex<Revision?>(nil)
 
@@ -201,7 +201,15 @@ package final class RecordStore: Sendable {
             marks.append(writer.state.mark)
             if max(writer.pending.bytesWritten, writer.answerBytes) >= Self.batchBytesMax { break }
         }
-        try commit(writer)
+        if writer.pending.hidesEngine {
+            // A `StagedRestore` must not be installed after the wipe that ends its attempt.
+            try removing.withLock { _ throws(RecordStoreError) in
+                writer.pending.skipWipes(where: isEmpty)
+                try commit(writer, forgetsCounts: true)
+            }
+        } else {
+            try commit(writer, forgetsCounts: before.restore?.progress.stagingAttempt != nil)
+        }
         if writer.state.transactions.isActive {
             preparedCache.keep(only: writer.state.transactions.prepared)
         }
@@ -216,9 +224,9 @@ package final class RecordStore: Sendable {
 
     /// Counts are told of a change before anybody can see it: of what a view does not have yet they can
     /// take back what they know, but they cannot guess what it has beyond that.
-    private func commit(_ writer: ShardWriter) throws(RecordStoreError) {
+    private func commit(_ writer: ShardWriter, forgetsCounts: Bool) throws(RecordStoreError) {
         var batch = writer.makeBatch()
-        if writer.pending.hidesEngine {
+        if forgetsCounts {
             keyCounts.close()
         } else {
             keyCounts.note(writer.pending.keyChanges)

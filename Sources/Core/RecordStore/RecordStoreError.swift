@@ -18,6 +18,8 @@ package enum RecordStoreError: Error, Equatable, Sendable {
     case unsupportedSemantics(SemanticsLevel, LogIndex)
     /// The engine holds the group under another keyspace.
     case keyspaceMismatch(group: GroupID, stored: KeyspaceID, asked: KeyspaceID)
+    /// The entry adopts restored rows that this replica has not ingested: it needs a group snapshot.
+    case rowsNotIngested
 }
 
 extension RecordStoreError {
@@ -32,7 +34,8 @@ extension RecordStoreError {
         // Sound rows of a newer program.
         case .corruptRow(_, .unsupportedVersion): false
         case .corruptRow, .inconsistent: true
-        case .storage, .distrusted, .unsupportedSemantics, .keyspaceMismatch: false
+        case .storage, .distrusted, .unsupportedSemantics, .keyspaceMismatch, .rowsNotIngested:
+            false
         }
     }
 }
@@ -53,6 +56,7 @@ extension RecordStoreError: CustomStringConvertible {
         case .corruptRow(let table, let failure):
             "a row of table \(table) is damaged" + (failure.map { ": \($0)" } ?? "")
         case .inconsistent(let what): what
+        case .rowsNotIngested: "this replica has missed the rows of a restore"
         case .distrusted: "this replica's state is damaged or differs from the other replicas'"
         case .unsupportedSemantics(let level, let index):
             "entry \(index) needs semantics level \(level.rawValue), which this spined does "

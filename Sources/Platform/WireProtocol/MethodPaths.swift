@@ -122,6 +122,7 @@ package enum MethodPath {
         package static let get = "/spine.v1.Settings/Get"
         package static let set = "/spine.v1.Settings/Set"
         package static let restore = "/spine.v1.Settings/Restore"
+        package static let getLoadRules = "/spine.v1.Settings/GetLoadRules"
     }
 
     package enum Upgrade {
@@ -149,6 +150,7 @@ package enum MethodPath {
         package static let changes = "/spine.v1.Archive/Changes"
         package static let upload = "/spine.v1.Archive/Upload"
         package static let wake = "/spine.v1.Archive/Wake"
+        package static let stage = "/spine.v1.Archive/Stage"
     }
 
     package enum Keyspaces {
@@ -208,6 +210,7 @@ package enum MethodPath {
         package static let createSnapshot = "/spine.v1.Recovery/CreateSnapshot"
         package static let beginRestore = "/spine.v1.Recovery/BeginRestore"
         package static let applyRestoreRows = "/spine.v1.Recovery/ApplyRestoreRows"
+        package static let ingestRestoreRows = "/spine.v1.Recovery/IngestRestoreRows"
         package static let finishRestore = "/spine.v1.Recovery/FinishRestore"
         package static let activateRestore = "/spine.v1.Recovery/ActivateRestore"
         package static let abortRestore = "/spine.v1.Recovery/AbortRestore"

@@ -191,6 +191,7 @@ extension EntryPoint {
             MethodPath.Settings.restore,
             EntryPoint(recover, Spine_V1_RestoreSettingsRequest.self) { $0.settings = Data() }
         ),
+        (MethodPath.Settings.getLoadRules, EntryPoint(recover, Spine_V1_GetLoadRulesRequest.self)),
         (MethodPath.Upgrade.hold, EntryPoint(operate, Spine_V1_UpgradeRequest.self)),
         (MethodPath.Upgrade.finalize, EntryPoint(operate, Spine_V1_UpgradeRequest.self)),
     ]
@@ -236,6 +237,7 @@ extension EntryPoint {
         (MethodPath.Recovery.beginRestore, EntryPoint(recover, Spine_V1_BeginRestoreRequest.self)),
         // Only between a begin and a finish, which are audited.
         (MethodPath.Recovery.applyRestoreRows, EntryPoint(recover)),
+        (MethodPath.Recovery.ingestRestoreRows, EntryPoint(recover)),
         (
             MethodPath.Recovery.finishRestore,
             EntryPoint(recover, Spine_V1_FinishRestoreRequest.self) { $0.digest = Data() }

@@ -46,11 +46,28 @@ extension RecoveryService {
             MethodPath.Archive.point: streaming(exportPoint),
             MethodPath.Archive.changes: streaming(exportChanges),
             MethodPath.Archive.upload: streaming { upload($0, $1, $2, with: scheduler.uploader) },
+            MethodPath.Archive.stage: unary(
+                Spine_V1_IngestRestoreRowsRequest.self, limits: .command(), stage),
             MethodPath.Archive.wake: unary(Spine_V1_ArchivePositionRequest.self) { _, call in
                 scheduler.wokenAt.withLock { $0 = .now }
                 call.succeed(Spine_V1_ArchiveHoldResponse())
             },
         ]
+    }
+
+    private func stage(_ part: Spine_V1_IngestRestoreRowsRequest, _ call: ServiceCall)
+        throws(EtcdError)
+    {
+        let context = call.context(try call.metadata.keyspaceOrShard())
+        // A joining replica serves nothing yet, but needs the rows too.
+        guard store.status(of: context.keyspace) != nil else { throw KeyspaceRouter.notHere }
+        Task {
+            switch await store.stage(part, context) {
+            case .success(let receipt):
+                call.succeed(Spine_V1_TransferMessage(receipt?.encoded ?? []))
+            case .failure(let error): call.fail(error)
+            }
+        }
     }
 
     private func served(_ context: RequestContext) throws(EtcdError) -> RequestContext {

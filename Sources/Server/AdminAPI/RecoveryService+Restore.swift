@@ -23,6 +23,8 @@ extension RecoveryService {
                     rows: Bytes(request.encodedRows))
                 submit(body, named: "restore rows", to: try keyspace(request.keyspace), call)
             },
+            MethodPath.Recovery.ingestRestoreRows: unary(
+                Spine_V1_IngestRestoreRowsRequest.self, limits: .command(), ingest),
             MethodPath.Recovery.finishRestore: unary(Spine_V1_FinishRestoreRequest.self) {
                 request, call throws(EtcdError) in
                 guard let digest = LogicalDigest(bytes: Bytes(request.digest)) else {
@@ -53,6 +55,20 @@ extension RecoveryService {
             MethodPath.Recovery.status: unary(
                 Spine_V1_RestoreStatusRequest.self, restoreStatus),
         ]
+    }
+
+    private func ingest(_ request: Spine_V1_IngestRestoreRowsRequest, _ call: ServiceCall)
+        throws(EtcdError)
+    {
+        let context = call.context(try keyspace(request.keyspace))
+        let step = RestoreIngestion(
+            request: request, store: store, context: context, archive: archive)
+        Task {
+            do throws(EtcdError) { call.succeed(try await step.run()) } catch {
+                store.auditRefusal("restore rows", because: error.message, context)
+                call.fail(error)
+            }
+        }
     }
 
     private func beginRestore(
@@ -94,7 +110,7 @@ extension RecoveryService {
                 case .abort(let id):
                     guard try await live?.abort(id) == true else { break }
                     return call.succeed(Spine_V1_RestoreStatus.with { $0.state = "none" })
-                case .begin, .index: break
+                case .begin, .index, .stage, .adopt: break
                 }
                 guard await store.awaitLevel(.two, call.context(keyspace)) else {
                     throw EtcdError.precondition(

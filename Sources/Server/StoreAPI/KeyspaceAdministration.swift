@@ -20,6 +20,12 @@ package protocol KeyspaceAdministration: Sendable {
     /// Whether a transfer has fenced this member's replica.
     func isFenced(_ keyspace: KeyspaceID) -> Bool
 
+    /// Gives rows of a restore to this member's replica. Only the store without access control takes them.
+    ///
+    /// - Returns: a receipt after the last part, when all rows are on the disk.
+    func stage(_ part: Spine_V1_IngestRestoreRowsRequest, _ context: RequestContext) async
+        -> Result<IngestionReceipt?, EtcdError>
+
     /// All created keyspaces. A linearizable read also brings `location(of:)` up to date.
     func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
         KeyspaceReport, NodeError
@@ -41,6 +47,12 @@ extension KeyspaceAdministration {
     package func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? { nil }
     package var safety: ClusterSafety { ClusterSafety() }
     package func isFenced(_ keyspace: KeyspaceID) -> Bool { false }
+
+    package func stage(_ part: Spine_V1_IngestRestoreRowsRequest, _ context: RequestContext) async
+        -> Result<IngestionReceipt?, EtcdError>
+    {
+        .failure(.precondition("this store cannot ingest rows"))
+    }
 
     package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
         KeyspaceReport, NodeError

@@ -24,7 +24,8 @@ extension Examination {
             if failures.contains(where: { $0.reason.contains("being restored") }) {
                 return report(
                     .critical, nil, "an unfinished restore blocks reads and writes",
-                    action: "Finish it with `spinectl snapshot restore`, or run `snapshot abort`.",
+                    action:
+                        "Finish it with `spinectl snapshot restore`, or run `snapshot abort`. New members may wait until then.",
                     .recovery)
             }
             let detail = [count, "\(first.member.name): \(first.reason)"].compactMap(\.self)

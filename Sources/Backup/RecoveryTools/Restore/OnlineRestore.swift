@@ -403,7 +403,8 @@ package final class OnlineRestore {
     }
 
     func send(_ jobs: [(RestoredKeyspace, RestoreState?)], _ meter: RestoreMeter) async throws {
-        try await RowSender(client: client, restoreID: id, meter: meter).send(jobs) {
+        let rest = try await ingest(jobs, meter)
+        try await RowSender(client: client, restoreID: id, meter: meter).send(rest) {
             try await open($0, resuming: $1)
         }
     }

@@ -74,7 +74,7 @@ extension ShardWriter {
     func restoreRows(
         _ restoreID: String, _ sequence: UInt64, _ rows: Bytes
     ) throws(RecordReadFailure) -> RestoreProgress {
-        var restore = try restore(restoreID)
+        var restore = try restoreThroughLog(restoreID)
         // Taken before: the answer got lost, or the sender sent it twice.
         if sequence < restore.progress.nextSequence { return restore.progress }
         guard restore.progress.phase == .loading else {
@@ -131,7 +131,7 @@ extension ShardWriter {
     func restoreFinish(
         _ restoreID: String, _ rowCount: UInt64, _ digest: LogicalDigest
     ) throws(RecordReadFailure) -> RestoreProgress {
-        var restore = try restore(restoreID)
+        var restore = try restoreThroughLog(restoreID)
         let progress = restore.progress
         guard progress.rowCount == rowCount else {
             throw .mismatch(
@@ -185,7 +185,15 @@ extension ShardWriter {
         return restore.progress
     }
 
-    private func restore(_ restoreID: String) throws(RecordReadFailure) -> RestoreState {
+    private func restoreThroughLog(_ restoreID: String) throws(RecordReadFailure) -> RestoreState {
+        let restore = try restore(restoreID)
+        guard restore.progress.stagingAttempt == nil else {
+            throw .mismatch("the rows of this restore are being ingested")
+        }
+        return restore
+    }
+
+    func restore(_ restoreID: String) throws(RecordReadFailure) -> RestoreState {
         guard let restore = state.restore else { throw .mismatch("no restore is in progress") }
         guard restore.progress.restoreID == restoreID else {
             throw .mismatch("a different restore is in progress")
@@ -248,12 +256,11 @@ extension RestoreState {
 
     /// Why the row cannot follow the one taken last, nil where it can.
     func fault(in row: RecordVersion, skipped: SkippedRevisions) -> String? {
-        if let fault = fault(in: row) { return fault }
-        guard skipped.resumption(after: row.modRevision) != nil else { return nil }
-        return "revision \(row.modRevision) was skipped by an earlier restore"
+        boundsFault(in: row, skipped: skipped) ?? sequenceFault(in: row)
     }
 
-    private func fault(in row: RecordVersion) -> String? {
+    /// The faults that do not depend on other rows.
+    func boundsFault(in row: RecordVersion, skipped: SkippedRevisions) -> String? {
         if row.key.isEmpty { return "the key is empty" }
         guard max(row.timestamp, row.appliedAt).microseconds <= RestoreLimits.microsecondsMax else {
             return "timestamp \(row.timestamp) is after the year 9999"
@@ -264,6 +271,11 @@ extension RestoreState {
         guard row.modRevision > .initial, row.modRevision <= revision else {
             return "revision \(row.modRevision) is not within 2...\(revision)"
         }
+        guard skipped.resumption(after: row.modRevision) != nil else { return nil }
+        return "revision \(row.modRevision) was skipped by an earlier restore"
+    }
+
+    private func sequenceFault(in row: RecordVersion) -> String? {
         var before: Position?
         if let last {
             if row.key == last.key {

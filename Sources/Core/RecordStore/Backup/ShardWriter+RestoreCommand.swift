@@ -13,6 +13,8 @@ extension ShardWriter {
         case .activate(let restoreID, let clock, let metadata):
             return try activateRestore(restoreID, clock: clock, metadata, at: timestamp)
         case .abort(let restoreID): return try abortRestore(restoreID)
+        case .stage(let restoreID): return try stageRestore(restoreID)
+        case .adopt(let restoreID, let receipt): return try adopt(receipt, for: restoreID)
         case .index(let restoreID, let command):
             guard state.restoreProgress.phase == .verified,
                 state.restoreProgress.restoreID == restoreID

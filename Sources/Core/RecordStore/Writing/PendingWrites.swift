@@ -32,7 +32,7 @@ final class PendingWrites {
     private(set) var wiped: [RawRange] = []
 
     /// True when the engine's rows are to be overlooked.
-    var hidesEngine: Bool { !wiped.isEmpty }
+    private(set) var hidesEngine = false
 
     func row(_ key: Bytes) -> Row { rows.row(key) }
 
@@ -83,8 +83,11 @@ final class PendingWrites {
         sorted.removeAll()
         keyChanges.removeAll()
         beginCommand()
-        wiped = ranges
+        (wiped, hidesEngine) = (ranges, true)
     }
+
+    /// A range tombstone would keep ingested files out of the last level, so they would be compacted again.
+    func skipWipes(where isEmpty: (RawRange) -> Bool) { wiped.removeAll(where: isEmpty) }
 
     // MARK: Order
 

@@ -186,7 +186,7 @@ extension MachineFailure {
             self.init(isLoss: false, description: "\(error)")
         case .storage(.corruption), .storage(.inputOutput), .corruptRow, .inconsistent:
             self.init(isLoss: true, description: "\(error)")
-        case .storage, .distrusted, .unsupportedSemantics, .keyspaceMismatch:
+        case .storage, .distrusted, .unsupportedSemantics, .keyspaceMismatch, .rowsNotIngested:
             self.init(isLoss: false, description: "\(error)")
         }
     }

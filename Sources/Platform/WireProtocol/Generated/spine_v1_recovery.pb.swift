@@ -39,6 +39,9 @@ package nonisolated struct Spine_V1_CreateSnapshotRequest: Sendable {
   /// Set `metadata` in each KeyspaceStart, and `policy` in End.
   package var withMetadata: Bool = false
 
+  /// From cluster level 4, send each FHIR group's index rows before its KeyspaceEnd.
+  package var withIndex: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -100,6 +103,15 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     set {part = .end(newValue)}
   }
 
+  /// Whole rows of the derived index (docs/formats/repository.md).
+  package var indexRows: Data {
+    get {
+      if case .indexRows(let v)? = part {return v}
+      return Data()
+    }
+    set {part = .indexRows(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Part: Equatable, Sendable {
@@ -107,6 +119,8 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     case rows(Spine_V1_SnapshotChunk.Rows)
     case keyspaceEnd(Spine_V1_SnapshotChunk.KeyspaceEnd)
     case end(Spine_V1_SnapshotChunk.End)
+    /// Whole rows of the derived index (docs/formats/repository.md).
+    case indexRows(Data)
 
   }
 
@@ -282,6 +296,60 @@ package nonisolated struct Spine_V1_ApplyRestoreRowsRequest: Sendable {
   package init() {}
 }
 
+package nonisolated struct Spine_V1_IngestRestoreRowsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var keyspace: String = String()
+
+  package var restoreID: String = String()
+
+  /// From the previous response. 0 begins an attempt, drops the rows so far, and takes none.
+  package var attempt: UInt64 = 0
+
+  /// From the previous response.
+  package var members: [UInt64] = []
+
+  /// Counts the parts of the attempt, from 0. A part may be repeated.
+  package var sequence: UInt64 = 0
+
+  package var rows: Data = Data()
+
+  /// CRC-32C of `rows`.
+  package var checksum: UInt32 = 0
+
+  /// In the last part only, as in FinishRestoreRequest.
+  package var rowCount: UInt64 = 0
+
+  package var digest: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_IngestRestoreRowsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// 0 if the attempt has ended. Unless the restore is verified, begin another.
+  package var attempt: UInt64 = 0
+
+  /// The members that have taken every part so far.
+  package var members: [UInt64] = []
+
+  package var verified: Bool = false
+
+  /// Why members did not take this part.
+  package var problems: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Spine_V1_FinishRestoreRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -389,7 +457,7 @@ fileprivate nonisolated let _protobuf_package = "spine.v1"
 
 nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0\u{3}with_index\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -400,6 +468,7 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
       case 1: try { try decoder.decodeSingularBoolField(value: &self.stale) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.confirm) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.withMetadata) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.withIndex) }()
       default: break
       }
     }
@@ -415,6 +484,9 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if self.withMetadata != false {
       try visitor.visitSingularBoolField(value: self.withMetadata, fieldNumber: 3)
     }
+    if self.withIndex != false {
+      try visitor.visitSingularBoolField(value: self.withIndex, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -422,6 +494,7 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if lhs.stale != rhs.stale {return false}
     if lhs.confirm != rhs.confirm {return false}
     if lhs.withMetadata != rhs.withMetadata {return false}
+    if lhs.withIndex != rhs.withIndex {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -464,7 +537,7 @@ nonisolated extension Spine_V1_RevisionGap: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Spine_V1_SnapshotChunk: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SnapshotChunk"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}keyspace_start\0\u{1}rows\0\u{3}keyspace_end\0\u{1}end\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}keyspace_start\0\u{1}rows\0\u{3}keyspace_end\0\u{1}end\0\u{3}index_rows\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -524,6 +597,14 @@ nonisolated extension Spine_V1_SnapshotChunk: SwiftProtobuf.Message, SwiftProtob
           self.part = .end(v)
         }
       }()
+      case 5: try {
+        var v: Data?
+        try decoder.decodeSingularBytesField(value: &v)
+        if let v = v {
+          if self.part != nil {try decoder.handleConflictingOneOf()}
+          self.part = .indexRows(v)
+        }
+      }()
       default: break
       }
     }
@@ -550,6 +631,10 @@ nonisolated extension Spine_V1_SnapshotChunk: SwiftProtobuf.Message, SwiftProtob
     case .end?: try {
       guard case .end(let v)? = self.part else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    }()
+    case .indexRows?: try {
+      guard case .indexRows(let v)? = self.part else { preconditionFailure() }
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 5)
     }()
     case nil: break
     }
@@ -886,6 +971,121 @@ nonisolated extension Spine_V1_ApplyRestoreRowsRequest: SwiftProtobuf.Message, S
     if lhs.restoreID != rhs.restoreID {return false}
     if lhs.sequence != rhs.sequence {return false}
     if lhs.encodedRows != rhs.encodedRows {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_IngestRestoreRowsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".IngestRestoreRowsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}attempt\0\u{1}members\0\u{1}sequence\0\u{1}rows\0\u{1}checksum\0\u{3}row_count\0\u{1}digest\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.attempt) }()
+      case 4: try { try decoder.decodeRepeatedUInt64Field(value: &self.members) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
+      case 6: try { try decoder.decodeSingularBytesField(value: &self.rows) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.checksum) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.rowCount) }()
+      case 9: try { try decoder.decodeSingularBytesField(value: &self.digest) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.keyspace.isEmpty {
+      try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
+    }
+    if !self.restoreID.isEmpty {
+      try visitor.visitSingularStringField(value: self.restoreID, fieldNumber: 2)
+    }
+    if self.attempt != 0 {
+      try visitor.visitSingularUInt64Field(value: self.attempt, fieldNumber: 3)
+    }
+    if !self.members.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.members, fieldNumber: 4)
+    }
+    if self.sequence != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sequence, fieldNumber: 5)
+    }
+    if !self.rows.isEmpty {
+      try visitor.visitSingularBytesField(value: self.rows, fieldNumber: 6)
+    }
+    if self.checksum != 0 {
+      try visitor.visitSingularUInt32Field(value: self.checksum, fieldNumber: 7)
+    }
+    if self.rowCount != 0 {
+      try visitor.visitSingularUInt64Field(value: self.rowCount, fieldNumber: 8)
+    }
+    if !self.digest.isEmpty {
+      try visitor.visitSingularBytesField(value: self.digest, fieldNumber: 9)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_IngestRestoreRowsRequest, rhs: Spine_V1_IngestRestoreRowsRequest) -> Bool {
+    if lhs.keyspace != rhs.keyspace {return false}
+    if lhs.restoreID != rhs.restoreID {return false}
+    if lhs.attempt != rhs.attempt {return false}
+    if lhs.members != rhs.members {return false}
+    if lhs.sequence != rhs.sequence {return false}
+    if lhs.rows != rhs.rows {return false}
+    if lhs.checksum != rhs.checksum {return false}
+    if lhs.rowCount != rhs.rowCount {return false}
+    if lhs.digest != rhs.digest {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_IngestRestoreRowsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".IngestRestoreRowsResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attempt\0\u{1}members\0\u{1}verified\0\u{1}problems\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.attempt) }()
+      case 2: try { try decoder.decodeRepeatedUInt64Field(value: &self.members) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.verified) }()
+      case 4: try { try decoder.decodeRepeatedStringField(value: &self.problems) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.attempt != 0 {
+      try visitor.visitSingularUInt64Field(value: self.attempt, fieldNumber: 1)
+    }
+    if !self.members.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.members, fieldNumber: 2)
+    }
+    if self.verified != false {
+      try visitor.visitSingularBoolField(value: self.verified, fieldNumber: 3)
+    }
+    if !self.problems.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.problems, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_IngestRestoreRowsResponse, rhs: Spine_V1_IngestRestoreRowsResponse) -> Bool {
+    if lhs.attempt != rhs.attempt {return false}
+    if lhs.members != rhs.members {return false}
+    if lhs.verified != rhs.verified {return false}
+    if lhs.problems != rhs.problems {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

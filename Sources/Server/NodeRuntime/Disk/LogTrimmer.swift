@@ -1,5 +1,6 @@
 import Logging
 import Primitives
+import RecordModel
 import RecordStore
 import ReplicatedLog
 import StorageEngine
@@ -95,9 +96,12 @@ final class LogTrimmer: Sendable {
         }
         let released = log.lastEntries(below: SegmentNumber(firstKept.load(ordering: .relaxed)))
         spare.merge(released) { max($0, $1) }
+        let adoptions = adoptions
+        spare.merge(adoptions) { max($0, $1) }
         guard !spare.isEmpty else { return }
-        let surplus =
+        var surplus =
             hasDamage ? spare : log.lastEntries(beforeNewest: bytesKept * Self.followersFactor)
+        surplus.merge(adoptions) { max($0, $1) }
         var persisted = try persistedIndexes(spare)
         let now = monotonicNanoseconds()
         if now >= lastFlush + Self.flushInterval, isHeldUp(spare, persisted) {
@@ -114,6 +118,18 @@ final class LogTrimmer: Sendable {
             consensus.postRegardless(
                 .truncationWanted(group, spare: last, surplus: min(last, surplus[group] ?? .zero)))
         }
+    }
+
+    /// The entries that have adopted ingested rows. They go at once, so that a replica without the rows gets a group
+    /// snapshot in their place.
+    private var adoptions: [GroupID: LogIndex] {
+        var found: [GroupID: LogIndex] = [:]
+        for (group, store) in stores {
+            guard let index = store.restoreProgress.adoptedAt, log.bounds(of: group).first <= index
+            else { continue }
+            found[group] = index
+        }
+        return found
     }
 
     /// Where a crash now would find the groups.

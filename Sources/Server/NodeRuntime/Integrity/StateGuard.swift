@@ -114,6 +114,9 @@ final class StateGuard: Sendable {
     ) -> Bool {
         switch error {
         case .distrusted: return true
+        case .rowsNotIngested:
+            distrust(group, of: generation, "\(error)", hasSource: hasOtherMembers)
+            return true
         case _ where error.isDamageToShard:
             found(group, generation, "\(what): \(error)")
             return true
@@ -251,11 +254,15 @@ final class StateGuard: Sendable {
     // MARK: What is wrong
 
     /// The group's state is wrong here: another member's takes its place.
-    func distrust(_ group: GroupID, of generation: UInt64? = nil, _ why: String) {
+    ///
+    /// - Parameter hasSource: whether another member may have the state; nil if only a voter would.
+    func distrust(
+        _ group: GroupID, of generation: UInt64? = nil, _ why: String, hasSource: Bool? = nil
+    ) {
         guard let store = stores[group], store.trust != .distrusted,
             generation ?? store.generation == store.generation
         else { return }
-        guard hasOtherVoters else {
+        guard hasSource ?? hasOtherVoters else {
             return fatal("group \(group): \(why). No other member has this state")
         }
         // Several may have met it.

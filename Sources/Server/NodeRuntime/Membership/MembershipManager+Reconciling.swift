@@ -128,9 +128,14 @@ extension MembershipManager {
     ///
     /// - Returns: the orders that wait for a replica's response.
     func carryOut(_ orders: [GroupOrder]) async -> [GroupOrder] {
-        let outcomes = await mailboxes.withGroups { [clock] multi in
-            orders.map { multi.carryOut($0, wallClock: clock.now()) }
+        let outcomes = await mailboxes.withGroups { [clock, stores] multi in
+            orders.map { order -> OrderOutcome in
+                Self.awaitsIngestion(
+                    order, stores[order.group], multi.group(order.group)?.firstIndex)
+                    ? .void : multi.carryOut(order, wallClock: clock.now())
+            }
         }
+        for order in orders { warnIfDelayed(order) }
         var waiting: [GroupOrder] = []
         for (order, outcome) in zip(orders, outcomes ?? []) where outcome != .void {
             if outcome == .needed || outcome == .notInStep { waiting.append(order) }
@@ -141,6 +146,30 @@ extension MembershipManager {
                 ])
         }
         return waiting
+    }
+
+    private func warnIfDelayed(_ order: GroupOrder) {
+        guard let store = stores[order.group], let attempt = store.restoreProgress.stagingAttempt,
+            Self.awaitsIngestion(order, store, attempt),
+            delayingIngestions.withLock({ $0.updateValue(attempt, forKey: order.group) }) != attempt
+        else { return }
+        logger.warning(
+            "a change of replicas waits for a restore; if spinectl has stopped, run it again, or run spinectl snapshot abort",
+            metadata: ["keyspace": "\(store.keyspace)"])
+    }
+
+    /// While the log does not show that rows are ingested, a new replica would seem to have caught up without them,
+    /// and could replace one that has them.
+    private static func awaitsIngestion(
+        _ order: GroupOrder, _ store: RecordStore?, _ firstIndex: LogIndex?
+    ) -> Bool {
+        switch order.change {
+        case .remove, .arrange: return false
+        case .seat, .promote, .exchange:
+            guard let progress = store?.restoreProgress, let firstIndex else { return false }
+            return progress.stagingAttempt != nil
+                || progress.adoptedAt.map { $0 >= firstIndex } == true
+        }
     }
 
     /// What another member says; called on an event loop.

@@ -12,6 +12,8 @@ import TransportSecurity
 /// Follows and changes the cluster's membership and zone policy, which group 0 stores.
 final class MembershipManager: NodeComponent {
     let context: NodeContext
+    /// By group, the last ingestion that was logged for delaying a change of replicas.
+    let delayingIngestions = Mutex<[GroupID: LogIndex]>([:])
     let proposer: Proposer
     let reads: ReadCoordinator
     let transport: PeerTransport

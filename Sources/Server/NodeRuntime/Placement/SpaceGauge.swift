@@ -34,6 +34,12 @@ final class SpaceGauge: NodeComponent {
         roster.placement(of: group)?.replica(on: id)?.state != .joining || admitsCopy(of: bytes)
     }
 
+    /// A restore into a running cluster counts as a copy. One into a new cluster may use all the space.
+    func admitsRestore(of group: GroupID, bytes: Int) -> Bool {
+        roster.placement(of: group)?.origin == .restoring
+            ? admitsCopy(of: bytes) : (growthLeft ?? .max) > bytes
+    }
+
     /// Whether a copy may write these bytes. If not, the back-off begins.
     func admitsCopy(of bytes: Int) -> Bool {
         guard let left = growthLeft else { return true }

@@ -5,6 +5,7 @@ import Threading
 final class SnapshotManager: NodeComponent {
     let context: NodeContext
     let trimmer: LogTrimmer
+    let stager: RestoreStager
     private let storage: NodeStorage
     private let stateGuard: StateGuard
     private let gauge: SpaceGauge
@@ -14,6 +15,7 @@ final class SnapshotManager: NodeComponent {
         self.context = context
         self.storage = storage
         self.stateGuard = stateGuard
+        stager = RestoreStager(context, stateGuard: stateGuard, gauge: gauge)
         trimmer = LogTrimmer(
             stores: storage.stores, engine: storage.engine, log: storage.log,
             bytesKept: context.configuration.logBytesKept, consensus: context.mailboxes.consensus,
@@ -44,11 +46,13 @@ final class SnapshotManager: NodeComponent {
             SnapshotFetcher(environment: fetcher, firstQuestion: firstToken).run()
         }
         threads.start("spine-trim") { [trimmer] in trimmer.run() }
+        stager.start(in: threads)
     }
 
     func close() {
         mailboxes.snapshotSource.close()
         mailboxes.snapshotFetcher.close()
         trimmer.close()
+        stager.close()
     }
 }

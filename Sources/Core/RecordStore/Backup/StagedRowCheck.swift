@@ -1,0 +1,180 @@
+import Primitives
+import RecordModel
+
+/// Checks a client's engine rows in one pass, with constant memory.
+///
+/// A row that needs a row of a later table adds a hash to a sum, and that row subtracts it. Like the digests, the sums
+/// find accidents and not forgery.
+struct StagedRowCheck {
+    private let layout: KeyLayout
+    private let skipped: SkippedRevisions
+    /// Those that may still have rows.
+    private var ranges: ArraySlice<RawRange>
+    /// Follows the versions of table `history`.
+    private var restore: RestoreState
+    private var last: Bytes = []
+
+    private var rowCount: UInt64 = 0
+    private var digest = LogicalDigest()
+    private var undigested = ByteWriter()
+    private(set) var newest = HybridTimestamp.zero
+
+    /// Rows of `revisions`, `index` and `transactions`.
+    private var lookups: UInt64 = 0
+    /// Live records in table `derived`: by key, and by key and position. Only entries state a position.
+    private var indexed: (keys: UInt64, positions: UInt64?) = (0, 0)
+    private var postings: UInt64 = 0
+    /// A bit for each `KeyLayout.DerivedRow` that has come.
+    private var derivedKinds: UInt8 = 0
+
+    init(_ layout: KeyLayout, _ restore: RestoreState, skipped: SkippedRevisions) {
+        (self.layout, self.restore, self.skipped) = (layout, restore, skipped)
+        ranges = layout.ingestedRanges.dropLast() + [layout.transactions(.late)]
+    }
+
+    mutating func take(_ row: Bytes, _ value: Bytes) throws {
+        try require(last.precedes(row), "the rows are out of order")
+        last.removeAll(keepingCapacity: true)
+        last.append(contentsOf: row)
+        while let range = ranges.first, !row.precedes(range.upper) { ranges.removeFirst() }
+        try require(
+            row.count > KeyLayout.prefixBytes
+                && ranges.first.map { row.precedes($0.lower) } == false,
+            "a row lies outside the keyspace's tables of records")
+        switch Table(rawValue: row[0]) {
+        case .current: try takeCurrent(row, value)
+        case .history:
+            let (key, revision, subRevision) = try layout.parse(history: row)
+            let version = try takeVersion(key, value, in: .history)
+            try require(
+                version.modRevision == revision && version.subRevision == subRevision,
+                "a version is stored under another revision")
+            if let fault = restore.fault(in: version, skipped: skipped) {
+                try require(false, fault)
+            }
+            restore.take(version)
+        case .revisions:
+            let (revision, subRevision) = try layout.parse(revisions: row)
+            lookups &-= Self.hash(
+                try StoredChange(decoding: value, under: row).key,
+                VersionPosition(revision: revision, subRevision: subRevision))
+        case .derived: try takeDerived(row, value)
+        case .leaseKeys:
+            try layout.check(row, value)
+            _ = try layout.key(ofLeaseKey: row)
+        default:
+            try layout.check(row, value)
+            lookups &-= Self.hash(row)
+        }
+    }
+
+    mutating func finish(rowCount stated: UInt64, digest expected: LogicalDigest)
+        throws(RecordStoreError)
+    {
+        flushDigest()
+        try require(
+            rowCount == stated && digest == expected,
+            "\(rowCount) versions with digest \(digest) were received, but the archive has \(stated) with \(expected)"
+        )
+        try require(lookups == 0, "the rows of changes and terms do not match the versions")
+        // Without an index, the leader builds one.
+        guard derivedKinds != 0 else { return }
+        let heading = Self.bit(.state) | Self.bit(.definition)
+        try require(
+            derivedKinds & heading == heading && indexed.keys == 0 && postings == 0
+                && (indexed.positions ?? 0) == 0, "the search index does not match the records")
+    }
+
+    private mutating func takeCurrent(_ row: Bytes, _ value: Bytes) throws {
+        let version = try takeVersion(try layout.key(ofCurrent: row), value, in: .current)
+        guard let record = version.record else {
+            return try require(false, "a deletion is current")
+        }
+        if let fault = restore.boundsFault(in: version, skipped: skipped) {
+            try require(false, fault)
+        }
+        for term in record.terms { lookups &+= Self.hash(layout.index(term, record.key)) }
+        indexed.keys &+= Self.hash(record.key)
+        indexed.positions? &+= Self.hash(record.key, version.position)
+    }
+
+    private mutating func takeVersion(_ key: Bytes, _ value: Bytes, in table: Table) throws
+        -> RecordVersion
+    {
+        let fields = try StoredVersion.fields(of: value, key: key, in: table)
+        var reader = ByteReader(fields)
+        let version = try RecordVersion(key: key, decodingFields: &reader)
+        try reader.expectEnd()
+        VersionRow.encode(key: key, fields: fields, into: &undigested)
+        if undigested.count >= 64 << 10 { flushDigest() }
+        newest = max(newest, version.appliedAt)
+        lookups &+= Self.hash(key, version.position)
+        if let late = layout.late(version) { lookups &+= Self.hash(late.row) }
+        return version
+    }
+
+    private mutating func flushDigest() {
+        rowCount += digest.add(rows: undigested.bytes[...])
+        undigested = ByteWriter(reserving: 80 << 10)
+    }
+
+    private mutating func takeDerived(_ row: Bytes, _ value: Bytes) throws {
+        let start = KeyLayout.derivedPrefixBytes
+        guard let kind = KeyLayout.DerivedRow(rawValue: row[start - 1]),
+            derivedKinds != 0 || layout.keyspace.isFHIR,
+            KeyLayout.isSealed(derived: row) || value == StoredIndexEntry.value
+        else { throw RecordStoreError.corruptRow(table: "derived", nil) }
+        derivedKinds |= Self.bit(kind)
+        switch kind {
+        case .state, .definition:
+            try require(row.count == start, "the search index has an unknown row")
+            try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in
+                guard kind == .state else { return _ = try reader.readLengthPrefixed("definition") }
+                _ = (try reader.read(UInt64.self, "generation"), try reader.readVarint("pass"))
+                _ = (try reader.readOptional("cursor"), try reader.readVarint("visited"))
+            }
+        case .entry:
+            let position = try KeyLayout.position(in: row.span, from: start)
+            // A `DerivedEntry` would allocate each term.
+            let (key, terms) = try DerivedValue.decode(value, under: row) {
+                reader throws(DecodingFailure) -> (Bytes, Int) in
+                let key = Bytes(try reader.readLengthPrefixed("key"))
+                _ = try reader.readVarint("timestamp")
+                let count = try reader.readCount("terms")
+                for _ in 0..<count { _ = try reader.readLengthPrefixed("term") }
+                return (key, count)
+            }
+            indexed.keys &-= Self.hash(key)
+            indexed.positions? &-= Self.hash(key, position)
+            postings &+= UInt64(terms) &* Self.hash([], position)
+        case .term:
+            var end = start
+            while end + 1 < row.count {
+                guard row[end] == OrderedBytes.escape else {
+                    end += 1
+                    continue
+                }
+                if row[end + 1] == OrderedBytes.terminator { break }
+                try require(row[end + 1] == OrderedBytes.escapedZero, "a term is malformed")
+                end += 2
+            }
+            postings &-= Self.hash([], try KeyLayout.position(in: row.span, from: end + 2))
+        case .pending, .oversized:
+            indexed = (indexed.keys &- Self.hash(Bytes(row[start...])), nil)
+        }
+    }
+
+    private static func bit(_ kind: KeyLayout.DerivedRow) -> UInt8 { 1 << kind.rawValue }
+
+    private static func hash(_ bytes: Bytes, _ position: VersionPosition? = nil) -> UInt64 {
+        var hash = EffectDigest(value: 1)
+        hash.add(bytes)
+        hash.add(UInt64(bitPattern: position?.revision.rawValue ?? 0))
+        hash.add(UInt64(position?.subRevision ?? 0))
+        return hash.value
+    }
+}
+
+private func require(_ holds: Bool, _ fault: @autoclosure () -> String) throws(RecordStoreError) {
+    guard holds else { throw .inconsistent(fault()) }
+}
