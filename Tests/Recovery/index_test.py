@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 import subprocess
 
 import pytest
@@ -10,8 +11,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from Harness.calls import PATIENCE, http
 from Harness.checks import check
 from Harness.cluster import log
-from lib import processes
+from lib import prescriptions, processes
 from lib.backups import wait_archived
+from NHS import eps_client, retention_test
 from Recovery.support import content, manifests, moment
 
 LONDON = ["--fhir-time-zone", "Europe/London"]
@@ -140,3 +142,17 @@ def test_a_drill_finds_a_wrong_entry(site, monkeypatch):
         "content": manifest, "signer": "ed25519:" + key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw).hex(),
         "signature": key.sign(json.dumps(manifest, separators=(",", ":")).encode()).hex()}))
     assert drill() == ("fail", 1)
+
+
+@pytest.mark.full
+def test_a_deferred_prescription_is_derived_again(site):
+    (source, eps, fhir), point, code = retention_test.start(site.clusters), site.path("point"), eps_client.pharmacy()
+    broken = eps_client.new(nominated=code)
+    eps.ok(broken.order(), eps_client.new(nominated=eps_client.pharmacy()).order())
+    fhir.put({name: value for name, value in fhir.get(retention_test.task(broken)).items() if name != "output"})
+    assert retention_test.failed(eps.ok(prescriptions.nominated_release(code))) == [broken.id]
+    wait_indexed(source)
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    drill = site.ctl.ok("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
+    ((covered, records),) = re.findall(r"covers (\d+) of (\d+)", drill.stderr)
+    assert int(covered) == int(records) - 1
