@@ -13,7 +13,7 @@ from lib import processes  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
 
 ROOT = Path(__file__).resolve().parent.parent
-SUITES = {"national": "national", "head-to-head": "head_to_head", "security": "security", "fhir": "fhir",
+SUITES = {"national": "national", "size": "size", "head-to-head": "head_to_head", "security": "security", "fhir": "fhir",
           "recovery": "recovery", "backups": "backups", "fail-over": "fail_over", "overload": "overload",
           "records": "records", "catch-up": "catch_up", "scale": "scale", "partitions": "partitions", "micro": "micro",
           "groups": "groups", "transactions": "transactions", "timing": "timing"}

@@ -2,6 +2,7 @@
 
 import json
 import os
+import resource
 import subprocess
 import time
 from contextlib import contextmanager
@@ -67,6 +68,12 @@ def machine_cpu():
     with open("/proc/stat") as file:
         user, nice, system, _idle, _waiting, *interrupts = map(int, file.readline().split()[1:9])
     return (user + nice + system + sum(interrupts)) / os.sysconf("SC_CLK_TCK")
+
+
+def children_cpu() -> float:
+    """Of the processes that have ended and been waited for, with theirs."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 class Others:

@@ -94,8 +94,19 @@ def first_read(store: stores.Store, key: bytes) -> None:
         raise ClusterError(f"{store.name} lacks a record after its restore")
 
 
+def measure_pipeline(data: Path, folder: Path, identity: Path, recipient: str) -> Figures:
+    """The seconds to pack a stopped member's state into `folder`, and to unpack it."""
+    archive, unpacked = folder / "state.tar.zst.age", folder / "unpacked"
+    unpacked.mkdir()
+    packing = timed(lambda: shell('tar -C "$1" -c state | zstd -q | age -r "$2" >"$3" && sync "$3"', data, recipient, archive))
+    unpacking = timed(lambda: shell('age -d -i "$1" "$2" | zstd -qd | tar -C "$3" -x && sync -f "$3"', identity, archive, unpacked))
+    shutil.rmtree(unpacked)
+    archive.unlink()
+    return {"pipeline_backup": packing, "pipeline_restore": unpacking}
+
+
 def measure_spined(options: argparse.Namespace, folder: Path, megabytes: int, recipient: str) -> Figures:
-    identity, repository, archive = folder / "identity.txt", folder / "repository", folder / "state.tar.zst.age"
+    identity, repository = folder / "identity.txt", folder / "repository"
     spinectl = options.bin / "spinectl"
     memory: Figures = {}
     source = stores.Store(folder / "source", options.bin / "spined", 1)
@@ -105,14 +116,8 @@ def measure_spined(options: argparse.Namespace, folder: Path, megabytes: int, re
         spinectl, "snapshot", "create", repository, "--recipient", recipient, *endpoints(source.cluster))))}
     figures["repository_mb"] = sum(path.stat().st_size for path in repository.rglob("*")) / 1e6
     source.cluster.stop()
-    figures["pipeline_backup"] = timed(lambda: shell(
-        'tar -C "$1" -c state | zstd -q | age -r "$2" >"$3" && sync "$3"', source.nodes[0].data, recipient, archive))
+    figures |= measure_pipeline(source.nodes[0].data, folder, identity, recipient)
     source.stop()
-    (folder / "unpacked").mkdir()
-    figures["pipeline_restore"] = timed(lambda: shell(
-        'age -d -i "$1" "$2" | zstd -qd | tar -C "$3" -x && sync -f "$3"', identity, archive, folder / "unpacked"))
-    shutil.rmtree(folder / "unpacked")
-    archive.unlink()
 
     target = stores.Store(folder / "target", options.bin / "spined", 1)
 
@@ -139,14 +144,14 @@ def measure_spined(options: argparse.Namespace, folder: Path, megabytes: int, re
 
 
 def measure_etcd(options: argparse.Namespace, folder: Path, megabytes: int) -> Figures:
-    flags, file = ["--quota-backend-bytes", str(8 << 30)], folder / "etcd.db"
-    source = stores.Store(folder / "etcd", stores.ETCD, 1, flags)
+    file = folder / "etcd.db"
+    source = stores.Store(folder / "etcd", stores.ETCD, 1)
     fill(options, source, megabytes)
     key = first_key(source)
     saving = timed(lambda: execute("etcdctl", "--endpoints", source.nodes[0].endpoint, "--command-timeout", "1h",
                                    "snapshot", "save", file))
     source.stop()
-    target = stores.Store(folder / "etcd-target", stores.ETCD, 1, flags)
+    target = stores.Store(folder / "etcd-target", stores.ETCD, 1)
     node = target.nodes[0]
 
     def restore() -> None:

@@ -1,5 +1,6 @@
 """Where figures go: JSON lines that each say how they came about, and tables."""
 
+import hashlib
 import json
 import os
 import platform
@@ -38,9 +39,13 @@ class Results:
         self.file = open(file, "a")
 
     def add(self, case, **figures):
-        self.others.append(figures.get("cores_used_by_others", 0))
         line = {"suite": self.suite, "case": case, "time": time.strftime("%FT%TZ", time.gmtime()),
                 **figures, **self.context}
+        self.write(line)
+        return line
+
+    def write(self, line):
+        self.others.append(line.get("cores_used_by_others", 0))
         self.file.write(json.dumps(line) + "\n")
         self.file.flush()
 
@@ -73,6 +78,10 @@ def commit():
     answer = subprocess.run(["git", "-C", ROOT, "describe", "--always", "--dirty"],
                             capture_output=True, text=True)
     return answer.stdout.strip() or "unknown"
+
+
+def programs_digest(binaries: Path) -> str:
+    return hashlib.sha256(b"".join((binaries / name).read_bytes() for name in ("spined", "spinectl"))).hexdigest()[:16]
 
 
 def etcd_version():

@@ -4,6 +4,7 @@
 import itertools
 import random
 import re
+import unicodedata
 from collections.abc import Callable
 
 # Roughly in order of frequency.
@@ -46,15 +47,22 @@ RESPELLINGS = [(re.compile(pattern), replacement) for pattern, replacement in (
     ("(?<=[nkl])e$", ""), ("(?<=[nkd])$", "e"))]
 
 
+def folded(text: str) -> str:
+    """Without case, accents and punctuation, which searches ignore."""
+    if text.isascii() and text.isalnum():
+        return text.lower()
+    return "".join(filter(str.isalnum, unicodedata.normalize("NFD", text))).lower()
+
+
 def vocabulary(common: list[str], endings: list[str], count: int, chance: random.Random) -> list[str]:
     """`count` names that differ in their letters: the common ones, then invented ones."""
     stems = ["".join(parts) for parts in itertools.product(ONSETS.split(), VOWELS.split(), CODAS.split())]
-    names = {name.lower().replace("-", "").replace("'", ""): name for name in common}
+    names = {folded(name): name for name in common}
     while len(names) < count:
         name = chance.choice(stems) + chance.choice(endings)
         if chance.random() < DOUBLE_BARRELLED_SHARE:
             name = f"{chance.choice(common)}-{name}"
-        names.setdefault(name.lower().replace("-", "").replace("'", ""), name)
+        names.setdefault(folded(name), name)
     return list(names.values())
 
 

@@ -6,42 +6,47 @@ from collections import Counter
 
 import pytest
 from lib.cluster import ClusterError
-from suites import spine_names, spine_people
+from suites import size_serving, spine_names, spine_people
 from suites.http_load import Response
 from suites.spine_requests import Workload, checked
 
-SIZE = 50_000
+SIZE = 22_000
 
 
 @pytest.fixture(scope="module")
 def people():
-    return spine_people.Population(SIZE, 1)
+    return spine_people.population(1)
 
 
-def test_nhs_numbers_are_the_valid_test_range():
-    """the NHS numbers are all the valid ones of the test range"""
-    numbers = spine_people.nhs_numbers(10**6)
-    assert len(set(numbers)) == spine_people.SIZE_MAX, len(numbers)
-    for number in numbers[::97]:
-        assert number.startswith("999") and len(number) == 10, number
+def test_nhs_numbers_are_valid_distinct_and_in_random_order(people):
+    size = spine_people.SIZE_MAX
+    numbers = list(map(people.number, [*range(SIZE), *range(size - 1, SIZE, -2999)]))
+    assert size == 90_000_000 and len(set(numbers)) == len(numbers)
+    for number in numbers[::17]:
+        assert number.startswith("9") and len(number) == 10, number
         assert sum(int(digit) * weight for digit, weight in zip(number, range(10, 0, -1))) % 11 == 0, number
+    assert 450 < sum(map(str.__lt__, numbers[:1000], numbers[1:])) < 550 and len({number[:3] for number in numbers[:2000]}) == 100
+    assert json.loads(people.resource(size - 1))["id"] == numbers[SIZE]
 
 
 def test_seed_gives_the_same_people(people):
-    """a seed gives the same people at every size"""
-    assert spine_people.Population(100, 1).bundle(range(100)) == people.bundle(range(100))
-    assert spine_people.Population(100, 2).families != people.families[:100]
+    assert spine_people.Population(1).bundle(range(100)) == people.bundle(range(100))
+    assert list(map(spine_people.Population(2).family, range(100))) != list(map(people.family, range(100)))
 
 
-def test_names_and_birth_dates_are_skewed(people):
-    """names and birth dates are skewed"""
-    families = Counter(people.families)
+def test_names_are_skewed_and_birth_dates_shared(people):
+    pairs = [(people.family(person), people.birth(person)) for person in range(SIZE)]
+    families = Counter(family for family, _ in pairs)
     assert 0.01 < families["Smith"] / SIZE < 0.014, families["Smith"]
     assert sum(count == 1 for count in families.values()) > len(families) / 2
-    days = Counter(birth[5:] for birth in people.births)
-    assert 3 < days["01-01"] / days["01-02"] < 7, days.most_common(2)
-    decades = Counter(birth[:3] for birth in people.births)
-    assert decades["199"] > 1.2 * decades["195"] > 2.4 * decades["193"] > 0, decades
+    assert set(Counter(birth for _, birth in pairs).values()) == {2200}
+    for person in range(0, 3000, 11):
+        assert sorted(people.namesakes(person, 3000)) == [other for other in range(3000) if pairs[other] == pairs[person]]
+
+
+def test_a_load_has_everyone_once_and_mixes_the_birth_dates(people):
+    assert all(sorted(spine_people.shuffled(range(5, end))) == list(range(5, end)) for end in range(5, 100))
+    assert len(set(map(people.birth, list(spine_people.shuffled(range(SIZE)))[:30]))) == 10
 
 
 def test_misspellings_change_the_named_parts(people):
@@ -51,7 +56,7 @@ def test_misspellings_change_the_named_parts(people):
     chance = random.Random(1)
     for kind in spine_names.MISSPELLINGS:
         pairs = [(names, spine_names.misspelled(kind, *names, chance))
-                 for names in zip(people.families[:500], people.givens)]
+                 for names in ((people.family(person), people.given(person)) for person in range(500))]
         changed = [(names, wrong[::-1] if "transposed" in kind else wrong) for names, wrong in pairs if wrong]
         assert len(changed) > 250, kind
         for names, wrong in changed:
@@ -83,3 +88,6 @@ def test_wrong_response_fails_the_run(people):
     assert not accepts(search, bundle(*namesakes[:-1]))
     assert not accepts(search, bundle(*namesakes, SIZE - 1))
     assert not accepts(workload.detailed_search(0), bundle())
+    for parameter in size_serving.SEARCHES:
+        search = size_serving.search(people, 0, parameter)
+        assert [accepts(search, bundle(*persons) | {"link": []}) for persons in ([0], [], [0, 1])] == [True, False, False]

@@ -1,0 +1,134 @@
+"""The phases of the size benchmark that move all the data: a copy, a backup, restores and first loads."""
+
+import os
+import shutil
+import time
+from collections.abc import Callable
+
+from lib import backups, processes
+from lib.cluster import ClusterError
+
+from . import postgresql, recovery, spine_people
+from .fhir import disk_bytes
+from .national_phases import Figures
+from .size_cluster import FOREVER, Member, Site, peak_mib
+from .size_serving import EXPECTED_BYTES_PER_PATIENT, SEARCHES, search, seeded
+
+SAMPLE = 100
+LOADED_BASE = "fhir-first"
+# The table of `bench fhir`. As usual in a first load, its indexes are built afterwards.
+TABLE = "CREATE TABLE resources (resource jsonb NOT NULL, id text GENERATED ALWAYS AS (resource->>'id') STORED)"
+INDEXES = "ALTER TABLE resources ADD PRIMARY KEY (id); CREATE INDEX ON resources USING gin (resource);"
+
+
+def timed(member: Member, work: Callable[[], Figures]) -> Figures:
+    """CPU is that of the members and spinectl. `later_cpu` is what the members use afterwards, until they are idle."""
+    os.sync()
+    began, before, reads = time.monotonic(), member.cpu(), member.disk.reads
+    figures = work()
+    seconds, after = time.monotonic() - began, member.cpu()
+    print(f"  {seconds:,.1f} s; checking", flush=True)
+    return figures | {"seconds": seconds, "cpu": after - before + figures.get("spinectl_cpu", 0), "table_reads": member.disk.reads - reads,
+                      "later_cpu": member.cpu_at_rest() - after, "peak_mib": max(peak_mib(node.pid) for node in member.nodes)}
+
+
+def check_searches(site: Site, member: Member, count: int, base: str = "fhir") -> None:
+    subject = site.subject(member)
+    subject.send([search(subject.workload.people, subject.workload.anyone(), SEARCHES[0], base) for _ in range(count)])
+
+
+def check_state(site: Site, member: Member) -> None:
+    """Samples every service's records."""
+    check_searches(site, member, SAMPLE)
+    subject = seeded(site, member)
+    subject.send(subject.workload.phase(subject.workload.kinds(2), subject.send))
+
+
+def add_member(site: Site) -> Figures:
+    """Until it votes in every built-in keyspace, and can search."""
+    member = site.open("loaded")
+    second = member.second
+
+    def votes() -> bool:
+        if not second.running():
+            raise ClusterError(f"the second member ended: {second.log_tail()}")
+        try:
+            return b'etcd_server_is_learner{keyspace="fhir"} 0' in member.get(f"{second.client}/metrics", 60) and all(
+                set(row["groups"].values()) == {"voter"} for row in member.root.json("member", "list"))
+        except (OSError, ClusterError):  # It does not serve yet.
+            return False
+
+    def join() -> Figures:
+        member.root.ok("member", "add", second.name, "--peer-urls", second.peer, "--zone", second.zone)
+        member.nodes.append(second)
+        member.start()
+        processes.wait_until("the second member's vote", votes, FOREVER, 0.5)
+        member.target.ports = [second.fhir_port]
+        check_searches(site, member, 1)
+        return {}
+
+    figures = timed(member, join)
+    check_state(site, member)
+    return figures
+
+
+def back_up(site: Site) -> Figures:
+    member, folder = site.open("loaded"), site.scratch / "backup"
+    folder.mkdir()
+    recipient = backups.make_identity(folder / "identity.txt")
+    figures = timed(member, lambda: member.execute("snapshot", "create", folder / "repository", "--recipient", recipient, *member.connection))
+    shutil.rmtree(site.folder / "backup", ignore_errors=True)
+    return figures | {"bytes": disk_bytes(folder.rename(site.folder / "backup")) / site.patients}
+
+
+def run_pipeline(site: Site) -> Figures:
+    identity = site.scratch / "identity.txt"
+    return recovery.measure_pipeline(site.folder / "loaded" / "n1" / "data", site.scratch, identity, backups.make_identity(identity))
+
+
+def restore(site: Site, is_online: bool) -> Figures:
+    """Until every base's index is complete, and a search has found its patient."""
+    member, backup = Member(site, site.cache_for(site.state_bytes("loaded")), "restored"), site.folder / "backup"
+    if is_online:
+        member.serve()
+
+    def work() -> Figures:
+        target = member.connection if is_online else ["--data-dir", member.first.data, "--encryption-key-file", member.encryption_key]
+        figures = member.execute("snapshot", "restore", backup / "repository", "--identity", backup / "identity.txt",
+                                 "--scratch-dir", site.scratch, *target)
+        member.serve()
+        member.wait_indexed()
+        check_searches(site, member, 1)
+        return figures
+
+    figures = timed(member, work)
+    check_state(site, member)
+    return figures
+
+
+def load_first(site: Site) -> Figures:
+    spine_people.population(site.seed).write(site.scratch / "input", site.patients, postgresql.SESSIONS)
+    member = Member(site, site.cache_for(EXPECTED_BYTES_PER_PATIENT * site.patients))
+    member.serve()
+
+    def work() -> Figures:
+        figures = member.execute("fhir", "load", site.scratch / "input", "--base", LOADED_BASE, "--replicas", 1,
+                                 "--scratch-dir", site.scratch, *member.connection)
+        check_searches(site, member, 1, LOADED_BASE)
+        return figures
+
+    figures = timed(member, work)
+    check_searches(site, member, SAMPLE, LOADED_BASE)
+    return figures | {"rate": site.patients / figures["seconds"]}
+
+
+def load_postgresql(site: Site) -> Figures:
+    spine_people.population(site.seed).write(site.scratch / "input", site.patients, postgresql.SESSIONS)
+    with postgresql.running(site.scratch, TABLE, postgresql.TUNED) as database:
+        cpu = database.cpu()
+        copying = recovery.timed(lambda: database.load(site.scratch / "input"))
+        seconds = copying + recovery.timed(lambda: database.run(INDEXES))
+        cpu = database.cpu() - cpu
+        if (rows := int(database.run("SELECT count(*) FROM resources"))) != site.patients:
+            raise ClusterError(f"{site.patients} patients were copied, but PostgreSQL has {rows}")
+    return {"seconds": seconds, "copy_seconds": copying, "cpu": cpu, "rate": site.patients / seconds}

@@ -1,0 +1,77 @@
+"""`Cluster/run bench size`: its phases, its slow disk and a whole tiny run. Says nothing of speed."""
+
+import argparse
+import json
+import signal
+import subprocess
+import sys
+
+import pytest
+from Clients.benchmarking import HAS_POSTGRESQL, folder_on_disk, run_suite
+from lib import processes
+from lib.cluster import ClusterError
+from suites import size, slow_disk
+from suites.results import Results
+
+pytestmark = pytest.mark.full
+
+
+@pytest.fixture
+def folder():
+    yield from folder_on_disk()
+
+
+def test_the_disk_delays_and_counts_only_reads_of_tables(folder):
+    def reader(name):
+        (folder / name).write_text("abcdef")
+        return [*disk.wrap(), sys.executable, "-c", "import os, sys; assert os.pread(os.open(sys.argv[1], 0), 9, 2) == b'cdef'", folder / name]
+
+    disk = slow_disk.SlowDisk(folder, seconds=3600)
+    subprocess.run(reader("1.log"), check=True, timeout=120)
+    waiting = processes.start_owned(reader("1.sst"), folder / "log")
+    processes.wait_until("a read in flight", lambda: disk.fields[slow_disk.PEAK_IN_FLIGHT], 120)
+    disk.delay(0)
+    subprocess.run(reader("2.sst"), check=True, timeout=120)
+    assert (disk.reads, disk.bytes, disk.take_peak(), waiting.poll()) == (1, 4, 2, None)
+    processes.end(waiting)
+
+
+def test_a_failed_phase_costs_only_those_that_need_it(folder, monkeypatch):
+    def run(*words, failing=None):
+        def phase(name):
+            ran.append(name)
+            (failing or {}).get(name, list)()
+            return {"cpu": 1}
+
+        ran, parser, results = [], argparse.ArgumentParser(), Results("size", folder / "lines", folder)
+        for name, (_, needed) in size.PHASES.items():
+            monkeypatch.setitem(size.PHASES, name, (lambda site, name=name: phase(name), needed))
+        size.add_options(parser)
+        with results.file:
+            size.run(parser.parse_args(["--keep", str(folder / "kept"), *words], argparse.Namespace(bin=folder, quick=True, seconds=1)), results)
+        return ran, [failure.split()[0].rstrip(":") for failure in results.failures]
+
+    handlers = []
+    monkeypatch.setattr(size, "programs_digest", lambda _: "")
+    monkeypatch.setattr(signal, "signal", lambda _, handler: handlers.append(handler))
+    monkeypatch.setattr(signal, "setitimer", lambda *_: None)
+    monkeypatch.setattr(processes, "end_all", list)
+    assert run("--only", "mix") == (["load", "prescriptions", "mix"], [])
+    ran, failed = run(failing={"reads": lambda: handlers[-1](), "backup": lambda: 1 / 0})
+    assert failed == ["reads", "backup", "offline", "online"] and "load" not in ran and ran[-1] == "postgresql"
+    assert run() == (failed, [])
+    assert run("--only", "backup") == (["backup"], []) and run() == (["offline", "online"], [])
+    with pytest.raises(ClusterError, match="has a run with --patients 10000"):
+        run("--patients", "500")
+    with pytest.raises(ClusterError, match="is not empty"):
+        run("--keep", str(folder))
+
+
+def test_a_tiny_run_measures_every_figure(binaries, folder):
+    phases = [name for name in size.PHASES if HAS_POSTGRESQL or name != "postgresql"]
+    result = run_suite("size", binaries, folder, "--patients", "500", "--seconds", "0.1", "--only", ",".join(phases))
+    assert result.returncode == 0, result.stdout[-4000:] + result.stderr[-2000:]
+    done = {line["case"]: line for line in map(json.loads, (folder / "lines").read_text().splitlines())}
+    assert list(done) == phases and result.stdout.count("not measured") == (not HAS_POSTGRESQL), result.stdout
+    assert done["reads"]["cold_table_bytes"] > 0 < done["mix"]["busiest_thread_percent"] and "not 2%" in result.stdout, done
+    assert not list((folder / "data").iterdir())
