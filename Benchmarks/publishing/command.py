@@ -2,9 +2,7 @@
 the README's figures and the recovery runbook's estimates."""
 
 import argparse
-import hashlib
 import os
-import resource
 import shlex
 import shutil
 import subprocess
@@ -33,6 +31,14 @@ from .run import (
 BENCH = ROOT / "Benchmarks" / "bench.py"
 # Only unoptimised Swift programs link this library.
 DEBUG_LIBRARY = b"libswiftSwiftOnoneSupport"
+# The directory option that each of these suites gets.
+PASSED_ON = {"size": "keep", "national": "before"}
+
+
+def suite_names(text: str) -> list[str]:
+    if not set(text.split(",")) <= set(SUITES):
+        raise argparse.ArgumentTypeError(f"choose from {', '.join(SUITES)}")
+    return text.split(",")
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -45,7 +51,11 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     source.add_argument("--results", type=Path, metavar="FILE", help="a new file for the results (in .build/bench)",
                         default=ROOT / ".build" / "bench" / f"{time.strftime('%Y%m%d-%H%M%S')}-publish.jsonl")
     source.add_argument("--resume", type=Path, metavar="FILE", help="run only the suites that these results lack")
-    source.add_argument("--from", dest="source", type=Path, metavar="FILE", help="measure nothing: publish these results")
+    source.add_argument("--from", dest="source", type=Path, metavar="FILE", nargs="+",
+                        help="measure nothing: publish these results; of a suite that several files have, the last file's")
+    parser.add_argument("--only", type=suite_names, metavar="SUITES", help=f"measure these, and write no pages: {','.join(SUITES)}")
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="for `size`, whose finished phases in DIR are not repeated")
+    parser.add_argument("--before", type=Path, metavar="DIR", help="for `national`: the programs of release 0.3.0")
     parser.add_argument("--quick", action="store_true", help="tiny sizes, to try the command; needs --output")
     parser.add_argument("--output", type=Path, default=ROOT, metavar="DIR",
                         help="write a draft there instead of into the repository; allows --quick, a dirty tree or a debug build")
@@ -59,23 +69,39 @@ def main(options: argparse.Namespace) -> None:
 
 
 def publish(options: argparse.Namespace) -> None:
-    if options.source and options.quick:
-        raise Refusal("--quick has no effect with --from")
-    # The pages must be writable before 40 minutes are spent on their figures.
+    for name in ("quick", "only", *PASSED_ON.values()):
+        if options.source and getattr(options, name):
+            raise Refusal(f"--{name} has no effect with --from")
+    # The pages must be writable before hours are spent on their figures.
     pages.check_markers()
     if options.check:
         # The programs and etcd may not be there yet.
         refuse_draft(options, draft_reasons(tree_conditions(options) | {"is_debug": False, "etcd": "etcd 3.5."}))
         return
     processes.exit_on_signals()
-    file = options.source or measure(options)
-    run = Run(read_lines(file))
+    sources = options.source or [measure(options)]
+    if options.only:
+        print(f"To publish, give --from {sources[0]} and the other suites' files.")
+        return
+    run = Run(assembled(sources))
     refuse_draft(options, run.draft_reasons())
     texts = pages.render(run)
     files.write_all({options.output / name: text for name, text in texts.items()})
     print(f"Wrote, in {options.output}: {', '.join(texts)}")
     if suites := run.provisional_suites():
-        print(f"The pages say that the figures are provisional: other work used the machine during {', '.join(suites)}.")
+        print(f"Marked as provisional, and left out of the README: other work used the machine during {', '.join(suites)}.")
+
+
+def assembled(sources: list[Path]) -> list[Line]:
+    lines: list[Line] = []
+    for later in map(read_lines, sources):
+        replaced = {line["suite"] for line in later}
+        lines = [line for line in lines if line["suite"] not in replaced] + later
+    return lines
+
+
+def passed_on(options: argparse.Namespace, *suites: str) -> list[str]:
+    return [f"--{name}={getattr(options, name)}" for suite, name in PASSED_ON.items() if suite in suites and getattr(options, name)]
 
 
 def refuse_draft(options: argparse.Namespace, reasons: list[str]) -> None:
@@ -89,12 +115,8 @@ def tree_conditions(options: argparse.Namespace) -> Line:
 
 def conditions(options: argparse.Namespace) -> Line:
     """Under which a suite would run now."""
-    digest, is_debug = hashlib.sha256(), False
-    for name in ("spined", "spinectl"):
-        program = (options.bin / name).read_bytes()
-        digest.update(program)
-        is_debug |= DEBUG_LIBRARY in program
-    return {"case": FINISHED, **tree_conditions(options), "is_debug": is_debug, "programs": digest.hexdigest()[:16],
+    is_debug = any(DEBUG_LIBRARY in (options.bin / name).read_bytes() for name in ("spined", "spinectl"))
+    return {"case": FINISHED, **tree_conditions(options), "is_debug": is_debug, "programs": results.programs_digest(options.bin),
             "etcd": results.etcd_version(), "machine": results.machine(options.dir)}
 
 
@@ -112,24 +134,20 @@ def measure(options: argparse.Namespace) -> Path:
     options.output.mkdir(parents=True, exist_ok=True)
     files.write_all({file: encoded(lines)})
     resume = shlex.join(["Cluster/run", "bench", "publish", "--resume", str(file), "--dir", str(options.dir),
+                         *passed_on(options, *SUITES), *(["--only", ",".join(options.only)] if options.only else []),
                          *["--quick"] * options.quick, *["--output", str(options.output)] * (options.output != ROOT)])
     print(f"The results go to {file}. If the run stops, continue it with: {resume}", flush=True)
-    for suite in missing_suites(lines):
+    wanted = [suite for suite in missing_suites(lines) if suite in (options.only or SUITES)]
+    for suite in wanted:
         if measured := run_suite(options, suite, file.with_name(f"{file.stem}-{suite}.jsonl")):
             # The tree or the programs may have changed meanwhile.
             measured[-1] |= conditions(options)
             refuse_mixture([now, *measured])
             lines += measured
             files.write_all({file: encoded(lines)})
-    if failed := missing_suites(lines):
+    if failed := [suite for suite in missing_suites(lines) if suite in wanted]:
         raise Refusal(f"{', '.join(failed)} failed; the other suites' results are kept. Continue with: {resume}")
     return file
-
-
-def children_cpu() -> float:
-    """Includes the servers, because a suite waits for them."""
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
 
 
 def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]:
@@ -138,11 +156,11 @@ def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]
     shown = ["Cluster/run", "bench", *words]
     print(f"\n== {shlex.join(shown)}", flush=True)
     os.sync()
-    began, others = time.monotonic(), load.Others(children_cpu)
+    began, others = time.monotonic(), load.Others(load.children_cpu)
     part.unlink(missing_ok=True)
     with results.own_folder(options.dir) as data:
         command = [sys.executable, BENCH, *words, "--bin", options.bin, "--tools", options.tools or options.bin,
-                   "--dir", data, "--results", part, "--rest-share", options.rest_share]
+                   "--dir", data, "--results", part, "--rest-share", options.rest_share, *passed_on(options, suite)]
         process = subprocess.Popen(["setpriv", "--pdeathsig", "TERM", "--", *map(str, command)], stdin=subprocess.DEVNULL,
                                    env=os.environ | {"SPINE_BENCH_COMMAND": "\n".join(shown)})
         try:
@@ -154,7 +172,11 @@ def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]
     print(f"== {suite} {f'FAILED with status {code}' if code else 'finished'} after {seconds:.0f} s", flush=True)
     if code:
         return []
-    # The generator's command lines have paths of this machine.
+    # The command lines of the generator and of kept phases have paths of this machine.
     lines = [{name: value for name, value in line.items() if name != "generator"} for line in read_lines(part)]
+    for line in lines:
+        line["command"] = shlex.join(shown)
+    # Phases that were kept from an earlier run count too.
+    total = max(seconds, sum(line.get("phase_seconds", 0) for line in lines))
     return [*lines, {"suite": suite, "command": shlex.join(shown), "time": time.strftime("%FT%TZ", time.gmtime()),
-                     "lines": len(lines), "seconds": seconds, "cores_used_by_others": cores}]
+                     "lines": len(lines), "seconds": total, "cores_used_by_others": cores * seconds / total}]

@@ -3,45 +3,29 @@
 import math
 from dataclasses import dataclass
 
-from .markdown import number, table
-from .run import Line
+from suites.size_serving import NATIONAL_PEAK
 
-PATIENTS, REQUESTS_PER_SECOND = 90_000_000, 3_500
-# Once a zone is lost.
-SERVING_MEMBERS, CPU_UTILISATION = 2, 0.5
+from .markdown import number, table
+from .run import Line, Run
+
+PATIENTS = 90_000_000
+CPU_UTILISATION = 0.5
 # The rest is for compactions and snapshots.
 DISK_UTILISATION = 0.5
 # The runbook's example: 64 shards with three replicas on 24 members, of which two cores each do the work.
-DATA_GB, MEMBER_GB, WORKING_CORES, FIRST_SHARD_GB, FHIR_GB = 2_000, 250, 24 * 2, 250 / 8, 230
-
-
-@dataclass
-class Estimate:
-    rate: float
-    measured_cpu_us: float
-    """Of a request at that rate, over all members."""
-    cpu_us: float
-
-    @property
-    def busy_cores(self) -> float:
-        return self.cpu_us * REQUESTS_PER_SECOND / 1e6
-
-    @property
-    def member_cores(self) -> int:
-        return math.ceil(self.busy_cores / SERVING_MEMBERS / CPU_UTILISATION)
+DATA_GB, MEMBER_GB, WORKING_CORES, FIRST_SHARD_GB = 2_000, 250, 24 * 2, 250 / 8
 
 
 @dataclass
 class Sizing:
-    growth: float
-    """Of a request's CPU, from the smaller population to the larger."""
-    estimates: list[Estimate]
-    """From the fixed rate and, if another rate holds, from the highest."""
-    state_gb: float
+    """Of a member that holds all patients and serves the whole peak."""
 
-    @property
-    def disk_gb(self) -> int:
-        return math.ceil(self.state_gb / DISK_UTILISATION)
+    cores: int
+    cache_gb: float
+    disk_gb: int
+    table_reads_per_second: float
+    offline_seconds: float
+    online_seconds: float
 
 
 def held_rates(size: Line) -> dict[float, float]:
@@ -59,25 +43,26 @@ def steepest_growth(small: Line, large: Line) -> tuple[float, float, float]:
     return max(pairs, key=lambda pair: pair[1] / pair[2])
 
 
-def size_nation(small: Line, large: Line) -> Sizing:
-    _, after, before = steepest_growth(small, large)
-    growth = max(1, after / before)
-    factor = growth ** math.log(PATIENTS / large["patients"], large["patients"] / small["patients"])
-    measured = {each["rate"]: each["cpu_us"] for each in (large, large["highest"]) if each["rate"]}
-    return Sizing(growth, [Estimate(rate, cpu, cpu * factor) for rate, cpu in measured.items()],
-                  large["state_bytes"] * PATIENTS / 1e9)
+def size_nation(run: Run) -> Sizing:
+    mix = run.one("size", "mix")
+    scale, state_gb = PATIENTS / mix["patients"], run.one("size", "prescriptions")["state_bytes"] * PATIENTS / 1e9
+    return Sizing(math.ceil(mix["cpu_us"] / 1e6 * NATIONAL_PEAK / CPU_UTILISATION), state_gb * mix["cache_percent"] / 100,
+                  math.ceil(state_gb / DISK_UTILISATION), mix["table_reads"] * NATIONAL_PEAK,
+                  run.one("size", "offline")["seconds"] * scale, run.one("size", "online")["seconds"] * scale)
 
 
 def duration(seconds: float) -> str:
+    if seconds < 90:
+        return f"{seconds:.0f} s"
     if seconds < 5400:
-        return f"{max(2, round(seconds / 60))} minutes"
+        return f"{round(seconds / 60)} minutes"
     return f"{seconds / 3600:.1f} hours" if seconds < 36_000 else f"{seconds / 3600:,.0f} hours"
 
 
-def recovery_times(points: Line, restore: Line, fhir: Line) -> str:
+def recovery_times(points: Line, restore: Line, fhir: list[Line]) -> str:
+    """`fhir` has the restores of `size`."""
     point = points["point, CPU s"] / points["values, MB"] * 1000
     online = restore["online_restore"] / restore["megabytes"] * 1000
-    base = fhir["online FHIR restore, s"] / fhir["FHIR JSON, MB"] * 1000
     full_gb, differential_gb = (DATA_GB * points[f"{kind}, MB"] / points["values, MB"] for kind in ("point", "differential"))
     return table(["Step", "Measured rate", "Estimate"], [
         [f"Full point, {full_gb / 1000:.1f} TB", f"{number(point)} CPU-seconds per GB, over all replicas",
@@ -85,5 +70,6 @@ def recovery_times(points: Line, restore: Line, fhir: Line) -> str:
         ["Restore `--by-members`, until full service", f"{number(online)} s per GB on a member", duration(online * MEMBER_GB)],
         ["The same until a `--first` keyspace of 250 GB in eight shards serves", "The same", duration(online * FIRST_SHARD_GB)],
         ["Restore through one `spinectl`", "The same", f"Up to {duration(online * DATA_GB)}"],
-        [f"A FHIR base of {FHIR_GB} GB, which is one group, with its index", f"{number(base)} s per GB of JSON",
-         duration(base * FHIR_GB)]], 2) + f"\n\nA differential point after 1% changed has about {differential_gb:,.0f} GB."
+        *([f"{own['case'].capitalize()} restore of {PATIENTS:,} patients in one FHIR base, until searches work",
+           f"{number(own['seconds'])} s for {own['patients']:,}", duration(own["seconds"] * PATIENTS / own["patients"])]
+          for own in fhir)], 2) + f"\n\nA differential point after 1% changed has about {differential_gb:,.0f} GB."

@@ -3,18 +3,19 @@
 from collections import defaultdict
 from dataclasses import dataclass
 
-from suites import head_to_head, latency_chart
+from suites import head_to_head, latency_chart, size_report
 from suites.fhir import CLIENTS, MANY_CLIENTS, WIDE_SEARCHES
 from suites.histogram import Histogram
 from suites.national_report import figure
 from suites.national_requests import MIX
 from suites.recovery import ARCHIVE_SECONDS
 from suites.results import ratio
+from suites.size import PHASES
 from suites.spine_names import MISSPELLINGS
 
-from . import cpu_chart, estimates
+from . import cpu_chart, earlier, estimates, readme
 from .markdown import Cell, Target, bold, escaped, number, table
-from .run import FINISHED, SUITES, Line, Refusal, Run
+from .run import FINISHED, Line, Refusal, Run
 
 OPERATIONS = {"load": "Load", "get": "Linearizable get", "get-serializable": "Serializable get", "native-get": "Pipelined get",
               "put": "Put", "native-put": "Pipelined put", "mixed": "Mixed", "range": "Range", "transaction": "Transaction",
@@ -58,10 +59,8 @@ class Figures:
     def __init__(self, run: Run) -> None:
         self.run = run
         self.small, self.large = run.of("national", " patients")
-        self.etcd = run.one("national", "etcd")
         self.bases = run.of("fhir", " resources")
         self.restore = run.of("recovery", " MB")[-1]
-        self.sizing = estimates.size_nation(self.small, self.large)
         rounds = defaultdict(list)
         for line in run.of("head-to-head"):
             if line["case"] in OPERATIONS:
@@ -75,14 +74,15 @@ class Figures:
         self.losses = defaultdict(list)
         texts = {
             "status": self.status(), "machine": self.machine(), "targets": ratio_table(self.targets()),
-            "batching": ratio_table(self.batching()), "national": self.national(), "kinds": self.kinds(),
+            "growth": ratio_table([self.growth()]), "national": self.national(), "kinds": self.kinds(),
             "kind-rounds": str(len(self.large["kinds"]["PDS read"]["cpu_us_rounds"])), "throughput": self.throughput(),
-            "misspellings": self.misspellings(), "sizing": self.sizing_table(), "key-value": self.key_value(),
+            "misspellings": self.misspellings(), "key-value": self.key_value(),
             "security": self.security(), "auditing": self.auditing(), "fhir": self.fhir(), "recovery": self.recovery(),
-            "backups": self.backups(), "suites": self.suites(), "headline": self.headline(),
-            "recovery-times": estimates.recovery_times(self.run.one("backups", "points"), self.restore, self.run.one("backups", "FHIR")),
-            "patients": number(self.large["patients"]), "growth": f"{self.sizing.growth:.2f}", "disk": number(self.sizing.disk_gb),
-            "cores": " to ".join(map(number, sorted({each.member_cores for each in self.sizing.estimates})))}
+            "backups": self.backups(), "suites": self.suites(), "headlines": readme.headlines(self.run), "draft": self.draft(),
+            "recovery-times": estimates.recovery_times(self.run.one("backups", "points"), self.restore,
+                                                       [line for kind in size_report.RESTORES for line in self.run.of("size", kind)]),
+            "patients": number(self.large["patients"])}
+        texts |= earlier.TEXTS if earlier.applies(self.run.lines) else {"size": self.size(), "sizing": self.sizing_table(), "earlier": ""}
         losses = [[case, peer, "; ".join(measures)] for (case, peer), measures in self.losses.items()]
         return texts | {"peers": table(["Case", "Peer", "Its figure against spined's"], losses, 3) if losses else "None in this run."}
 
@@ -102,14 +102,16 @@ class Figures:
     def secured_cpu(self, ours: str, baseline: str) -> tuple[float, float]:
         return self.run.one("security", ours)["cpu_us"], self.run.one("security", baseline)["cpu_us"]
 
+    def draft(self) -> str:
+        reasons = self.run.draft_reasons()
+        return f"**Draft, not to be quoted:** {escaped('; '.join(reasons))}." if reasons else ""
+
     def status(self) -> str:
-        notes = []
-        if reasons := self.run.draft_reasons():
-            notes.append(f"**Draft, not to be quoted:** {escaped('; '.join(reasons))}.")
+        notes = [self.draft()]
         if suites := self.run.provisional_suites():
             notes.append(f"**Provisional:** other work used up to {max(map(self.run.other_cores, suites)):.2f} cores during "
                          f"{', '.join(f'`{suite}`' for suite in suites)}.")
-        return " ".join(notes)
+        return " ".join(notes).strip()
 
     def machine(self) -> str:
         line = self.run.lines[-1]
@@ -118,16 +120,18 @@ class Figures:
                        f"({about['processor']}), {about['memory_gib']} GiB and {about['file_system']}")
 
     def suites(self) -> str:
-        finished = {suite: self.run.one(suite, FINISHED) for suite in SUITES}
+        finished = {suite: self.run.one(suite, FINISHED) for suite in self.run.suites}
         return table(["Command", "Minutes", "Other work, cores"],
                      [[f"`{line['command']}`", line["seconds"] / 60, self.run.other_cores(suite)] for suite, line in finished.items()])
 
     def targets(self) -> list[Ratio]:
         small, large, base = self.small, self.large, self.bases[-1]
         return [
-            Ratio(f"CPU of a [national request](#the-national-workload), everything on, at {large['rate']:,g} a second ÷ etcd's CPU per put",
-                  "µs", [(large["cpu_us"], self.etcd["cpu_us"])], Target(1.5)),
-            Ratio(f"CPU of that request with {large['patients']:,} patients ÷ with {small['patients']:,}", "µs",
+            *(Ratio(f"CPU of a national request, everything on ÷ PostgreSQL's storage work, both at {large['rate']:,g} a second",
+                    "µs", [(large["cpu_us"], peer["cpu_us"])], Target(1.5)) for peer in self.run.of("national", "postgresql")),
+            *(Ratio(f"Highest national rate that holds ÷ that of {escaped(before['version'])}", "a second",
+                    [(large["highest"]["rate"] or 0, before["rate"])], Target(2.5, is_minimum=True)) for before in self.run.of("national", "before")),
+            Ratio(f"CPU of a [national request](#the-national-workload) with {large['patients']:,} patients ÷ with {small['patients']:,}", "µs",
                   [(large["cpu_us"], small["cpu_us"])], Target(1.2)),
             Ratio("CPU of a [put](#puts-and-gets) ÷ etcd's, 256 clients, random keys", "µs",
                   [self.pair("put", 256, "server_cpu_us")], Target(0.35)),
@@ -141,29 +145,16 @@ class Figures:
                   [(base["patient_create_cpu_us"], base["patient_put_cpu_us"])], Target(5)),
             Ratio("Import rate ÷ PostgreSQL's", "a second", [(base["import_rate"], base["postgresql_rate"])], Target(1, is_minimum=True))]
 
-    def batching(self) -> list[Ratio]:
-        large, highest = self.large, self.large["highest"]
-        ratios = [Ratio(f"A national request ÷ etcd's put, both at {large['rate']:,g} a second", "µs",
-                        [(large["cpu_us"], self.etcd["fixed_rate_cpu_us"])])]
-        if highest["rate"]:
-            ratios.append(Ratio(f"A national request at the highest rate that holds, {highest['rate']:,.0f} a second ÷ etcd's put at "
-                                f"{self.etcd['rate']:,.0f}", "µs", [(highest["cpu_us"], self.etcd["cpu_us"])]))
-        rate, after, before = estimates.steepest_growth(self.small, large)
-        return [*ratios, Ratio(f"A national request with {large['patients']:,} patients ÷ with {self.small['patients']:,}, at {rate:,.0f} "
-                               "a second, where this ratio is largest", "µs", [(after, before)], Target(1.2))]
-
-    def headline(self) -> str:
-        large, highest = self.large, self.large["highest"]
-        text = (f"At {large['rate']:,g} requests a second, a request costs **{number(large['cpu_us'] / 1000)} ms of CPU** over all three "
-                f"members, with a p50 of {number(large['p50_ms'])} ms and a p99 of {number(large['p99_ms'])} ms.")
-        if not highest["rate"]:
-            return f"{text} **No rate held.**"
-        p99 = next(step["p99_ms"] for step in highest["steps"] if step["rate"] == highest["rate"])
-        return (f"{text} The highest rate that holds in a run of ten seconds is {highest['rate']:,.0f} a second, at "
-                f"{number(highest['cpu_us'] / 1000)} ms of CPU each and a p99 of {number(p99)} ms.")
+    def growth(self) -> Ratio:
+        rate, after, before = estimates.steepest_growth(self.small, self.large)
+        return Ratio(f"CPU of a request with {self.large['patients']:,} patients ÷ with {self.small['patients']:,}, at {rate:,.0f} "
+                     "a second, where this ratio is largest", "µs", [(after, before)], Target(1.2))
 
     def national(self) -> str:
         sizes = (self.small, self.large)
+        for peer in self.run.of("national", "postgresql"):
+            for measure, name in (("CPU, µs", "cpu_us"), ("p50, ms", "p50_ms"), ("p99, ms", "p99_ms")):
+                self.versus("The national mix, of which the peer does the storage work", measure, self.large[name], peer[name], "PostgreSQL")
         notes = [f"- With {own['patients']:,} patients, the rate's limit was {escaped(own['highest']['limit'])}."
                  for own in sizes if "highest" in own]
         notes += [f"- **The fixed rate did not hold** with {own['patients']:,} patients." for own in sizes if not own["holds"]]
@@ -181,14 +172,25 @@ class Figures:
         rows.append([f"All {fuzzy['searches']:,} searches (target: {target})", 100, target.marked(fuzzy["first_percent"])])
         return table(["Misspelling", "% of the searches", "Right patient first, %"], rows)
 
+    def size(self) -> str:
+        done = {phase: self.run.one("size", phase) for phase in PHASES}
+        patients = done["load"]["patients"]
+        self.versus(f"First load of {patients:,} patients", "patients a second", done["first-load"]["rate"], done["postgresql"]["rate"],
+                    "PostgreSQL", is_rate=True)
+        for kind in size_report.RESTORES:
+            self.versus(f"{kind.capitalize()} restore of {patients:,} patients", "seconds", done[kind]["seconds"],
+                        done["pipeline"]["pipeline_restore"], "The pipeline")
+        ratios = [Ratio(title, unit, [(ours, baseline)], Target(limit, is_minimum=sign == ">="))
+                  for title, unit, ours, baseline, sign, limit in size_report.comparisons(done, patients)]
+        return "\n\n".join([ratio_table(ratios), *size_report.caveats(done, patients),
+                            table([f"With {patients:,} patients", "Figure"], size_report.rows(done))])
+
     def sizing_table(self) -> str:
-        found = self.sizing.estimates
-        return table(["Estimate from the CPU at", *(f"{each.rate:,.0f} requests a second" for each in found)], [
-            [f"Measured CPU per request with {self.large['patients']:,} patients, µs", *(each.measured_cpu_us for each in found)],
-            [f"Estimated with {estimates.PATIENTS:,}, µs", *(each.cpu_us for each in found)],
-            [f"Busy cores at {estimates.REQUESTS_PER_SECOND:,} a second, all members", *(each.busy_cores for each in found)],
-            ["Cores of each member", *(each.member_cores for each in found)],
-            ["Disk of each member, GB", *[self.sizing.disk_gb] * len(found)]])
+        nation = estimates.size_nation(self.run)
+        return table(["Each member", "Estimate"], [
+            ["Cores", nation.cores], ["Busiest thread, % of a core", self.run.one("size", "mix")["busiest_thread_percent"]],
+            ["Cache, GB", nation.cache_gb], ["Disk, GB", nation.disk_gb], ["Table reads a second", nation.table_reads_per_second],
+            ["Offline restore", estimates.duration(nation.offline_seconds)], ["Online restore", estimates.duration(nation.online_seconds)]])
 
     def key_value(self) -> str:
         rows: list[list[Cell]] = []
@@ -284,11 +286,6 @@ class Figures:
         return latency_chart.svg([latency_chart.Panel(**self.large["chart"])])
 
     def cpu_chart(self) -> str:
-        large, highest = self.large, self.large["highest"]
         requests = {OPERATIONS[name]: self.pair(name, 256, "server_cpu_us") for name in ("get", "put")}
         requests["Put with authentication"] = self.secured_cpu("put, on", "put, etcd")
-        national = {f"Both at {large['rate']:,g} a second": (large["cpu_us"], self.etcd["fixed_rate_cpu_us"])}
-        if highest["rate"]:
-            national[f"At their highest rates, {highest['rate']:,.0f} and {self.etcd['rate']:,.0f}"] = (highest["cpu_us"], self.etcd["cpu_us"])
-        return cpu_chart.svg({"CPU of three members per request, 256 clients (less is better)": requests,
-                              "A national request with everything on, beside etcd's plain put (on a scale of its own)": national})
+        return cpu_chart.svg({"CPU of three members per request, 256 clients (less is better)": requests})

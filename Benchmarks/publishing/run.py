@@ -8,6 +8,8 @@ from typing import Any
 
 from suites.results import Results
 
+from . import earlier
+
 Line = dict[str, Any]
 
 HEAD_TO_HEAD = ("get:1,get:256,get-serializable:1,get-serializable:256,native-get:256,put:1,put:256,native-put:256,"
@@ -19,12 +21,13 @@ SUITES = {
                      f"--cases {HEAD_TO_HEAD} --quick --seconds 0.3 --keys 2000 --no-check --excuse-etcd"),
     "security": ("--seconds 3 --put-seconds 12", "--quick --seconds 0.5 --keys 2000"),
     "fhir": ("--sizes 10000,100000 --seconds 3", "--quick --sizes 600,2000 --seconds 0.5"),
+    "size": ("", "--quick --patients 2000 --seconds 0.3"),
     "recovery": ("--sizes 500", "--quick --sizes 5"),
     "backups": ("--no-chain", "--quick --no-chain")}
 FINISHED = "finished"
 # The fields that must be equal, and their names in a refusal.
-SAME_IN_ALL = {"commit": "commits", "machine": "machines", "etcd": "versions of etcd"}
-SAME_IN_FINISHED = {"programs": "builds of spined and spinectl", "is_quick": "quick and full suites"}
+SAME = {"commit": "commits", "machine": "machines", "etcd": "versions of etcd",
+        "programs": "builds of spined and spinectl", "is_quick": "quick and full suites"}
 
 
 class Refusal(Exception):
@@ -44,11 +47,9 @@ def draft_reasons(conditions: Line) -> list[str]:
 
 
 def refuse_mixture(lines: Sequence[Line]) -> None:
-    finished = [line for line in lines if line["case"] == FINISHED]
-    for fields, chosen in ((SAME_IN_ALL, lines), (SAME_IN_FINISHED, finished)):
-        for name, plural in fields.items():
-            if len(values := {json.dumps(line[name], sort_keys=True) for line in chosen}) > 1:
-                raise Refusal(f"one run cannot mix {plural}: {' and '.join(sorted(values))}")
+    for name, plural in SAME.items():
+        if len(values := {json.dumps(line[name], sort_keys=True) for line in lines if name in line}) > 1:
+            raise Refusal(f"one run cannot mix {plural}: {' and '.join(sorted(values))}")
 
 
 def refuse_constant(name: str) -> None:
@@ -90,11 +91,12 @@ class Run:
 
     def __post_init__(self) -> None:
         refuse_mixture(self.lines)
-        if missing := missing_suites(self.lines):
+        self.suites = [suite for suite in SUITES if suite != "size" or not earlier.applies(self.lines)]
+        if missing := [suite for suite in missing_suites(self.lines) if suite in self.suites]:
             raise Refusal(f"the results lack {', '.join(missing)}: complete them with `bench publish --resume FILE`")
-        if repeated := [suite for suite in SUITES if len(self.of(suite, FINISHED)) > 1]:
+        if repeated := [suite for suite in self.suites if len(self.of(suite, FINISHED)) > 1]:
             raise Refusal(f"the results have more than one run of {', '.join(repeated)}")
-        for suite in SUITES:
+        for suite in self.suites:
             if (found := len(self.of(suite)) - 1) != (written := self.one(suite, FINISHED)["lines"]):
                 raise Refusal(f"the results have {found} lines of {suite}, but that suite wrote {written}")
 
@@ -109,11 +111,11 @@ class Run:
         raise Refusal(f"the results of {suite} lack the case \"{case}\"")
 
     def draft_reasons(self) -> list[str]:
-        return list(dict.fromkeys(reason for suite in SUITES for reason in draft_reasons(self.one(suite, FINISHED))))
+        return list(dict.fromkeys(reason for suite in self.suites for reason in draft_reasons(self.one(suite, FINISHED))))
 
     def other_cores(self, suite: str) -> float:
         """The most that other work used during one of the suite's measurements, or on average over the suite."""
         return float(max(line.get("cores_used_by_others", 0) for line in self.of(suite)))
 
     def provisional_suites(self) -> list[str]:
-        return [suite for suite in SUITES if self.other_cores(suite) > Results.OTHERS_MAX]
+        return [suite for suite in self.suites if self.other_cores(suite) > Results.OTHERS_MAX]

@@ -16,9 +16,10 @@ from xml.etree import ElementTree
 import pytest
 from Docs.docs_test import anchors, links
 from Harness import ROOT
-from publishing import command, estimates, files, pages
+from publishing import command, estimates, files, pages, readme
 from publishing.markdown import Target
 from publishing.run import SUITES, Refusal, Run, encoded, read_lines
+from suites import head_to_head
 from suites.histogram import Histogram
 
 RECORDED = Path(__file__).with_name("bench_publish.jsonl")
@@ -93,7 +94,7 @@ def rows(page, block):
 def test_the_page_opens_with_the_nine_ratios(lines):
     change(lines, "national", "300 patients", cpu_us=250)
     change(lines, "national", "3000 patients", cpu_us=301)
-    change(lines, "national", "etcd", cpu_us=215, fixed_rate_cpu_us=602)
+    change(lines, "national", "postgresql", cpu_us=215)
     for case, ours in (("put", 70), ("get", 50)):
         change_case(lines, case, 256, "spined", server_cpu_us=ours)
         change_case(lines, case, 256, "etcd", server_cpu_us=200)
@@ -109,7 +110,9 @@ def test_the_page_opens_with_the_nine_ratios(lines):
         ["1.40", "≤ 1.5", "met"], ["**1.204**", "≤ 1.2", "**missed**"], ["0.35", "≤ 0.35", "met"], ["0.44", "≤ 0.45", "met"],
         ["**0.25**", "≤ 0.2", "**missed**"], ["0.50", "≤ 0.8", "met"], ["1.90 and **3.00**", "≤ 2", "**missed**"],
         ["4.50", "≤ 5", "met"], ["**0.90**", "≥ 1", "**missed**"]]
-    assert rows(page, "batching")[0][1:] == ["301 µs", "602 µs", "0.50", "", ""]
+    change(lines, "national", "postgresql", case="before", version="0.3.0", rate=100)
+    change(lines, "national", "3000 patients", highest={"rate": 240, "steps": [], "limit": ""})
+    assert rows(page_of(lines), "targets")[0][3:] == ["**2.40**", "≥ 2.5", "**missed**"]
 
 
 def test_a_miss_never_reads_as_its_limit():
@@ -140,30 +143,47 @@ def test_other_work_makes_a_run_provisional(lines):
     assert not any("**Provisional" in text or "**Draft" in text for text in pages.render(Run(lines)).values())
     change(lines, "fhir", "finished", cores_used_by_others=0.21)
     texts = pages.render(Run(lines))
-    for name in ("README.md", "docs/benchmarks.md"):
-        assert "**Provisional:** other work used up to 0.21 cores during `fhir`." in texts[name]
+    assert "**Provisional:** other work used up to 0.21 cores during `fhir`." in texts["docs/benchmarks.md"]
 
 
-def test_the_sizing_compounds_the_larger_growth():
-    def size(patients, cpu, steps):
-        return {"patients": patients, "rate": 300, "cpu_us": cpu, "state_bytes": 1000, "highest": {
-            "rate": 600, "cpu_us": steps[0], "steps": [{"rate": 600, "cpu_us": steps[0], "holds": True},
-                                                       {"rate": 900, "cpu_us": steps[1], "holds": patients < 900_000}]}}
+def test_the_readme_has_no_figure_from_a_disturbed_suite(lines):
+    shown = {"national": "ms of CPU", "size": "GB of disk", "fhir": "resources a second"}
+    for suite, case in (("national", "postgresql"), ("size", "mix"), ("fhir", "finished")):
+        assert shown[suite] in readme.headlines(Run(lines))
+        change(lines, suite, case, cores_used_by_others=0.21)
+        assert shown[suite] not in readme.headlines(Run(lines))
+    assert not re.search(r"\d|svg", text := readme.headlines(Run(lines))) and text in pages.render(Run(lines))["README.md"]
 
-    def sizing(small_cpu, small_step):
-        found = estimates.size_nation(size(90_000, small_cpu, [small_step, 1]), size(900_000, 1100, [440, 400]))
-        return found.growth, [each.member_cores for each in found.estimates], found.disk_gb
 
-    # Two tenfold steps remain, so a growth of 2 quadruples 3.85 and 1.54 cores.
-    assert sizing(550, 440) == sizing(1100, 220) == (2, [16, 7], 180)
-    assert sizing(2200, 880) == (1, [4, 2], 180)
-    small, large = size(9_000, 1100, [220, 400]), size(90_000, 1100, [440, 400])
-    assert estimates.size_nation(small, large).growth == 2, "the growth at a lower rate than the highest"
+def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
+    for phase, figures in {
+            "load": {"cpu": 900, "first_rate": 2000, "last_rate": 1000}, "reads": {"table_bytes": 16_384},
+            "prescriptions": {"state_bytes": 1000, "cpu": 100}, "memory": {"rate": 1000}, "pipeline": {"pipeline_restore": 100},
+            "mix": {"cpu_us": 1100, "cache_percent": 2, "table_reads": 3, "busiest_thread_percent": 40, "rate": 600},
+            "offline": {"seconds": 200, "cpu": 150}, "online": {"seconds": 800, "cpu": 300}, "postgresql": {"rate": 10}, "first-load": {"rate": 16},
+            "searches": {"address-postalcode_tenth_cpu_us": 10, "address-postalcode_full_cpu_us": 11, "given_tenth_cpu_us": 20,
+                         "given_full_cpu_us": 60}}.items():
+        Run(lines).one("size", phase).update(figures, patients=10_000_000)
+    page = page_of(lines)
+    assert [row[1] for row in rows(page, "sizing")] == ["8", "40", "1.80", "180", "10,500", "30 minutes", "2.0 hours"]
+    assert [row[3] for row in rows(page, "size")[:10]] == [
+        "0.25", "**0.50**", "0.60", "0.15", "**0.30**", "2.00", "**8.00**", "1.60", "1.10", "**3.00**"]
+
+
+def test_puts_run_until_their_compactions_have_averaged_out():
+    def rounds_run(costs, puts):
+        rounds, failures = [], []
+        options = argparse.Namespace(rounds=2, quick=False, keys=1000)
+        for _, cpu in zip(head_to_head.put_rounds(options, argparse.Namespace(failed=failures.append), lambda: [rounds]), itertools.cycle(costs)):
+            rounds.append((puts, cpu))
+        return len(rounds), len(failures)
+
+    assert [rounds_run([50], 1000), rounds_run([50], 200), rounds_run([50, 110], 1000), rounds_run([50], 1)] == [(3, 0), (10, 0), (10, 0), (60, 1)]
 
 
 def test_the_runbook_scales_the_rates():
     table = estimates.recovery_times({"values, MB": 600, "point, CPU s": 18.5, "point, MB": 321, "differential, MB": 3.3},
-                                     {"megabytes": 500, "online_restore": 17}, {"online FHIR restore, s": 25.2, "FHIR JSON, MB": 144})
+                                     {"megabytes": 500, "online_restore": 17}, [{"case": "online", "seconds": 4400, "patients": 10_000_000}])
     assert re.findall(r"[\d.]+ (?:minutes|hours|TB)|about \d+ GB", table) == [
         "1.1 TB", "21 minutes", "2.4 hours", "18 minutes", "19 hours", "11 hours", "about 11 GB"]
 
@@ -222,6 +242,7 @@ def test_a_draft_goes_only_to_another_directory(repository, lines, everywhere, c
     (lambda lines: change(lines, "fhir", "resources", machine=lines[0]["machine"] | {"cores": 64}), "mix machines"),
     (lambda lines: change(lines, "fhir", "finished", programs="other"), "mix builds"),
     (lambda lines: change(lines, "fhir", "finished", is_quick=True), "mix quick and full"),
+    (lambda lines: change(lines, "size", "mix", programs="other"), "mix builds"),
     (lambda lines: lines.pop(), "lack backups"),
     (lambda lines: lines.clear(), "lack national, head-to-head"),
     (lambda lines: lines.remove(next(line for line in lines if line["case"] == "range")), r"have \d+ lines of head-to-head, but"),
@@ -229,9 +250,9 @@ def test_a_draft_goes_only_to_another_directory(repository, lines, everywhere, c
     (lambda lines: lines.extend(list(lines)), "more than one run"),
     (lambda lines: change(lines, "security", "put, etcd", case="other"), 'lack the case "put, etcd"'),
     (lambda lines: change_case(lines, "get", 256, "etcd", clients=64), "lack get with 256 clients on etcd"),
-    (lambda lines: lines[1].pop("state_bytes"), "lack the figure 'state_bytes'"),
+    (lambda lines: Run(lines).one("size", "prescriptions").pop("state_bytes"), "lack the figure 'state_bytes'"),
     (lambda lines: lines.insert(2, {"suite": "fhir"}), "line 3, has no valid case"),
-    (lambda lines: change(lines, "national", "etcd", cpu_us=float("nan")), "NaN is not a number"),
+    (lambda lines: change(lines, "national", "postgresql", cpu_us=float("nan")), "NaN is not a number"),
     (lambda lines: lines.append(7), "not a JSON object")])
 def test_unsound_results_are_refused_even_for_a_draft(repository, lines, spoil, cause):
     spoil(lines)
@@ -314,6 +335,17 @@ def test_a_run_resumes_after_a_failed_suite(repository, fake_suites):
     publish("--resume", file, *words)
     assert (fake_suites / "started").read_text().split() == [*SUITES, "security"]
     assert "commit abc1234" in (repository / "docs/benchmarks.md").read_text()
+
+
+def test_suites_that_ran_separately_are_assembled(repository, fake_suites, lines):
+    before, again = contents(repository), fake_suites / "again"
+    publish("--only", "size", "--results", again, "--bin", fake_suites, "--dir", fake_suites / "data")
+    assert (fake_suites / "started").read_text() == "size\n" and contents(repository) == before
+    with pytest.raises(Refusal, match="mix builds"):
+        publish("--from", saved(repository, lines), again)
+    change(lines, "size", "mix", busiest_thread="replaced")
+    publish("--from", saved(repository, [line | {"programs": read_lines(again)[-1]["programs"]} for line in lines]), again)
+    assert Run(read_lines(repository / pages.RESULTS)).of("size") == read_lines(again)
 
 
 @pytest.mark.parametrize(("name", "text", "cause"), [
