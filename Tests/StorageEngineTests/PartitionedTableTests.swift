@@ -32,11 +32,14 @@ import Testing
         try replacement.install()
     }
 
+    private func bytesRead() throws -> Int { try kernelCount("rchar:") }
+
     /// The kernel's count for this thread, which does not depend on RocksDB's own.
-    private func bytesRead() throws -> Int {
+    private func kernelCount(_ name: Substring) throws -> Int {
         let file = try #require(FileHandle(forReadingAtPath: "/proc/thread-self/io"))
         let words = String(decoding: file.availableData, as: UTF8.self).split { $0.isWhitespace }
-        return try #require(Int(words[1]))
+        let place = try #require(words.firstIndex(of: name))
+        return try #require(Int(words[place + 1]))
     }
 
     private func bytesPerLookup(_ engine: RocksDBEngine) throws -> Int {
@@ -69,6 +72,17 @@ import Testing
         }
         let bytes = try bytesPerLookup(engine)
         #expect(bytes < 30_000)
+    }
+
+    @Test func aLongScanReadsManyBlocksAtOnce() throws {
+        let engine = try open { $0.blockBytes = 256 }
+        try ingest(10_000, into: engine)
+        for view in [try engine.makeReadOnceView(), try engine.makeReadView()] {
+            let before = try kernelCount("syscr:")
+            #expect(try view.entries().count == 10_000)
+            let reads = try kernelCount("syscr:") - before
+            #expect(reads < 50, "of about 500 blocks")
+        }
     }
 
     @Test func rewritingKeepsEveryRowAndDeletion() throws {

@@ -7,6 +7,12 @@ package protocol Replacement: AnyObject {
     /// Keys ascend over all calls, and each lies in one of the ranges.
     func add(_ key: Bytes, _ value: Bytes) throws(StorageError)
 
+    /// The same for borrowed bytes.
+    func add(key: Span<UInt8>, value: Span<UInt8>) throws(StorageError)
+
+    /// Does the slow part of `install` ahead of it, and changes no row. Optional; only `install()` may follow.
+    func prepare() throws(StorageError)
+
     /// The ranges hold what was added and nothing else: at once for all views that are made later, and
     /// after a crash. A crash on the way leaves them as they were, or as they are to be. Whatever was
     /// committed before the call is durable when it returns. Called once; nobody else may write in the
@@ -19,6 +25,12 @@ package protocol Replacement: AnyObject {
 }
 
 extension Replacement {
+    package func add(key: Span<UInt8>, value: Span<UInt8>) throws(StorageError) {
+        try add(key.withUnsafeBytes { Bytes($0) }, value.withUnsafeBytes { Bytes($0) })
+    }
+
+    package func prepare() throws(StorageError) {}
+
     package func install() throws(StorageError) { try install(below: nil) }
 }
 

@@ -15,6 +15,14 @@ extension RocksDBEngine {
         package var pendingCompactionBytes: UInt64
     }
 
+    /// The number of table files in each level, from level 0 to the last.
+    package var tablesByLevel: [Int] {
+        requireOpen()
+        return (0...6).map {
+            Int(rocksdb_shim_int_property(handle, "rocksdb.num-files-at-level\($0)"))
+        }
+    }
+
     package var statistics: Statistics {
         requireOpen()
         func property(_ name: String) -> UInt64 {

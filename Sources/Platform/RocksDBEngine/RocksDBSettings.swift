@@ -46,7 +46,7 @@ package struct RocksDBSettings: Hashable, Sendable {
     package var tableFormatVersion: UInt32 = 5
 
     /// Files of level 0 that start a compaction. Commits are slowed at 32 files more than this and
-    /// stopped at 48 more. An ingestion waits at 15 more.
+    /// stopped at 48 more, not counting the files of a large ingestion. An ingestion waits at 15 more.
     package var level0CompactionTrigger = 4
 
     /// A table with `deletionTrigger` deletions among any `deletionWindow` entries that follow each
@@ -64,8 +64,8 @@ package struct RocksDBSettings: Hashable, Sendable {
     /// Threads for flushes and compactions together.
     package var backgroundJobs = 2
 
-    /// Bytes of the first table files that a replacement is gathered in (`RocksDBReplacement`). Each
-    /// later pair has twice as much, up to eight times this: many files at once would hold up commits.
+    /// Bytes of the first table files that a replacement is gathered in (`RocksDBReplacement`). Later
+    /// ones grow to eight times this.
     package var replacementFileBytes = 128 << 20
 
     /// Table files held open. Nil: all, each of them opened and checked at the start.

@@ -25,10 +25,13 @@ bool FileRoom::is_lack(const IOStatus &status) {
 
 bool FileRoom::holds_up_writes() const {
     rocksdb::DB *db = db_;
-    if (!db) return false;
+    return db && is_write_stalled(*db);
+}
+
+bool is_write_stalled(rocksdb::DB &db) {
     uint64_t is_stopped = 0, delayed_rate = 0;
-    db->GetIntProperty(rocksdb::DB::Properties::kIsWriteStopped, &is_stopped);
-    db->GetIntProperty(rocksdb::DB::Properties::kActualDelayedWriteRate, &delayed_rate);
+    db.GetIntProperty(rocksdb::DB::Properties::kIsWriteStopped, &is_stopped);
+    db.GetIntProperty(rocksdb::DB::Properties::kActualDelayedWriteRate, &delayed_rate);
     return is_stopped > 0 || delayed_rate > 0;
 }
 

@@ -9,6 +9,9 @@
 #include <atomic>
 #include <memory>
 
+/// Whether RocksDB slows or stops writes.
+bool is_write_stalled(rocksdb::DB &db);
+
 /// Gets room for the database's files when the disk is full, so that RocksDB does not hear of it: its
 /// first failed write would end all writes until the database is opened again.
 class FileRoom {

@@ -33,6 +33,7 @@ class GuardedCache final : public Cache {
     rocksdb::Status Insert(
         const Slice &key, void *value, size_t charge, DeleterFn deleter, Handle **handle,
         Priority priority) override {
+        if (!is_reading_thread) priority = Priority::LOW;
         rocksdb::Status status = cache_->Insert(key, value, charge, deleter, handle, priority);
         if (status.ok() && ScanGuard::active()) ScanGuard::active()->block_loaded();
         return status;

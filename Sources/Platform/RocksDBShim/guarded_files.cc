@@ -1,7 +1,10 @@
 #include "guarded_files.h"
 
+#include "disk_wait.h"
 #include "scan_guard.h"
 
+#include <atomic>
+#include <cstring>
 #include <string>
 #include <utility>
 #include <vector>
@@ -21,7 +24,11 @@ class GuardedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
     IOStatus Read(
         uint64_t offset, size_t count, const rocksdb::IOOptions &options, rocksdb::Slice *result,
         char *scratch, IODebugContext *debug) const override {
+        const DiskWait wait(count);
         IOStatus status = target()->Read(offset, count, options, result, scratch, debug);
+        // If the file was truncated, an earlier block that is left in a readahead buffer must not pass for the
+        // missing one: a block's checksum does not cover its offset.
+        if (status.ok() && scratch) memset(scratch + result->size(), 0, count - result->size());
         if (ScanGuard *guard = ScanGuard::active()) {
             guard->file_read(path_, offset);
             if (!status.ok()) guard->fail(status);
@@ -29,8 +36,20 @@ class GuardedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
         return status;
     }
 
+    /// Makes RocksDB read ahead into its own buffer, as with direct reads. A long scan then makes one read for
+    /// many blocks, and does not depend on the kernel's readahead or on room in its page cache.
+    IOStatus Prefetch(
+        uint64_t offset, size_t count, const rocksdb::IOOptions &options,
+        IODebugContext *debug) override {
+        // The first call is for the file's tail, and stays a hint: an unreadable data block there must not keep
+        // the table from opening.
+        if (has_prefetched_.exchange(true)) return IOStatus::NotSupported();
+        return target()->Prefetch(offset, count, options, debug);
+    }
+
    private:
     const std::string path_;
+    std::atomic<bool> has_prefetched_{false};
 };
 
 class GuardedFileSystem final : public rocksdb::FileSystemWrapper {

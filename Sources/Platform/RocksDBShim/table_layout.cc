@@ -12,6 +12,9 @@
 using rocksdb::BlockBasedTableOptions;
 using rocksdb::Status;
 
+/// A disk with a latency of 1 ms then delivers more than one thread can decompress.
+constexpr size_t readahead_bytes = 512 << 10;
+
 std::shared_ptr<rocksdb::Cache> make_block_cache(size_t bytes) {
     // A block that exceeds its shard is read again at every use. The filter of an unpartitioned table can
     // take 14 MB, and memtables take up to half of each shard.
@@ -28,6 +31,7 @@ std::shared_ptr<rocksdb::TableFactory> make_table_factory(
     table.format_version = settings.table_format_version;
     table.checksum = rocksdb::kXXH3;
     table.block_size = settings.block_bytes;
+    table.max_auto_readahead_size = readahead_bytes;
     table.block_cache = make_guarded_cache(std::move(cache));
     // Indexes and filters count against the cache, and only those of level 0 are pinned, so that memory
     // does not grow with the data.
@@ -60,7 +64,9 @@ Status verify_table(rocksdb::Env *env, const std::string &path, bool direct_read
     options.use_direct_reads = direct_reads;
     rocksdb::SstFileReader reader(options);
     Status status = reader.Open(path);
-    return status.ok() ? reader.VerifyChecksum(rocksdb::ReadOptions()) : status;
+    rocksdb::ReadOptions sequential;
+    sequential.readahead_size = readahead_bytes;
+    return status.ok() ? reader.VerifyChecksum(sequential) : status;
 }
 
 Status list_unpartitioned_tables(

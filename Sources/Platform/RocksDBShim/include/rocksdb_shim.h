@@ -5,7 +5,7 @@
 // is the only door: every call that can fail returns a code.
 //
 // Obligations of the caller, who is `RocksDBEngine`:
-// - `rocksdb_shim_db` outlives its views, and a view outlives its iterators.
+// - `rocksdb_shim_db` outlives its views and replacements, and a view outlives its iterators.
 // - Nothing but `..._free` is called on any handle of a database once it is closed.
 // - A database and a view may be used from several threads; a batch and an iterator by one.
 #pragma once
@@ -183,39 +183,39 @@ rocksdb_shim_status rocksdb_shim_compact_range(
 /// Makes running and later calls of `rocksdb_shim_compact_range` fail. For a database that is about to close.
 void rocksdb_shim_cancel_compact_range(rocksdb_shim_db *db);
 
-/// A table file that is written beside the database, to be ingested.
-typedef struct rocksdb_shim_table rocksdb_shim_table;
+/// New contents for spans of keys, staged in table files beside the database. For one thread at a time.
+/// After a failure, every later call returns that failure.
+typedef struct rocksdb_shim_replacement rocksdb_shim_replacement;
 
-/// Begins a table file for this database.
-/// - table: set on success only, to be released with `rocksdb_shim_table_free`.
-rocksdb_shim_status rocksdb_shim_table_new(
-    rocksdb_shim_db *db, const char *path, rocksdb_shim_table **table);
-/// Keys ascend. Copies what it is given.
-rocksdb_shim_status rocksdb_shim_table_put(
-    rocksdb_shim_table *table, const void *key, size_t key_count, const void *value,
+/// - prefix: of the files' paths.
+/// - file_bytes: of the first files.
+rocksdb_shim_replacement *rocksdb_shim_replacement_new(
+    rocksdb_shim_db *db, const char *prefix, uint64_t file_bytes);
+/// Adds a half-open span, before any row. Spans ascend and are apart.
+void rocksdb_shim_replacement_cover(
+    rocksdb_shim_replacement *replacement, const void *lower, size_t lower_count,
+    const void *upper, size_t upper_count);
+/// Copies a row. Fails unless keys ascend and lie in the spans.
+rocksdb_shim_status rocksdb_shim_replacement_put(
+    rocksdb_shim_replacement *replacement, const void *key, size_t key_count, const void *value,
     size_t value_count);
-/// Bytes of the file so far.
-uint64_t rocksdb_shim_table_bytes(rocksdb_shim_table *table);
-/// Ends the file with a range tombstone that hides everything older from `from` to below `to`, and
-/// syncs it. Every key of the table lies there.
-rocksdb_shim_status rocksdb_shim_table_finish(
-    rocksdb_shim_table *table, const void *from, size_t from_count, const void *to,
-    size_t to_count);
-void rocksdb_shim_table_free(rocksdb_shim_table *table);
-
-/// Moves finished tables into the database: all at once, and durable when this returns. Their ranges
-/// are apart. Everything committed before is flushed; writes wait for the last part of that.
-/// - key: in the range of some table, where nobody else writes meanwhile.
-rocksdb_shim_status rocksdb_shim_ingest(
-    rocksdb_shim_db *db, const char *const *paths, size_t path_count, const void *key,
-    size_t key_count);
+/// Ends the last span earlier, above every row. Not after `prepare`.
+rocksdb_shim_status rocksdb_shim_replacement_end_below(
+    rocksdb_shim_replacement *replacement, const void *upper, size_t upper_count);
+/// Bytes of the files so far.
+uint64_t rocksdb_shim_replacement_bytes(const rocksdb_shim_replacement *replacement);
+/// Finishes the files, and does the slow part of `install` ahead of it. Optional.
+rocksdb_shim_status rocksdb_shim_replacement_prepare(rocksdb_shim_replacement *replacement);
+/// Moves the files into the database: all at once, and durable when this returns. Everything committed
+/// before is flushed; writes wait for the last part of that.
+rocksdb_shim_status rocksdb_shim_replacement_install(rocksdb_shim_replacement *replacement);
+/// Removes the files that were not installed.
+void rocksdb_shim_replacement_free(rocksdb_shim_replacement *replacement);
 
 /// Makes a directory if it is not there; its parent must be.
 rocksdb_shim_status rocksdb_shim_make_directory(const char *path);
 /// Removes a directory with the files in it, if it is there.
 rocksdb_shim_status rocksdb_shim_remove_directory(const char *path);
-/// Removes a file, if it is there.
-rocksdb_shim_status rocksdb_shim_remove_file(const char *path);
 
 /// Receives a value, at most once, before the call that it was passed to returns. The bytes are
 /// valid only while it runs.
@@ -305,6 +305,10 @@ const uint8_t *rocksdb_shim_iterator_key(const rocksdb_shim_iterator *iterator, 
 const uint8_t *rocksdb_shim_iterator_value(const rocksdb_shim_iterator *iterator, size_t *count);
 /// Why the iterator is not valid: success at the end of its range.
 rocksdb_shim_status rocksdb_shim_iterator_status(const rocksdb_shim_iterator *iterator);
+
+/// See DiskWaits.swift.
+void spine_observe_disk_waits(void (*observer)(void *context, bool begins), void *context);
+uint64_t spine_disk_wait_nanoseconds(void);
 
 #ifdef __cplusplus
 }

@@ -1,0 +1,13 @@
+// RocksDB's options, apart from the environment (docs/decisions/0015-small-stores-are-compressed-lightly.md).
+#pragma once
+
+#include "rocksdb_shim.h"
+
+#include <rocksdb/options.h>
+#include <rocksdb/perf_level.h>
+
+rocksdb::Options make_options(const rocksdb_shim_settings &settings);
+
+/// RocksDB counts every comparison of keys for the thread, which costs a good part of the comparison.
+/// Nobody here asks for these counts.
+inline void count_nothing() { rocksdb::SetPerfLevel(rocksdb::PerfLevel::kDisable); }

@@ -1,0 +1,230 @@
+// The reads of rocksdb_shim.h: views and their iterators.
+#include "database.h"
+#include "database_options.h"
+#include "guarded_cache.h"
+#include "scan_guard.h"
+
+#include <algorithm>
+#include <string>
+
+using rocksdb::PinnableSlice;
+using rocksdb::Slice;
+using rocksdb::Status;
+
+struct rocksdb_shim_view {
+    rocksdb_shim_db *owner;
+    Readers *readers;
+    uint64_t epoch;
+    /// Null once the database is closed.
+    const rocksdb::Snapshot *snapshot;
+    bool fills_cache;
+
+    MaskList masks() const { return owner->masks.of(epoch, snapshot->GetSequenceNumber()); }
+};
+
+struct rocksdb_shim_iterator {
+    Readers *readers;
+    /// RocksDB refers to the slices, and the slices to the strings, for as long as it iterates.
+    std::string lower, upper;
+    Slice lower_slice, upper_slice;
+    /// Null once the database is closed.
+    std::unique_ptr<rocksdb::Iterator> iterator;
+    /// Every operation that moves `iterator` runs through it.
+    ScanGuard guard;
+    MaskList masks;
+
+    /// Makes a move, and continues in its direction to a row that the view may see.
+    template <typename Move>
+    void move(bool forwards, Move first) {
+        guard.run(first);
+        while (!masks.empty() && guard.status().ok() && iterator->Valid()) {
+            const KeySpan *span = find_mask(masks, iterator->key());
+            if (!span) return;
+            guard.run([&] {
+                if (forwards) return iterator->Seek(span->upper);
+                if (iterator->key() == span->lower) return iterator->Prev();
+                iterator->SeekForPrev(span->lower);
+            });
+        }
+    }
+};
+
+namespace {
+
+/// The interpretation of a read's outcome that `get` functions share.
+rocksdb_shim_status deliver(
+    const Status &status, const PinnableSlice &value, rocksdb_shim_value_sink sink,
+    void *context) {
+    if (status.IsNotFound()) return make_status(Status::OK());
+    if (status.ok()) sink(context, value.data(), value.size());
+    return make_status(status);
+}
+
+Readers *readers_of_thread(rocksdb_shim_db &db) {
+    static std::atomic<size_t> threads{0};
+    static thread_local const size_t number = threads++;
+    return &db.readers[number % db.readers.size()];
+}
+
+}  // namespace
+
+uint64_t oldest_view_epoch(rocksdb_shim_db &db) {
+    uint64_t oldest = db.masks.epoch();
+    for (Readers &readers : db.readers) {
+        std::lock_guard<std::mutex> guard(readers.mutex);
+        for (const auto *view : readers.views) oldest = std::min(oldest, view->epoch);
+    }
+    return oldest;
+}
+
+void release_readers(rocksdb_shim_db &db) {
+    for (Readers &readers : db.readers) {
+        std::lock_guard<std::mutex> guard(readers.mutex);
+        for (auto *iterator : readers.iterators) iterator->iterator.reset();
+        readers.iterators.clear();
+    }
+    for (Readers &readers : db.readers) {
+        std::lock_guard<std::mutex> guard(readers.mutex);
+        for (auto *view : readers.views) {
+            db.db->ReleaseSnapshot(view->snapshot);
+            view->snapshot = nullptr;
+        }
+        readers.views.clear();
+    }
+}
+
+extern "C" {
+
+bool rocksdb_shim_has_view_before(rocksdb_shim_db *db, uint64_t sequence) {
+    for (Readers &readers : db->readers) {
+        std::lock_guard<std::mutex> guard(readers.mutex);
+        for (const auto *view : readers.views) {
+            if (view->snapshot->GetSequenceNumber() < sequence) return true;
+        }
+    }
+    return false;
+}
+
+rocksdb_shim_status rocksdb_shim_get_persisted(
+    rocksdb_shim_db *db, const void *key, size_t key_count, rocksdb_shim_value_sink sink,
+    void *context) {
+    rocksdb::ReadOptions options;
+    options.read_tier = rocksdb::kPersistedTier;
+    PinnableSlice value;
+    Status status =
+        db->db->Get(options, db->db->DefaultColumnFamily(), slice(key, key_count), &value);
+    return deliver(status, value, sink, context);
+}
+
+rocksdb_shim_view *rocksdb_shim_view_new(rocksdb_shim_db *db, bool fills_cache) {
+    Readers *readers = readers_of_thread(*db);
+    std::lock_guard<std::mutex> guard(readers->mutex);
+    const uint64_t epoch = db->masks.epoch();
+    auto *view = new rocksdb_shim_view{db, readers, epoch, db->db->GetSnapshot(), fills_cache};
+    readers->views.insert(view);
+    return view;
+}
+
+void rocksdb_shim_view_free(rocksdb_shim_view *view) {
+    {
+        std::lock_guard<std::mutex> guard(view->readers->mutex);
+        if (view->snapshot) {
+            view->owner->db->ReleaseSnapshot(view->snapshot);
+            view->readers->views.erase(view);
+        }
+    }
+    delete view;
+}
+
+rocksdb_shim_status rocksdb_shim_view_get(
+    rocksdb_shim_view *view, const void *key, size_t key_count, rocksdb_shim_value_sink sink,
+    void *context) {
+    count_nothing();
+    is_reading_thread = true;
+    rocksdb::ReadOptions options;
+    options.snapshot = view->snapshot;
+    PinnableSlice value;
+    rocksdb::DB *db = view->owner->db.get();
+    Status status = db->Get(options, db->DefaultColumnFamily(), slice(key, key_count), &value);
+    if (find_mask(view->masks(), slice(key, key_count))) status = Status::NotFound();
+    return deliver(status, value, sink, context);
+}
+
+rocksdb_shim_iterator *rocksdb_shim_iterator_new(
+    rocksdb_shim_view *view, const void *lower, size_t lower_count, bool bounded,
+    const void *upper, size_t upper_count) {
+    auto *handle = new rocksdb_shim_iterator;
+    handle->readers = readers_of_thread(*view->owner);
+    handle->lower = slice(lower, lower_count).ToString();
+    handle->lower_slice = Slice(handle->lower);
+    count_nothing();
+    is_reading_thread = true;
+    rocksdb::ReadOptions options;
+    options.snapshot = view->snapshot;
+    options.fill_cache = view->fills_cache;
+    ScanGuard::prepare(options);
+    options.iterate_lower_bound = &handle->lower_slice;
+    if (bounded) {
+        handle->upper = slice(upper, upper_count).ToString();
+        handle->upper_slice = Slice(handle->upper);
+        options.iterate_upper_bound = &handle->upper_slice;
+    }
+    std::lock_guard<std::mutex> guard(handle->readers->mutex);
+    handle->guard.run([&] { handle->iterator.reset(view->owner->db->NewIterator(options)); });
+    handle->masks = view->masks();
+    handle->readers->iterators.insert(handle);
+    return handle;
+}
+
+void rocksdb_shim_iterator_free(rocksdb_shim_iterator *handle) {
+    {
+        std::lock_guard<std::mutex> guard(handle->readers->mutex);
+        handle->readers->iterators.erase(handle);
+        handle->iterator.reset();
+    }
+    delete handle;
+}
+
+void rocksdb_shim_iterator_seek(
+    rocksdb_shim_iterator *handle, const void *key, size_t key_count) {
+    if (!handle->guard.status().ok()) return;
+    handle->move(true, [&] { handle->iterator->Seek(slice(key, key_count)); });
+}
+
+void rocksdb_shim_iterator_seek_backwards(
+    rocksdb_shim_iterator *handle, const void *key, size_t key_count) {
+    if (!handle->guard.status().ok()) return;
+    handle->move(false, [&] { handle->iterator->SeekForPrev(slice(key, key_count)); });
+}
+
+bool rocksdb_shim_iterator_is_valid(const rocksdb_shim_iterator *handle) {
+    return handle->guard.status().ok() && handle->iterator->Valid();
+}
+
+void rocksdb_shim_iterator_next(rocksdb_shim_iterator *handle) {
+    handle->move(true, [&] { handle->iterator->Next(); });
+}
+
+void rocksdb_shim_iterator_previous(rocksdb_shim_iterator *handle) {
+    handle->move(false, [&] { handle->iterator->Prev(); });
+}
+
+const uint8_t *rocksdb_shim_iterator_key(const rocksdb_shim_iterator *handle, size_t *count) {
+    const Slice key = handle->iterator->key();
+    *count = key.size();
+    return reinterpret_cast<const uint8_t *>(key.data());
+}
+
+const uint8_t *rocksdb_shim_iterator_value(const rocksdb_shim_iterator *handle, size_t *count) {
+    const Slice value = handle->iterator->value();
+    *count = value.size();
+    return reinterpret_cast<const uint8_t *>(value.data());
+}
+
+rocksdb_shim_status rocksdb_shim_iterator_status(const rocksdb_shim_iterator *handle) {
+    // RocksDB's own error, where it has one, is more precise.
+    const Status reported = handle->iterator->status();
+    return make_status(reported.ok() ? handle->guard.status() : reported);
+}
+
+}  // extern "C"
