@@ -1,5 +1,6 @@
 """What an operator does. Each action runs beside a fault, so it repeats commands whose outcome is unknown."""
 
+import json
 import time
 from collections.abc import Callable
 from random import Random
@@ -7,7 +8,7 @@ from typing import Any
 
 import grpc
 
-from .apis import is_fhir, stored_key
+from .apis import FHIR, is_fhir, is_partitioned, stored_key
 from .client import PARTITIONS
 from .connections import TRANSIENT, Unavailable
 from .model import History, Revert, format_time, now
@@ -163,7 +164,7 @@ def restore_beside(world: World, chance: Random) -> None:
     def attempt() -> None:
         try:
             world.ctl("snapshot", "restore", *world.trust[1:], "--identity", world.identity, "--to-time", format_time(moment),
-                      "--keyspace", name, "--as", copy)
+                      "--keyspace", name, "--as", copy, environment=environment)
         except Unavailable as error:
             # An earlier attempt may have opened it.
             if "give --as another name" not in str(error):
@@ -171,7 +172,9 @@ def restore_beside(world: World, chance: Random) -> None:
 
     name = chance.choice(sorted(world.workloads))
     copy = f"{name if is_fhir(name) else 'copy'}-past{len(world.copies)}"
-    world.log(f"  restoring {name} as {copy}")
+    # The keyspace is too small to be ingested otherwise.
+    environment = {"SPINE_INGEST_VERSIONS_MIN": "1"} if chance.random() < 0.75 else None
+    world.log(f"  restoring {name} as {copy}{', by ingestion' if environment else ''}")
     workload, moment = world.workloads[name], now()
     world.await_archive(moment)
     eventually(f"the restore of {name}", attempt, pause=POLL_SECONDS)
@@ -182,10 +185,32 @@ def restore_beside(world: World, chance: Random) -> None:
         world.report(f"{copy} holds {found}, but {name} had {expected} at {format_time(moment)}")
 
 
+def load_beside(world: World, chance: Random) -> None:
+    """Creates a base from a file. Later restores must bring it back."""
+    def attempt() -> None:
+        try:
+            world.ctl("fhir", "load", path, "--base", name, *(["--partitions", 2] if is_partitioned(name) else []))
+        except Unavailable as error:
+            # An earlier attempt may have opened it.
+            if "a load creates its base" not in str(error):
+                raise
+
+    name = f"{chance.choice(sorted(filter(is_fhir, world.workloads)))}-new{len(world.copies)}"
+    world.log(f"  loading {name}")
+    path, base = world.folder / f"{name}.ndjson", FHIR(world.root_connections, name)
+    expected = {f"{partition}/k0": f"loaded{chance.randrange(1000)}" for partition in PARTITIONS}
+    path.write_text("\n".join(json.dumps(base.entry(key, value, None)["resource"]) for key, value in expected.items()))
+    eventually(f"the load of {name}", attempt, pause=POLL_SECONDS)
+    world.is_calm.wait()
+    world.copies[name] = found = contents(world.deployment, world.root_connections, name)
+    if {key: version.value for key, version in found.items()} != expected:
+        world.report(f"{name} holds {found}, but its file has {expected}")
+
+
 def rotate_signers(world: World, chance: Random) -> None:
     """Restores and reverts go on trusting only the first signer."""
     world.insist("signer", "rotate", *chance.choice(((), ("backup",), ("audit",))))
 
 
 ADMINISTRATION: list[Callable[[World, Random], None]] = [
-    create_or_delete, recreate, split, merge, drain, revert, compact_and_back_up, restore_beside, rotate_signers]
+    create_or_delete, recreate, split, merge, drain, revert, compact_and_back_up, restore_beside, load_beside, rotate_signers]

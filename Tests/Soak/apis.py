@@ -126,7 +126,7 @@ class FHIR:
         self.search_forms = cycle(("sorted", "local", "match", "filter", "plain"))
 
     def write(self, node: Node, write: Write) -> int:
-        entries = [self._entry(key, value, write.conditions.get(key)) for key, value in write.effects.items()]
+        entries = [self.entry(key, value, write.conditions.get(key)) for key, value in write.effects.items()]
         if len(entries) > 1:
             bundle = {"resourceType": "Bundle", "type": "transaction", "entry": entries}
             answer = self._request(node, "POST", "", (200, 412), bundle)
@@ -138,7 +138,7 @@ class FHIR:
             tags = [answer.headers.get("etag")]
         return 0 if answer.status == 412 else max((int(tag.strip('W/"')) for tag in tags if tag), default=0)
 
-    def _entry(self, key: str, value: str | None, condition: int | None) -> dict[str, Any]:
+    def entry(self, key: str, value: str | None, condition: int | None) -> dict[str, Any]:
         url = stored_key(self.keyspace, key)
         if value is None:
             return {"request": {"method": "DELETE", "url": url}}

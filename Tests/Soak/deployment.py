@@ -45,6 +45,8 @@ class Deployment(SecuredCluster):
         super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE, *tracing])
         # A short log makes members that were away fetch snapshots.
         self.flags += ["--log-bytes-kept", str(max(8, megabytes // 8) << 20)]
+        # The thread pools of a large machine. The cache stays small, because the members share this one.
+        self.flags += ["--cores", "32", "--memory-bytes", str(8 << 30), "--cache-bytes", str(768 << 20)]
         if megabytes:
             # Memory levels off only once the cache is full.
             self.flags += ["--cache-bytes", str(max(64, megabytes // 32) << 20)]

@@ -8,6 +8,7 @@ from lib import prescriptions as rx
 from NHS import eps_client, organisations
 
 from .deployment import PDS_BASE
+from .moving_in import answer_a_questionnaire, migrate, switch_a_parameter
 from .prescriptions import PHARMACIES
 from .rest import REST
 from .timing import POLL_SECONDS
@@ -39,11 +40,20 @@ class Housekeeping:
         # Doctor warns of so short a retention.
         self.world.insist("settings", "set", "eps-retention", "forever")
 
+    def complete_directory(self) -> None:
+        """Doctor warns of a partial list. A complete one would refuse the other clients' pharmacies, so they must have stopped."""
+        self.root.request("POST", f"{DIRECTORY}/lists", body={"csv": organisations.text([organisations.row("FZ999")]), "complete": True})
+
     def _run(self) -> None:
         for turn in itertools.count():
             self._import(turn)
             self._forge()
             self._remove_one()
+            answer_a_questionnaire(self.root, turn)
+            switch_a_parameter(self.root, turn)
+            # Ever more rarely, because it reads the whole base.
+            if turn.bit_count() == 1:
+                migrate(self.world, self.root, turn)
             if self.stops.wait(PAUSE_SECONDS):
                 return
 

@@ -26,7 +26,7 @@ Action = Callable[[World, Random], None]
 # These two depend on the machine.
 DOCTOR_SKIPS = "disk-latency,disk-space"
 # A long run takes these once, because each may copy all its data or add a keyspace.
-COSTLY = ("compact_and_back_up", "restore_beside", "rotate_signers")
+COSTLY = ("compact_and_back_up", "restore_beside", "load_beside", "rotate_signers")
 # These restart no member, which would hide a leak.
 STEADY = ["create_or_delete", "split", "merge", "pause", "full_disk", "hung_disk"]
 
@@ -134,6 +134,7 @@ class Scenario:
         world.problems += world.pds_events.finish()
         world.problems += world.summary_records.finish()
         world.problems += world.prescriptions.finish() if world.prescriptions else []
+        world.housekeeping.complete_directory()
         eventually("the placement of all keyspaces", is_placed, pause=POLL_SECONDS)
         concurrently(*(workload.read_everywhere for workload in workloads))
         concurrently(*(workload.catch_up for workload in workloads))

@@ -19,7 +19,14 @@ def soak(binaries, *words):
 
 def test_a_fixed_seed(binaries):
     faults = ("kill", "pause", "power_loss", "lose_zone", "damage_table", "absent_repository")
-    soak(binaries, "--seed", "14938", "--steps", "6", "--restores", "1", *(f"--only={fault}" for fault in faults))
+    # Named, so that a new action does not change what the seed chooses.
+    actions = ("create_or_delete", "recreate", "split", "merge", "drain", "revert", "compact_and_back_up", "restore_beside", "rotate_signers")
+    soak(binaries, "--seed", "14938", "--steps", "6", "--restores", "1", *(f"--only={name}" for name in faults + actions))
+
+
+@pytest.mark.full
+def test_loads_and_restores_under_crashes(binaries):
+    soak(binaries, "--steps", "4", "--restores", "1", *(f"--only={name}" for name in ("load_beside", "restore_beside", "kill", "power_loss")))
 
 
 @pytest.mark.full

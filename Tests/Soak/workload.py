@@ -25,7 +25,7 @@ CLIENTS = 2
 BLIND_SHARE = 0.15
 # The share of a sharded keyspace's requests that move or count money.
 MONEY_SHARE = 0.4
-# Every transfer crosses this shard boundary, which is never merged: a revert undoes a write within one shard record by record.
+# This shard boundary is never merged, so that every transfer is a transaction across groups.
 BOUNDARY = f"{PARTITIONS[2]}/"
 
 
