@@ -24,6 +24,20 @@ extension SpineClient {
         return try await callSettings(MethodPath.Settings.restore, request)
     }
 
+    package func loadRules(base: String) async throws(SpineError) -> Spine_V1_LoadRules {
+        var request = Spine_V1_GetLoadRulesRequest()
+        request.base = base
+        guard
+            let rules = try await callWhereImplemented(
+                MethodPath.Settings.getLoadRules, request, Spine_V1_LoadRules.self)
+        else {
+            throw SpineError(
+                code: .refused,
+                message: "a first load needs cluster level 4; see `spinectl upgrade status`")
+        }
+        return rules
+    }
+
     private func callSettings(_ path: String, _ request: some SwiftProtobuf.Message)
         async throws(SpineError) -> Spine_V1_SettingsResponse
     {

@@ -12,7 +12,8 @@ package enum RestoreRelease {
 
     /// Identifies the keyspace's last restore; nil if it was never restored.
     package static func value(for reader: RecordReader) -> Bytes? {
-        reader.hasRestoredRecords ? Bytes("\(reader.skippedRevisions.end)".utf8) : nil
+        reader.hasRestoredRecords && !reader.wasLoaded
+            ? Bytes("\(reader.skippedRevisions.end)".utf8) : nil
     }
 
     /// A line of the record under `basesKey`. It releases the restores that had ended at `revision`.

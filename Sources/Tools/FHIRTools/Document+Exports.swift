@@ -12,6 +12,14 @@ extension Document {
         return isLineOfExport && value["id"] != nil && !label.id.isEmpty && !label.time.isEmpty
     }
 
+    /// The type of a Bundle whose entries are to be stored, in place of itself.
+    var carrierType: String? {
+        guard value["resourceType"] == "Bundle", let kind = value["type"]?.string,
+            ["transaction", "batch", "collection", "searchset", "history"].contains(kind)
+        else { return nil }
+        return isStoredBundle ? nil : kind
+    }
+
     /// Calls `body` with the document, or with the lines inside it: HAPI serves an export file as a Binary.
     func unwrap(notify: @escaping NoticeHandler, _ body: @escaping (Document) throws -> Void) throws
     {

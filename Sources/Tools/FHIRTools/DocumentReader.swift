@@ -26,6 +26,8 @@ struct DocumentReader {
 
     let file: String
     let emit: (Item) throws -> Void
+    /// If set, receives the file, number and text of each NDJSON line after the first, and must `parse` it.
+    var unparsed: ((String, Int, [UInt8]) throws -> Void)?
 
     /// Reports unreadable input as notices, and throws only the errors of `emit`.
     func read(_ open: () throws -> ByteStream) throws {
@@ -67,7 +69,7 @@ struct DocumentReader {
             try parse(first.text, line: first.number)
         }
         while let line = next {
-            try parse(line.text, line: line.number)
+            try unparsed?(file, line.number, line.text) ?? parse(line.text, line: line.number)
             next = try lines.nextWithContent()
         }
     }
@@ -145,7 +147,7 @@ struct DocumentReader {
     }
 
     /// - Parameter lineStart: the bytes before `text` on its first line.
-    private func parse(
+    func parse(
         _ text: [UInt8], line: Int, after lineStart: ArraySlice<UInt8> = [], keepsText: Bool = false
     ) throws {
         guard text.count <= bytesMax else {

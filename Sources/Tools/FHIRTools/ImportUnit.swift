@@ -76,9 +76,7 @@ struct ImportUnit: Sendable {
             if SourceVersion.isDeletionMarker(value) {
                 return [try ImportUnit(origin, version: SourceVersion(entry: ["resource": value]))]
             }
-            guard value["resourceType"] == "Bundle", let kind = value["type"]?.string,
-                ["transaction", "batch", "collection", "searchset", "history"].contains(kind),
-                !document.isStoredBundle
+            guard let kind = document.carrierType
             else { return [try ImportUnit(storing: document).labelled(as: value)] }
             guard let entries = (value["entry"] ?? []).array else {
                 throw ToolError("Bundle.entry is not an array")
@@ -200,12 +198,18 @@ struct ImportUnit: Sendable {
         return write.setting("request", to: ["method": "PUT", "url": .string("\(type)/\(id)")])
     }
 
-    private static func put(_ value: JSONValue?) throws -> JSONValue {
+    /// A resource without an id gets a hash of its content.
+    static func identified(_ value: JSONValue?) throws -> (type: String, id: String, JSONValue) {
         let (type, resource) = try typed(value)
         let given = try resource["id"] ?? .string(resource.derivedID())
         guard let id = given.string, ResourceID.isValid(id) else {
             throw ToolError("id must be a string of 1 to 64 letters, digits, hyphens and dots")
         }
+        return (type, id, resource)
+    }
+
+    private static func put(_ value: JSONValue?) throws -> JSONValue {
+        let (type, id, resource) = try identified(value)
         return [
             "resource": resource.withID(id),
             "request": ["method": "PUT", "url": .string("\(type)/\(id)")],

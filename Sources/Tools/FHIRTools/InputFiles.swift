@@ -23,9 +23,12 @@ enum InputFiles {
     /// Calls `body` for each document of the files, and of the directories in name order.
     ///
     /// - Parameter exclude: the reason to skip a directory entry, given its name.
+    /// - Parameter unparsed: as in `DocumentReader`, except for `.json` files, whose lines may need `Document.unwrap`.
     static func read(
         _ paths: [String], notify: @escaping NoticeHandler,
-        exclude: (String) -> String? = { _ in nil }, _ body: @escaping (Document) throws -> Void
+        exclude: (String) -> String? = { _ in nil },
+        unparsed: ((String, Int, [UInt8]) throws -> Void)? = nil,
+        _ body: @escaping (Document) throws -> Void
     ) throws {
         for path in paths where path != "-" && kind(of: path) == nil {
             throw ToolError.system("cannot read \(path)")
@@ -36,12 +39,13 @@ enum InputFiles {
         }
         func visit(_ path: String) throws {
             guard isDirectory(path) else {
-                let reader = DocumentReader(file: path) { item in
+                var reader = DocumentReader(file: path) { item in
                     switch item {
                     case .document(let document): try body(document)
                     case .notice(let notice): notify(notice)
                     }
                 }
+                if format(of: path) != "json" { reader.unparsed = unparsed }
                 return try reader.read { ByteStream(file: try OpenFile(reading: path)) }
             }
             guard visited.insert(URL(fileURLWithPath: path).resolvingSymlinksInPath().path).inserted

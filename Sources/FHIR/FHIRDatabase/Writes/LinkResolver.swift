@@ -17,50 +17,23 @@ struct LinkResolver: Sendable {
     func resolve(_ writes: inout WriteSet, stored: [Bytes: JSONObject])
         async throws(FHIRFailure)
     {
-        let bases = db.settings.localBases(requestBase) + db.settings.memberBases
-        let prefixes = bases.map { Bytes("\($0)/".utf8) }
+        let links = LocalLinks(
+            bases: db.settings.localBases(requestBase) + db.settings.memberBases,
+            configured: db.settings.baseURL)
         var matched: [String: Record] = [:]
-        // The links in these two types lead to the resources that they hold.
-        for (number, resource) in writes.resources.enumerated()
-        where resource.type != "Bundle" && resource.type != "Parameters" {
-            var json = JSONValue.object(resource.tree)
-            let old = resource.isEdit ? stored[resource.key] : nil
-            let kept = Set(old.map { ReferenceResolver.links(in: .object($0)).map(\.text) } ?? [])
-            var (references, urls) = ([String: String](), [String: String]())
+        for (number, resource) in writes.resources.enumerated() {
             do throws(FHIRFailure) {
-                for (text, isURL) in ReferenceResolver.links(in: json) where !kept.contains(text) {
-                    let base = prefixes.firstIndex { text.utf8.starts(with: $0) }.map { bases[$0] }
-                    // Most links are relative and literal already.
-                    guard
-                        base != nil
-                            || text.containsByte(where: {
-                                $0 == UInt8(ascii: "?") || $0 == UInt8(ascii: ":")
-                            })
-                    else { continue }
-                    let local = base.map { String(text.dropFirst($0.count + 1)) } ?? text
-                    switch ReferenceTarget(local) {
-                    case .relative(let type, _, _) where base != nil && isURL:
-                        // Under the configured base, the absolute form works everywhere.
-                        if RecordTypes.attachments.contains(type), base != db.settings.baseURL,
-                            !writes.keepsAttachmentURLs
-                        {
-                            urls[text] = local
-                        }
-                    case .relative where base != nil: references[text] = local
-                    case .conditional where !isURL:
-                        let match = try await match(of: local, &matched, &writes)
-                        references[text] = String(decoding: match.key, as: UTF8.self)
-                    case .opaque where !isURL && text.hasPrefix("urn:uuid:"):
-                        throw .unresolved(reference: text)
-                    default: break
-                    }
+                var changes = try links.changes(
+                    to: resource, keeping: resource.isEdit ? stored[resource.key] : nil)
+                if writes.keepsAttachmentURLs { changes.urls = [:] }
+                for (text, local) in changes.conditional {
+                    let match = try await match(of: local, &matched, &writes)
+                    changes.references[text] = String(decoding: match.key, as: UTF8.self)
                 }
+                changes.apply(to: &writes.resources[number])
             } catch {
                 throw resource.located(error)
             }
-            guard !references.isEmpty || !urls.isEmpty else { continue }
-            ReferenceResolver.replace(references: references, urls: urls, in: &json)
-            writes.resources[number].tree = json.object ?? resource.tree
         }
     }
 
@@ -98,6 +71,70 @@ struct LinkResolver: Sendable {
         writes.observed += Precondition.version(match.modRevision).compares(match.key)
         known[reference] = match
         return match
+    }
+}
+
+/// Finds the links that must be rewritten, without reading the base.
+struct LocalLinks: Sendable {
+    struct Changes {
+        var references: [String: String] = [:]
+        var urls: [String: String] = [:]
+        var conditional: [(text: String, local: String)] = []
+
+        func apply(to resource: inout KeptResource) {
+            guard !references.isEmpty || !urls.isEmpty else { return }
+            var json = JSONValue.object(resource.tree)
+            ReferenceResolver.replace(references: references, urls: urls, in: &json)
+            resource.tree = json.object ?? resource.tree
+        }
+    }
+
+    /// The URLs of this base.
+    let bases: [String]
+    private let prefixes: [Bytes]
+    private let configured: String?
+
+    init(bases: [String], configured: String?) {
+        (self.bases, self.configured) = (bases, configured)
+        prefixes = bases.map { Bytes("\($0)/".utf8) }
+    }
+
+    /// - Parameter old: a version whose links stay as they are.
+    /// - Parameter visit: sees every other link.
+    func changes(
+        to resource: KeptResource, keeping old: JSONObject? = nil,
+        visit: (String) -> Void = { _ in }
+    ) throws(FHIRFailure) -> Changes {
+        var changes = Changes()
+        // The links in these two types lead to the resources that they hold.
+        guard resource.type != "Bundle", resource.type != "Parameters" else { return changes }
+        let kept = Set(old.map { ReferenceResolver.links(in: .object($0)).map(\.text) } ?? [])
+        for (text, isURL) in ReferenceResolver.links(in: .object(resource.tree))
+        where !kept.contains(text) {
+            visit(text)
+            let base = prefixes.firstIndex { text.utf8.starts(with: $0) }.map { bases[$0] }
+            // Most links are relative and literal already.
+            guard
+                base != nil
+                    || text.containsByte(where: {
+                        $0 == UInt8(ascii: "?") || $0 == UInt8(ascii: ":")
+                    })
+            else { continue }
+            let local = base.map { String(text.dropFirst($0.count + 1)) } ?? text
+            switch ReferenceTarget(local) {
+            case .relative(let type, _, _) where base != nil && isURL:
+                // Under the configured base, the absolute form works everywhere.
+                if RecordTypes.attachments.contains(type), base != configured {
+                    changes.urls[text] = local
+                }
+            case .relative where base != nil: changes.references[text] = local
+            case .conditional where !isURL: changes.conditional.append((text, local))
+            case .opaque where !isURL && text.hasPrefix("urn:uuid:"):
+                throw .unresolved(reference: text)
+            default: break
+            }
+        }
+        return changes
     }
 }
 

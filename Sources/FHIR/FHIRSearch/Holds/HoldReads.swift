@@ -62,7 +62,8 @@ extension RecordReader {
 
     /// A restored group resumes at the revision that equals the time (`RevisionJump`).
     package var restoreTime: Int64? {
-        restoreProgress.phase == .active ? skippedRevisions.gaps.last?.resumed.rawValue : nil
+        restoreProgress.phase == .active && !wasLoaded
+            ? skippedRevisions.gaps.last?.resumed.rawValue : nil
     }
 }
 

@@ -84,7 +84,9 @@ package struct PartitionLayout: Hashable, Sendable {
     }
 
     package static func hasCompleteDirectory(_ reader: RecordReader) throws -> Bool {
-        try epoch(of: reader).map { try reader.record(completionKey)?.value == $0 } ?? true
+        // A first load brings its claims and markers.
+        if reader.wasLoaded, reader.transfer.sequence == 0 { return true }
+        return try epoch(of: reader).map { try reader.record(completionKey)?.value == $0 } ?? true
     }
 }
 

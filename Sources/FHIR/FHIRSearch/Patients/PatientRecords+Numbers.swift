@@ -122,6 +122,11 @@ extension PatientRecords {
         return PatientMentions.numbers(of: JSONObject(["identifier": .array(present)]))
     }
 
+    /// The valid ones, other than the Patient's id.
+    package static func presentNumbers(besideIDOf patient: JSONObject) -> Set<String> {
+        presentNumbers(of: patient).filter { $0 != patient["id"]?.string && NHSNumber.isValid($0) }
+    }
+
     /// The birth date and the first name agree. Twins share all but the given names.
     private static func isSamePerson(_ a: Resource, _ b: Resource) -> Bool {
         func name(_ patient: Resource) -> [Bytes] {

@@ -308,7 +308,7 @@ package final class AuditReplicas: StoreService {
         var last = Revision.none
         for group in [.default, .fhir] + groups where store.location(of: group) == .here {
             let read = await store.value(.serializable, RequestContext.system.with(group)) {
-                $0.restoreMark
+                $0.wasLoaded ? Revision.none : $0.restoreMark
             }
             // A replica that is closed or being rebuilt must not make the audit log unreadable.
             if case .success(let mark) = read { last = max(last, mark) }

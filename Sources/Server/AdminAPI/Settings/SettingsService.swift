@@ -1,4 +1,5 @@
 import AccessControl
+import AccessModel
 import struct Foundation.Data
 import Primitives
 import RPC
@@ -15,8 +16,14 @@ package struct SettingsService: StoreService {
     private let follower: SettingsFollower
     private let archive: ArchiveClient
     private let access: AccessController
+    /// This member's flags for FHIR writes.
+    private let checks: (validation: String, references: Bool)
 
-    package init(access: AccessController, follower: SettingsFollower, archive: ArchiveClient) {
+    package init(
+        access: AccessController, follower: SettingsFollower, archive: ArchiveClient,
+        checks: (validation: String, references: Bool)
+    ) {
+        self.checks = checks
         (store, self.access, self.follower, self.archive) = (
             SecuredStore(access), access, follower, archive
         )
@@ -25,28 +32,29 @@ package struct SettingsService: StoreService {
     package var methods: [String: RPCMethod] {
         [
             MethodPath.Settings.get: method(Spine_V1_GetSettingsRequest.self) { _, _ in
-                store.clusterLevel >= .four
+                try await describe(isSupported: store.clusterLevel >= .four)
             },
             MethodPath.Settings.set: method(Spine_V1_SetSettingRequest.self) {
                 try await set($0, $1)
-                return true
+                return try await describe(isSupported: true)
             },
             MethodPath.Settings.restore: method(Spine_V1_RestoreSettingsRequest.self) {
-                try await restore($0, $1)
+                try await describe(isSupported: restore($0, $1))
+            },
+            MethodPath.Settings.getLoadRules: method(Spine_V1_GetLoadRulesRequest.self) {
+                try await loadRules($1)
             },
         ]
     }
 
-    /// - Parameter handle: returns whether the cluster stores settings.
-    private func method<Request: SwiftProtobuf.Message>(
+    private func method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
         _ type: Request.Type,
-        _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Bool
+        _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Response
     ) -> RPCMethod {
         unary(type) { request, call in
             Task {
                 do {
-                    let isSupported = try await handle(request, call.context(.system))
-                    call.succeed(try await describe(isSupported: isSupported))
+                    call.succeed(try await handle(request, call.context(.system)))
                 } catch {
                     call.fail(
                         error as? EtcdError ?? (error as? NodeError).map { EtcdError($0) }
@@ -76,6 +84,17 @@ package struct SettingsService: StoreService {
             response.settings.append(setting)
         }
         return response
+    }
+
+    private func loadRules(_ context: RequestContext) async throws -> Spine_V1_LoadRules {
+        try await access.requireLevelFour(for: "a first load", context)
+        let caller = try await access.admitReconciling(needsKeys: false, context)
+        var rules = Spine_V1_LoadRules()
+        (rules.validation, rules.referentialIntegrity) = (checks.validation, checks.references)
+        rules.origins = try await follower.read(linearizable: true).state.stored.origins.sorted()
+        (rules.baseURL, rules.actor) = (follower.used[.baseURL], caller?.name ?? "")
+        rules.microseconds = store.clockMicroseconds
+        return rules
     }
 
     private func checked(_ name: ClusterSettings.Name, _ value: String) throws(EtcdError) -> String

@@ -7,11 +7,11 @@ import Threading
 struct FHIRCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "fhir",
-        abstract: "Import, migrate, export and validate FHIR data; issue tokens.",
+        abstract: "Import, load, migrate, export and validate FHIR data; issue tokens.",
         examples: ["spinectl fhir import patients.ndjson"],
         subcommands: [
             FHIRImportCommand.self, FHIRMigrateCommand.self, FHIRExportCommand.self,
-            FHIRValidateCommand.self,
+            FHIRLoadCommand.self, FHIRValidateCommand.self,
             FHIRPackageCommand.self, FHIRKeygenCommand.self, FHIRTokenCommand.self,
         ])
 

@@ -174,7 +174,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
             if try await offload({ try !source.read(.status).point.skippedRevisions.gaps.isEmpty })
             {
                 complain(
-                    "if \(name) was ever restored, run spinectl snapshot release: until then \(into) sends no notifications"
+                    "if \(name) was ever restored or began with fhir load, run spinectl snapshot release: until then \(into) sends no notifications"
                 )
             }
             try report(
