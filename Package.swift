@@ -204,6 +204,7 @@ let package = Package(
             exclude: ["stamp.sh"]),
         .target(name: "ProductVersion", swiftSettings: strict, plugins: ["StampCommit"]),
         .target(name: "Threading", swiftSettings: strict),
+        .target(name: "TimeZones", dependencies: ["FHIRCore"], swiftSettings: strict),
         .target(
             name: "Telemetry", dependencies: ["Primitives", nioCore, log], swiftSettings: strict),
         .target(
@@ -372,7 +373,7 @@ let package = Package(
                 "NodeRuntime",
                 "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
                 "SpineClient", "StorageEngine", "OutgoingHTTP", "Threading", "Transfers",
-                "WireProtocol", heap, protobuf,
+                "WireProtocol", "TimeZones", protobuf,
             ],
             swiftSettings: strict),
 
@@ -409,7 +410,7 @@ let package = Package(
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
                 "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", nioHTTP1,
-                "Cryptography",
+                "Cryptography", "TimeZones",
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -421,7 +422,7 @@ let package = Package(
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
                 "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP", "FHIRValidation",
-                "ProductVersion", "NHSRecords",
+                "ProductVersion", "NHSRecords", "FHIRDatabase", "JSON",
             ],
             swiftSettings: strict),
 
@@ -519,7 +520,7 @@ let package = Package(
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", "NHSRecords", "RPC", "Transfers", hummingbirdTesting, "AccessModel",
-                "NHSAPI", nioCore,
+                "NHSAPI", "TimeZones", nioCore,
                 nioPosix,
                 log,
             ], exclude: ["NHS/Rules", "Lives/Script"], swiftSettings: strict),
@@ -586,7 +587,7 @@ let folders: [String: Set<String>] = [
     ],
     "FHIR": [
         "FHIRAPI", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
-        "FHIRDatabase", "FHIRServer", "FHIRTerminology", "FHIRValidation",
+        "FHIRDatabase", "FHIRServer", "FHIRTerminology", "FHIRValidation", "TimeZones",
     ],
     "NHS": ["NHSAPI", "NHSRecords"],
     "Backup": [

@@ -14,6 +14,8 @@ kubernetes                root    apart  Tests/Deployment/rehearsal_test.py
 helm-upgrades             root    apart  Tests/Deployment/upgrades_test.py
 archive                   -       apart  Tests/Recovery/archive_test.py
 live-restore              -       apart  Tests/Recovery/live_restore_test.py
+restore-ingestion         -       apart  Tests/Recovery/ingestion_test.py
+backup-index              -       apart  Tests/Recovery/index_test.py
 backup-coordination       -       apart  Tests/Recovery/coordination_test.py
 differential-points       -       apart  Tests/Recovery/increments_test.py
 damage                    -       apart  Tests/Recovery/damage_test.py
@@ -31,6 +33,7 @@ sealed                    -       apart  Tests/Recovery/sealed_test.py
 shard-backups             -       apart  Tests/Recovery/shards_test.py
 bench-national,bench-spine -       apart  Tests/Clients/bench_national_test.py
 bench-publish             -       apart  Tests/Clients/bench_publish_test.py
+bench-size                -       apart  Tests/Clients/bench_size_test.py
 bench-scale               -       apart  Tests/Clients/bench_scale_test.py
 bench-population          -       apart  Tests/Clients/bench_population_test.py
 benchmarks                -       apart  Tests/Clients/bench_test.py
@@ -93,6 +96,7 @@ lab                       root    apart  Tests/Durability/lab_test.py
 leases                    -       apart  Tests/Durability/lease_test.py
 lossyfs                   -       apart  Tests/Durability/lossyfs_test.py
 power-loss,power-loss-enc -       apart  Tests/Durability/power_loss_test.py
+pools                     -       apart  Tests/Durability/pools_test.py
 replacement               -       apart  Tests/Durability/replacement_test.py
 group-snapshots           -       apart  Tests/Durability/snapshot_test.py
 sickness                  -       apart  Tests/Durability/sickness_test.py
@@ -106,6 +110,8 @@ fhir-cli                  -       apart  Tests/FHIR/cli_test.py
 fhir-clients              -       online Tests/FHIR/clients_test.py
 fhir-export               -       apart  Tests/FHIR/export_test.py
 fhir-http                 -       apart  Tests/FHIR/http_test.py
+fhir-index-size           -       apart  Tests/FHIR/index_size_test.py
+fhir-load                 -       apart  Tests/FHIR/load_test.py
 fhir-migrate              -       apart  Tests/FHIR/migrate_test.py
 fhir-operations           -       apart  Tests/FHIR/operations_test.py
 questionnaires            -       apart  Tests/FHIR/questionnaire_test.py

@@ -62,7 +62,7 @@ enum Rings {
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
         "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading", "Cryptography",
-        "YAMLReading", "OutgoingHTTP", "Telemetry", "Coordination",
+        "YAMLReading", "OutgoingHTTP", "Telemetry", "Coordination", "TimeZones",
     ]
     /// The store protocol: above the edge, below the node and the APIs.
     static let store: Set<String> = ["StoreAPI"]
