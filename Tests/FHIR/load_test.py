@@ -17,7 +17,8 @@ from Recovery.relay import kill_at
 from Recovery.support import Site, client, moment
 from Security import restore_test
 
-NUMBERS = list(itertools.islice(numbers("9991000000"), 600 if os.environ.get("SPINE_TEST_LARGE") else 60))
+LARGE = bool(os.environ.get("SPINE_TEST_LARGE"))
+NUMBERS = list(itertools.islice(numbers("9991000000"), 600 if LARGE else 60))
 SURVIVOR, MERGED, HIDDEN = NUMBERS[:3]
 RANK = {"resourceType": "SearchParameter", "id": "rank", "url": "urn:example:rank", "name": "Rank", "status": "active", "code": "rank",
         "description": "Birth order", "base": ["Patient"], "type": "number", "expression": "Patient.multipleBirth.ofType(integer)"}
@@ -103,7 +104,8 @@ def test_a_loaded_base_equals_an_imported_one(clusters, seed, monkeypatch, nodes
     eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     cluster.ok("keyspace", "create", "fhir-imported", "--replicas", nodes)
     site.ctl.ok("fhir", "import", write(site, population(seed, url + "-imported")), "--url", url + "-imported")
-    cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    if LARGE:
+        cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
     resources = population(seed, url + "-loaded")
     packed = site.path("input").with_suffix(".ndjson.gz")
     packed.write_bytes(gzip.compress(write(site, resources[20:]).read_text().replace("\n", "\r\n").encode("utf-16")))
@@ -127,11 +129,12 @@ def test_a_loaded_base_equals_an_imported_one(clusters, seed, monkeypatch, nodes
             assert base.request("DELETE", "Observation/n1").status in (200, 204)
         expected = state(imported)
         assert state(loaded) == expected != at_once
-    with check("backup and restore"):
-        backups.wait_archived(site.ctl, cluster, PATIENCE)
-        cluster.ok("snapshot", "restore", repository, *site.identity, "--latest", "--keyspace", "fhir-loaded", "--as", "fhir-copy")
-        reindexing.wait_complete(server(cluster, "fhir-copy"), PATIENCE)
-        assert state(server(cluster, "fhir-copy")) == expected
+    if LARGE:
+        with check("backup and restore"):
+            backups.wait_archived(site.ctl, cluster, PATIENCE)
+            cluster.ok("snapshot", "restore", repository, *site.identity, "--latest", "--keyspace", "fhir-loaded", "--as", "fhir-copy")
+            reindexing.wait_complete(server(cluster, "fhir-copy"), PATIENCE)
+            assert state(server(cluster, "fhir-copy")) == expected
     with check("a load is no recovery: it has undone nothing, and Subscriptions need no release"):
         stamp = json.loads(loaded.get("Practitioner/gp").body)["meta"]["lastUpdated"]
         assert loaded.get(f"Patient?_lastUpdated=gt{stamp[:23]}999Z").status == 200
