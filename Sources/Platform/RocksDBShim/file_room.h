@@ -33,7 +33,8 @@ class FileRoom {
             if (status.ok() || !is_lack(status)) return status;
             const bool is_urgent = !can_wait || holds_up_writes();
             if (source_.make(source_.context, bytes, is_urgent)) continue;
-            if (is_urgent || !wait(waits++)) return status;
+            // Another thread may have released the last of the reserve since the call failed.
+            if (is_urgent || !wait(waits++)) return call();
         }
     }
 

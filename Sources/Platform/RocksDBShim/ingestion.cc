@@ -60,6 +60,7 @@ Status Ingestion::prepare() {
             cuts.push_back(table.span.lower);
         }
         db_.cuts->set(this, std::move(cuts));
+        wait_for_compactions(60);
         split_straddling_tables();
     }
     db_.level0->wait_before_ingestion();
@@ -75,7 +76,8 @@ Status Ingestion::run() {
     // No file can join a level within the bounds of a compaction into it, and the flush could start one.
     Status status = db_.level0->pause();
     if (status.ok()) {
-        wait_for_compactions();
+        // Short, because the caller may hold up others by now.
+        wait_for_compactions(5);
         split_straddling_tables();
         status = flush_and_ingest();
     }
@@ -118,10 +120,10 @@ void Ingestion::split_straddling_tables() {
 }
 
 /// The wait is short compared with compacting the files, which is the price of not waiting.
-void Ingestion::wait_for_compactions() {
+void Ingestion::wait_for_compactions(uint64_t seconds_max) {
     using Clock = std::chrono::steady_clock;
     const auto end =
-        Clock::now() + std::chrono::seconds(std::min<uint64_t>(60, 2 * bytes_ / large_bytes_));
+        Clock::now() + std::chrono::seconds(std::min(seconds_max, 2 * bytes_ / large_bytes_));
     while (Clock::now() < end && !(db_.room && db_.room->is_waiting())) {
         std::vector<rocksdb::LiveFileMetaData> files;
         db_.db->GetLiveFilesMetaData(&files);

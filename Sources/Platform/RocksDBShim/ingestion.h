@@ -34,7 +34,7 @@ class Ingestion {
 
    private:
     void split_straddling_tables();
-    void wait_for_compactions();
+    void wait_for_compactions(uint64_t seconds_max);
     std::vector<KeySpan> spans_to_mask() const;
     rocksdb::Status flush_and_ingest();
     uint64_t fresh_bytes_between(const std::string &smallest, const std::string &largest) const;
