@@ -104,6 +104,26 @@ import Testing
         #expect(try Self.rows(in: engine).isEmpty)
     }
 
+    /// The leases come only with the activation.
+    @Test func theScrubberAcceptsIngestedKeysOfALease() throws {
+        let (engine, shard) = (MemoryEngine(), try Shard(startsClosed: true))
+        let leased = try Shard(engine)
+        try leased.run(.lease(.grant(LeaseID(7), seconds: 60)))
+        try leased.change([put("lock", [1], lease: 7)])
+        let reader = try leased.store.makeReader()
+        var export = try reader.exportRows()
+        while !export.isAtEnd { _ = try export.nextRows(maxBytes: 1 << 20) }
+        try shard.run(
+            .restore(.begin(restoreID: "r", reader.restorePoint, keepsOtherRestore: false)))
+        try shard.run(.restore(.stage(restoreID: "r")))
+        let staged = try StagedRestore(into: shard.store, attempt: LogIndex(2))
+        let rows = try Self.rows(in: engine).filter { $0.key[0] != Table.leases.rawValue }
+        try staged?.add(PackedRows(Self.packed(rows)))
+        _ = try staged?.seal(rowCount: export.count, digest: export.digest)
+        #expect(try staged?.install() == true)
+        #expect(try shard.store.checkRows(from: [], bytesTarget: .max).next == nil)
+    }
+
     @Test func missingRepeatedForeignAndDamagedRowsAreRefused() throws {
         var (random, faulty) = (SeededGenerator(seed: 1), [Rows]())
         for index in rows.indices {

@@ -51,8 +51,8 @@ extension RecordStore {
                         layout.lateRow(of: recordKey, fields: fields), tables, floor)
                 case .leaseKeys:
                     try layout.check(key, value)
-                    // A transfer brings the leases last.
-                    if state.transfer.phase == .serving,
+                    // A transfer and a restore bring the leases last.
+                    if state.refusal == nil, state.transfer.phase == .serving,
                         try tables.value(for: layout.lease(layout.id(ofLeaseKey: key))) == nil
                     {
                         throw .inconsistent("a lease that has keys is missing from table leases")
