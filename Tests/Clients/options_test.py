@@ -18,6 +18,7 @@ NEED_KEYS = ("approval enrol", "approval submit")
 # Arguments that a verb needs in order to get as far as connecting, where "1" for each required one does not do.
 ARGUMENTS = {"keyspace delete": ["k", "--confirm", "k"], "member add": ["n", "--peer-urls", "http://127.0.0.1:1"],
              "member update": ["1", "--peer-urls", "http://127.0.0.1:1"], "shard split": ["k", "--shard", "1"],
+             "fhir load": ["f", "--base", "fhir-k"],
              "zones prefer": ["z"], "user add": ["u", "--password-file", "password"], "user passwd": ["u", "--password-file", "password"]}
 
 
@@ -99,7 +100,7 @@ def test_unused_keyspace_is_refused(spinectl, verbs, port):
 
     wrong = failures(ignored, [verb for verb in verbs if "keyspace" in verb[1]
                                and not {verb[0][0], " ".join(verb[0])} & {*USE_KEYSPACE, *RECOVERY, *NEED_KEYS}])
-    assert not wrong, wrong
+    assert not wrong, "\n".join(f"{words}: {said}" for words, said in wrong)
 
 
 @pytest.mark.parametrize("words", [
