@@ -13,8 +13,6 @@ from lib.cluster import ClusterError
 from suites import size, slow_disk
 from suites.results import Results
 
-pytestmark = pytest.mark.full
-
 
 @pytest.fixture
 def folder():
@@ -67,6 +65,7 @@ def test_a_failed_phase_costs_only_those_that_need_it(folder, monkeypatch):
         run("--keep", str(folder))
 
 
+@pytest.mark.full
 def test_a_tiny_run_measures_every_figure(binaries, folder):
     phases = [name for name in size.PHASES if HAS_POSTGRESQL or name != "postgresql"]
     result = run_suite("size", binaries, folder, "--patients", "500", "--seconds", "0.1", "--only", ",".join(phases))
