@@ -2,6 +2,8 @@
 
 import http.client
 import json
+import select
+import time
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
@@ -31,6 +33,15 @@ class Server:
         self.host, self.port, self.path, self.timeout = (
             parts.hostname, parts.port, parts.path.rstrip("/"), timeout)
         self.connection = None
+        self.used_at = time.monotonic()
+
+    def _has_expired(self) -> bool:
+        """Whether the server has closed the connection as idle. An earlier close stays an error."""
+        if self.connection is None or self.connection.sock is None or time.monotonic() - self.used_at < 30:
+            return False
+        poll = select.poll()
+        poll.register(self.connection.sock, select.POLLRDHUP)
+        return bool(poll.poll(0))
 
     def request(self, method, path, body=None, headers=None):
         if isinstance(body, (dict, list)):
@@ -38,6 +49,9 @@ class Server:
         sent = {"Accept": MEDIA_TYPE, **self.authorization, **(headers or {})}
         if body is not None:
             sent.setdefault("Content-Type", MEDIA_TYPE)
+        if self._has_expired():
+            self.close()
+        self.used_at = time.monotonic()
         if self.connection is None and self.tls:
             self.connection = http.client.HTTPSConnection(self.host, self.port, timeout=self.timeout,
                                                           source_address=self.source, context=self.tls)
