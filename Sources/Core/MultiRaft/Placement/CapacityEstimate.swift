@@ -51,7 +51,7 @@ package struct CapacityEstimate: Sendable {
     package private(set) var disk = Resource()
     /// In cores.
     package private(set) var cpu = Resource()
-    /// In apply threads, of which each member has one.
+    /// In apply threads. Only the busiest of each member counts.
     package private(set) var apply = Resource()
     /// In ascending order.
     package private(set) var groups: [Group] = []

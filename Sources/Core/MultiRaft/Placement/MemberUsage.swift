@@ -29,7 +29,7 @@ package struct MemberUsage: Hashable, Sendable {
     /// That the process may use.
     package var cores = 0.0
     package var coresUsed = 0.0
-    /// The share of time for which the apply thread was busy, from 0 to 1.
+    /// The share of time for which the busiest apply thread was busy, from 0 to 1.
     package var applyBusy = 0.0
     /// 0 if the file system reports no size.
     package var diskTotalBytes: UInt64 = 0
