@@ -1,20 +1,24 @@
 """Instructions of the server's hot paths, counted by callgrind: the same whatever else the machine does.
 
-Fails when a part takes 5% more than Benchmarks/Micro/instructions.json says.
+Fails when a part takes 5% more than Benchmarks/Micro/instructions.json says. Whole requests have wider tolerances
+(request_costs.py).
 """
 
+import argparse
 import json
 import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 
 from lib.cluster import ClusterError
 
+from . import request_costs
 from .results import ROOT, table
 
 EXPECTED = ROOT / "Benchmarks" / "Micro" / "instructions.json"
-PARTS = ["request-codec", "command-codec", "raft-step", "log-append", "apply", "read"]
+PARTS = ["request-codec", "command-codec", "raft-step", "log-append", "apply", "read", *request_costs.KINDS]
 # As many keys as `apply` has: the second half of the longer run puts each over what is there.
 COUNT = 1000
 WORSE_MAX = 0.05
@@ -28,25 +32,34 @@ def add_options(parser):
                         help="write the figures down as what is expected from now on")
 
 
-def run(options, results):
+def counts(options: argparse.Namespace) -> Iterator[tuple[str, str, float, float]]:
+    """Each count's name, unit, value and tolerance."""
     program = options.dir / "microbench"
-    # Valgrind gives up on the debug information that Swift writes.
-    subprocess.run(["strip", "--strip-debug", "-o", program, options.tools / "microbench"], check=True)
-    expected = json.loads(EXPECTED.read_text()) if EXPECTED.exists() else {}
-    rows, worse = [], []
-    for part in options.only:
+    for part in (part for part in options.only if part not in request_costs.KINDS):
+        # Valgrind gives up on the debug information that Swift writes.
+        subprocess.run(["strip", "--strip-debug", "-o", program, options.tools / "microbench"], check=True)
         # What a start costs is in both.
         some, more = (instructions(options, program, part, count) for count in (COUNT, 2 * COUNT))
-        each = round((more - some) / COUNT)
+        yield part, "instructions", round((more - some) / COUNT), WORSE_MAX
+    if kinds := [part for part in options.only if part in request_costs.KINDS]:
+        for kind, found in request_costs.measure(options.dir, options.bin / "spined", kinds).items():
+            for unit, count in found.items():
+                yield f"{kind}: {unit}", unit, count, request_costs.TOLERANCES[unit]
+
+
+def run(options, results):
+    expected = json.loads(EXPECTED.read_text()) if EXPECTED.exists() else {}
+    rows, worse = [], []
+    for part, unit, each, tolerance in counts(options):
         before = expected.get(part)
         change = None if before is None else each / before - 1
-        if change is not None and change > WORSE_MAX:
+        if change is not None and change > tolerance:
             worse.append(part)
         rows.append([part, each, before, "-" if change is None else f"{change:+.1%}"])
-        results.add(part, instructions=each, expected=before)
+        results.add(part, **{unit.replace(" ", "_"): each}, expected=before)
         expected[part] = each
     results.print_context()
-    table(["part", "instructions", "expected", "change"], rows)
+    table(["part", "count", "expected", "change"], rows)
     if options.record:
         EXPECTED.write_text(json.dumps(expected, indent=2) + "\n")
     elif worse:
