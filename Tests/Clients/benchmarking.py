@@ -22,4 +22,4 @@ def run_suite(suite, binaries, folder, *words):
     return subprocess.run(
         [sys.executable, ROOT / "Benchmarks" / "bench.py", suite, "--bin", binaries, "--dir", folder / "data",
          "--results", folder / "lines", "--rest-share", "0.3", *words],
-        capture_output=True, text=True, timeout=1200, stdin=subprocess.DEVNULL, check=False)
+        capture_output=True, text=True, timeout=500, stdin=subprocess.DEVNULL, check=False)
