@@ -168,11 +168,13 @@ def run(options: argparse.Namespace, results: Results) -> None:
     print(f"Latency over time: {chart}")
 
 
-def prepare(subject: Subject) -> float:
+def prepare(subject: Subject, indexes_all: bool = False) -> float:
     """Returns the bytes of one member's state after the load, without the Raft log."""
     cluster = subject.cluster
     cluster.serve()
     cluster.create_bases()
+    if not indexes_all:
+        cluster.leave_unindexed()
     subject.workload.load(cluster.url(cluster.BASES["pds"]), cluster.tls, spine_people.shuffled(range(subject.workload.size)))
     subject.workload.seed(subject.send)
     cluster.cpu_at_rest()
@@ -201,7 +203,8 @@ def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figur
                       lambda: cluster.cpu() + ours.all_servers_cpu())
     ours.cluster.stop()
     try:
-        prepare(subject)
+        # 0.3.0 cannot switch a parameter off.
+        prepare(subject, indexes_all=True)
         subject.steady = [subject.measure_mix(plan.rate, plan.lead_in, plan.steady) for _ in range(plan.rounds)]
         highest = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
         return highest | {"version": Spinectl(cluster.binaries).ok("--version").stdout.strip(), "has_policy": cluster.policy()[0],

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import grpc
-from lib import backups, etcd, fhir, processes, recovery
+from lib import backups, etcd, fhir, processes, recovery, reindexing
 from lib.cluster import ClusterError, Node
 from lib.loading import Wrong
 from lib.secured import SecuredCluster
@@ -24,6 +24,9 @@ WAIT_SECONDS_MAX = 3600
 TOKEN_SECONDS = 86_400
 # Every loaded patient has this text.
 CLEAR_TEXT = b"fhir.nhs.uk/Id/nhs-number"
+# The parameters of Patient, by type, that docs/fhir.md advises to switch off in PDS's base.
+UNINDEXED = {"string": "address address-city address-country address-state name phonetic",
+             "token": "active address-use deceased email gender language phone telecom"}
 
 
 class NationalCluster(SecuredCluster):
@@ -55,6 +58,19 @@ class NationalCluster(SecuredCluster):
             if base != "fhir":
                 self.root.ok("keyspace", "create", base, "--replicas", len(self.nodes), "--timeout", 120)
         self.serve()
+
+    def leave_unindexed(self) -> None:
+        """Needs cluster level 4."""
+        with closing(fhir.Server(self.url(self.BASES["pds"]), WAIT_SECONDS_MAX, tls=self.tls)) as server:
+            for kind, codes in UNINDEXED.items():
+                for code in codes.split():
+                    response = server.put(f"SearchParameter/no-{code}", {
+                        "resourceType": "SearchParameter", "id": f"no-{code}", "url": f"urn:example:no-{code}", "name": "Unindexed",
+                        "status": "active", "description": "Not indexed", "code": code, "base": ["Patient"], "type": kind,
+                        "extension": [{"url": "urn:spine:unindexed", "valueBoolean": True}]})
+                    if response.status != 201:
+                        raise ClusterError(f"switching off `{code}` got {response.status}: {response.body[:300]!r}")
+            reindexing.wait_complete(server, WAIT_SECONDS_MAX)
 
     def serve(self) -> None:
         """Starts the members that are down, and waits until all can search."""

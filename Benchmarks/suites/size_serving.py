@@ -34,6 +34,7 @@ def load_patients(site: Site) -> Figures:
     member = Member(site, site.cache_for(EXPECTED_BYTES_PER_PATIENT * site.patients))
     member.serve()
     member.create_bases()
+    member.leave_unindexed()
     workload, ends = site.subject(member).workload, [site.patients * step // 10 for step in range(11)]
     people = itertools.chain(shuffled(range(ends[1])), shuffled(range(ends[1], site.patients)))
     total, rates, peak = Counter[str](), [], 0.0
