@@ -55,7 +55,7 @@ rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
     // RocksDB use all compaction threads at any time, not only once it is far behind.
     options.soft_pending_compaction_bytes_limit = 0;
     // Each compaction of level 0 rewrites the whole next level, which therefore shrinks with the memtables.
-    options.max_bytes_for_level_base = std::clamp<uint64_t>(12 * settings.memtable_bytes, 16 << 20, 256 << 20);
+    options.max_bytes_for_level_base = std::clamp<uint64_t>(4 * settings.memtable_bytes, 16 << 20, 256 << 20);
     // Small files in the upper levels let a compaction pick a narrow range, and several run at once.
     options.target_file_size_base = std::min<uint64_t>(16 << 20, options.max_bytes_for_level_base / 4);
     options.target_file_size_multiplier = 2;
@@ -68,6 +68,8 @@ rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
         rocksdb::kNoCompression, compression, compression,
         static_cast<rocksdb::CompressionType>(settings.deep_compression)};
     options.compression = compression;
+    // Zstandard's default of 3 saves only 1% more.
+    options.compression_opts.level = 1;
     options.table_properties_collector_factories.push_back(make_dense_deletions_factory(settings));
     // One flush at a time: before 8.7 a failed flush can delete the output of a concurrent one
     // (facebook/rocksdb#11865).
