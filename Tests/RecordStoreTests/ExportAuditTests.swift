@@ -92,6 +92,40 @@ import Testing
         #expect(!export.isAtEnd)
     }
 
+    @Test func piecesShareIteratorsAndCopiesOfAnExportDoNot() throws {
+        let engine = ShortScanEngine(try Self.shard(isCompacted: false).engine, endingAt: [])
+        let store = try RecordStore(
+            engine: engine, group: KeyspaceID.default.group, keyspace: .default)
+        var whole = try store.makeReader().exportRows()
+        var (one, other) = (whole, whole)
+        let expected = try whole.nextRows(maxBytes: 1 << 20)
+        let before = engine.iterators.load(ordering: .relaxed)
+        var rows = Bytes()
+        while !one.isAtEnd { rows += try one.nextRows(maxBytes: 1) }
+        let made = engine.iterators.load(ordering: .relaxed) - before
+        #expect(rows == expected)
+        // Three tables, each with a new iterator once in the 41 pieces.
+        #expect((6...7).contains(made))
+        rows = []
+        while !other.isAtEnd {
+            var copy = other
+            let piece = try other.nextRows(maxBytes: 100)
+            let again = try copy.nextRows(maxBytes: 100)
+            #expect(piece == again)
+            rows += piece
+        }
+        #expect(rows == expected)
+    }
+
+    @Test func aBoundedCountContinuesWhereItStopped() throws {
+        let store = try Self.shard(isCompacted: false).store
+        let all = KeyRange(lower: [], end: .unbounded)
+        let counts = try (0..<10).map { _ in try store.makeReader().countKeys(in: all, partsMax: 4)
+        }
+        #expect(!counts[0].isComplete && counts[0].count < 29)
+        #expect(counts[9].isComplete && counts[9].count == 29)
+    }
+
     /// A digest at an old revision skips rows without returning any.
     @Test func anAbandonedExportStopsWhileItSkipsRows() throws {
         var reader = try Self.shard(isCompacted: false).store.makeReader()
@@ -118,6 +152,7 @@ import Testing
 private final class ShortScanEngine: StorageEngine {
     private let engine: MemoryEngine
     private let end: Bytes
+    let iterators = Atomic<Int>(0)
 
     init(_ engine: MemoryEngine, endingAt end: Bytes) {
         self.engine = engine
@@ -125,7 +160,7 @@ private final class ShortScanEngine: StorageEngine {
     }
 
     func makeReadView() throws(StorageError) -> any ReadView {
-        View(try engine.makeReadView(), end)
+        View(try engine.makeReadView(), self)
     }
     func commit(_ batch: WriteBatch) throws(StorageError) { try engine.commit(batch) }
     func flush() throws(StorageError) { try engine.flush() }
@@ -139,13 +174,16 @@ private final class ShortScanEngine: StorageEngine {
 
     private final class View: ReadView {
         let view: any ReadView
-        let end: Bytes
+        let owner: ShortScanEngine
 
-        init(_ view: any ReadView, _ end: Bytes) { (self.view, self.end) = (view, end) }
+        init(_ view: any ReadView, _ owner: ShortScanEngine) {
+            (self.view, self.owner) = (view, owner)
+        }
 
         func value(for key: Bytes) throws(StorageError) -> Bytes? { try view.value(for: key) }
         func makeIterator(lower: Bytes, upper: Bytes?) throws(StorageError) -> any EngineIterator {
-            Iterator(try view.makeIterator(lower: lower, upper: upper), end)
+            owner.iterators.add(1, ordering: .relaxed)
+            return Iterator(try view.makeIterator(lower: lower, upper: upper), owner.end)
         }
     }
 

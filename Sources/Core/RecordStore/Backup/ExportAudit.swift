@@ -10,8 +10,7 @@ import StorageEngine
 /// 3. A live version at or below the floor has no row there. The live keys are therefore compared with the key
 ///    counts that apply maintains, where those are known, and counted again in reverse order.
 ///
-/// The audit keeps pace with the export, so each step costs in proportion to the rows exported in it. It holds no
-/// iterator between steps.
+/// The audit keeps pace with the export, so each step costs in proportion to the rows exported in it.
 struct ExportAudit: Sendable {
     /// An order-independent summary of a set of versions.
     private struct Tally: Equatable {
@@ -42,6 +41,7 @@ struct ExportAudit: Sendable {
     private var listed = Versions()
     /// The rows of `revisions` that have not been read yet.
     private var unreadChanges: RawRange
+    private let parked = ParkedCursor()
 
     private var liveKeys = 0
     private var recountedKeys = 0
@@ -114,7 +114,7 @@ struct ExportAudit: Sendable {
 
     private mutating func readChanges(upTo count: Int) throws(RecordStoreError) {
         guard listed.recent.count < count else { return }
-        let cursor = try reader.tables.cursor(unreadChanges)
+        let cursor = try parked.cursor(unreadChanges, in: reader.tables)
         while listed.recent.count < count, let row = cursor.key {
             let (revision, subRevision) = try reader.layout.parse(revisions: row)
             let change = try StoredChange(decoding: cursor.value, under: row)
@@ -124,7 +124,7 @@ struct ExportAudit: Sendable {
             }
             try cursor.advance()
         }
-        unreadChanges.lower = cursor.key ?? unreadChanges.upper
+        unreadChanges = parked.park(cursor, within: unreadChanges)
     }
 
     private mutating func recountKeys(upTo count: Int) throws(RecordStoreError) {

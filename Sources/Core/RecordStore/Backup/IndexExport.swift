@@ -7,6 +7,7 @@ package struct IndexExport: Sendable {
     private let reader: RecordReader
     private var definition: Bytes?
     private var rest: RawRange
+    private let parked = ParkedCursor()
 
     /// nil without a complete index: during a pass, the entries are of several generations.
     package init?(_ reader: RecordReader) throws(RecordStoreError) {
@@ -22,7 +23,7 @@ package struct IndexExport: Sendable {
     package mutating func next(bytesTarget: Int) throws(RecordStoreError) -> PackedRows? {
         var rows = PackedRows()
         if let definition = definition.take() { rows.append([], definition) }
-        let cursor = try reader.tables.cursor(rest)
+        let cursor = try parked.cursor(rest, in: reader.tables)
         while let row = cursor.key, rows.bytes.count < bytesTarget {
             let position = try KeyLayout.position(in: row.span, from: KeyLayout.derivedPrefixBytes)
             try DerivedValue.decode(cursor.value, under: row) { entry throws(DecodingFailure) in
@@ -35,7 +36,7 @@ package struct IndexExport: Sendable {
             }
             try cursor.advance()
         }
-        rest.lower = cursor.key ?? rest.upper
+        rest = parked.park(cursor, within: rest)
         return rows.bytes.isEmpty ? nil : rows
     }
 }

@@ -23,8 +23,7 @@ extension RecordReader {
 }
 
 /// Rows of a shard, pulled piece by piece: keys in order, the versions of a key from the oldest on.
-/// Between pulls it holds a place and no iterator, so that a slow consumer costs nothing but the
-/// reader's pin, and it may move between threads.
+/// It may move between threads.
 package struct RowExport: Sendable {
     package let reader: RecordReader
     /// Rows given so far.
@@ -37,6 +36,8 @@ package struct RowExport: Sendable {
     private let last: RevisionCut
     private let floor: Revision
     private var audit: ExportAudit?
+    /// With the row that did not fit into the last piece.
+    private let parked = ParkedScan<RowScan.Place?, (RowScan, RowScan.Row?)>()
 
     fileprivate init(reader: RecordReader, last: RevisionCut, floor: Revision, isAudited: Bool) {
         self.reader = reader
@@ -53,12 +54,12 @@ package struct RowExport: Sendable {
     package mutating func nextRows(maxBytes: Int) throws(RecordStoreError) -> Bytes {
         if isAtEnd { return [] }
         var rows = ByteWriter(reserving: min(maxBytes, 1 << 20))
-        let scan = try RowScan(
-            reader.layout, reader.tables, hidingThrough: floor, after: place)
-        scan.isAwaited = reader.isAwaited
+        let (scan, first) = try resume()
+        var ahead = first
         defer { digest.add(rows: rows.bytes[...]) }
         while true {
-            guard let row = try scan.next() else {
+            if ahead == nil { ahead = try scan.next() }
+            guard let row = ahead.take() else {
                 if scan.isCancelled { return rows.bytes }
                 try audit?.finish()
                 isAtEnd = true
@@ -70,7 +71,10 @@ package struct RowExport: Sendable {
                 continue
             }
             let size = VersionRow.size(key: row.key, fieldBytes: row.fields.count)
-            if rows.count > 0, rows.count + size > maxBytes { break }
+            if rows.count > 0, rows.count + size > maxBytes {
+                ahead = row
+                break
+            }
             VersionRow.encode(key: row.key, fields: row.fields, into: &rows)
             audit?.add(row)
             count += 1
@@ -78,6 +82,14 @@ package struct RowExport: Sendable {
             if rows.count >= maxBytes { break }
         }
         try audit?.catchUp()
+        if !isAtEnd { parked.park((scan, ahead), at: place) }
         return rows.bytes
+    }
+
+    private func resume() throws(RecordStoreError) -> (RowScan, RowScan.Row?) {
+        if let found = parked.take(at: place) { return found }
+        let scan = try RowScan(reader.layout, reader.tables, hidingThrough: floor, after: place)
+        scan.isAwaited = reader.isAwaited
+        return (scan, nil)
     }
 }

@@ -10,6 +10,7 @@ package struct GroupSnapshot: Sendable {
 
     private let view: any ReadView
     private let layout: KeyLayout
+    private let parked = ParkedCursor()
     /// The entry that the state was applied through.
     package let appliedIndex: LogIndex
     /// `RecordStore.generation` of what it is of.
@@ -33,10 +34,11 @@ package struct GroupSnapshot: Sendable {
         let tables = TableView(view: view, pending: nil)
         for span in layout.copiedSpans where place.lexicographicallyPrecedes(span.upper) {
             let lower = place.lexicographicallyPrecedes(span.lower) ? span.lower : place
-            let cursor = try tables.cursor(RawRange(lower: lower, upper: span.upper))
+            let range = RawRange(lower: lower, upper: span.upper)
+            let cursor = try parked.cursor(range, in: tables)
             while let key = cursor.key {
                 guard bytes < bytesTarget else {
-                    part.next = key
+                    part.next = parked.park(cursor, within: range).lower
                     return part
                 }
                 let value = cursor.value
