@@ -185,9 +185,20 @@ import Testing
         #expect(export.nextTimestamp?.microseconds == shard.now.microseconds)
     }
 
-    @Test(arguments: [0, 5, 13]) func theSorterIsStableOverManyRuns(sharedBytes: Int) throws {
+    @Test func scratchBlocksAreCompressed() throws {
+        let file = try ScratchFile(in: quiet.scratch)
+        let blocks: [Bytes] = [Bytes(repeating: 7, count: 100_000), [1]]
+        for block in blocks { try file.append(block) }
+        #expect(file.size < 1_000)
+        var offset = 0
+        let read = try blocks.map { _ in try file.block(at: &offset) }
+        #expect(read == blocks && offset == file.size)
+    }
+
+    @Test(arguments: [0, 5, 13], [4, 4_096])
+    func theSorterIsStableOverManyRuns(sharedBytes: Int, runsMax: Int) throws {
         var random = SeededGenerator(seed: 7)
-        let sorter = ExternalSorter(scratch: quiet.scratch, memoryBytes: 2_000, runsMax: 4)
+        let sorter = ExternalSorter(scratch: quiet.scratch, memoryBytes: 2_000, runsMax: runsMax)
         let entries = (0..<3_000).map { number in
             let tail: Bytes = (0..<random.next() % 4).map { _ in UInt8(random.next() % 3) * 127 }
             return (

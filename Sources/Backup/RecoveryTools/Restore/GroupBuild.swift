@@ -51,8 +51,10 @@ final class GroupBuild {
     ) {
         (self.keyspace, self.loader, self.entries) = (keyspace, loader, entries)
         (self.meter, self.workspace) = (meter, workspace)
+        // Longer runs keep the merge of a national base to one pass.
+        let memoryBytes: Int = keyspace.rowCount < 1 << 22 ? 16 << 20 : 64 << 20
         sorters = (0..<Self.jobsMax).map { _ in
-            ExternalSorter(scratch: workspace.scratch, memoryBytes: 16 << 20)
+            ExternalSorter(scratch: workspace.scratch, memoryBytes: memoryBytes)
         }
     }
 

@@ -14,7 +14,7 @@ extension ExternalSorter {
             var hasRepeats = false
         }
 
-        /// A run at its next row. It holds no references, so moving it in the heap costs no reference counting.
+        /// A run at its next row. It holds no references, so reading it costs no reference counting.
         private struct Head {
             let run: Int
             /// Owned.
@@ -23,34 +23,37 @@ extension ExternalSorter {
             var start = 0
             var keyEnd = 0
             var end = 0
-
-            /// An earlier run holds earlier additions.
-            func precedes(_ other: Head) -> Bool {
-                let order = compareBytes(key, other.key)
-                return order < 0 || order == 0 && run < other.run
-            }
+            var hasEnded = false
         }
 
         /// The part of each run that has not been read.
         private var runs: [(file: ScratchFile?, rest: Range<Int>)]
-        private let heap: UnsafeMutablePointer<Head>
-        private var heads = 0
+        /// One for each run.
+        private let heads: UnsafeMutablePointer<Head>
+        /// A tree of losers, which needs half the comparisons of a heap. Node 0 has the run with the next row. Node `n` has
+        /// the run that lost the match between its children `2n` and `2n + 1`, and run `r` is the leaf `count + r`.
+        private let tree: UnsafeMutablePointer<Int>
+        private let count: Int
         private var buffered = ByteReader([])
 
-        init(_ runs: [(ScratchFile?, Range<Int>)]) throws {
-            self.runs = runs
-            heap = .allocate(capacity: runs.count)
-            for run in runs.indices {
-                (heap + heads).initialize(to: Head(run: run))
-                heads += 1
-                if try !advance(&heap[heads - 1]) { heads -= 1 }
-            }
-            for index in (0..<heads / 2).reversed() { siftDown(index, among: heads) }
+        init(_ sorted: [(ScratchFile?, Range<Int>)]) throws {
+            // The tree needs a leaf.
+            let all: [(ScratchFile?, Range<Int>)] = sorted.isEmpty ? [(nil, 0..<0)] : sorted
+            runs = all
+            count = all.count
+            heads = .allocate(capacity: all.count)
+            tree = .allocate(capacity: all.count)
+            tree.initialize(repeating: 0, count: count)
+            for run in 0..<count { (heads + run).initialize(to: Head(run: run)) }
+            for run in 0..<count { try advance(&heads[run]) }
+            let winner = play(at: 1)
+            tree[0] = winner
         }
 
         deinit {
-            for index in 0..<heads { heap[index].block.deallocate() }
-            heap.deallocate()
+            for run in 0..<count { heads[run].block.deallocate() }
+            heads.deallocate()
+            tree.deallocate()
         }
 
         func next() throws -> Entry? {
@@ -64,38 +67,34 @@ extension ExternalSorter {
 
         /// nil if no row is left, or none up to the key `last`.
         func nextPiece(bytesTarget: Int, through last: Bytes? = nil) throws -> Piece? {
-            var (piece, key, live) = (Piece(), 0..<0, heads)
-            defer { heads = live }
-            if live > 0 { piece.rows.bytes.reserveCapacity(bytesTarget + 4_096) }
-            while live > 0, piece.rows.bytes.count < bytesTarget {
-                let head = heap[0]
+            var (piece, key, head) = (Piece(), 0..<0, heads[tree[0]])
+            if !head.hasEnded { piece.rows.bytes.reserveCapacity(bytesTarget + 4_096) }
+            while !head.hasEnded, piece.rows.bytes.count < bytesTarget {
                 if let last, last.withUnsafeBytes({ compareBytes(head.key, $0) > 0 }) { break }
                 let keyEnd = piece.rows.bytes.count + head.keyEnd - head.start
                 key = keyEnd - head.key.count..<keyEnd
                 piece.rows.append(encoded: .init(rebasing: head.block[head.start..<head.end]))
                 piece.count += 1
-                if try !advance(&heap[0]) {
-                    heap[0].block.deallocate()
-                    live -= 1
-                    if live == 0 { break }
-                    heap[0] = heap[live]
-                }
-                siftDown(0, among: live)
+                try advance(&heads[head.run])
+                replay(head.run)
+                head = heads[tree[0]]
+                if head.hasEnded { break }
                 let isRepeated = piece.rows.bytes.withUnsafeBytes {
-                    compareBytes(PackedRows.Raw(rebasing: $0[key]), heap[0].key) == 0
+                    compareBytes(PackedRows.Raw(rebasing: $0[key]), head.key) == 0
                 }
                 if isRepeated { piece.hasRepeats = true }
             }
             piece.lastKey = Bytes(piece.rows.bytes[key])
-            piece.nextKey = live > 0 ? Bytes(heap[0].key) : nil
+            piece.nextKey = head.hasEnded ? nil : Bytes(head.key)
             return piece.count > 0 ? piece : nil
         }
 
-        /// False at the end of the run.
-        private func advance(_ head: inout Head) throws -> Bool {
+        private func advance(_ head: inout Head) throws {
             if head.end == head.block.count {
                 guard case (let file?, let rest) = runs[head.run], !rest.isEmpty else {
-                    return false
+                    head.block.deallocate()
+                    head = Head(run: head.run, hasEnded: true)
+                    return
                 }
                 var offset = rest.lowerBound
                 let bytes = try file.block(at: &offset)
@@ -110,17 +109,32 @@ extension ExternalSorter {
             head.key = try PackedRows.field(in: head.block, at: &head.end)
             head.keyEnd = head.end
             _ = try PackedRows.field(in: head.block, at: &head.end)
-            return true
         }
 
-        private func siftDown(_ start: Int, among count: Int) {
-            var index = start
-            while case var child = 2 * index + 1, child < count {
-                if child + 1 < count, heap[child + 1].precedes(heap[child]) { child += 1 }
-                guard heap[child].precedes(heap[index]) else { return }
-                swap(&heap[index], &heap[child])
-                index = child
+        /// An earlier run holds earlier additions.
+        private func precedes(_ run: Int, _ other: Int) -> Bool {
+            if heads[run].hasEnded || heads[other].hasEnded { return !heads[run].hasEnded }
+            let order = compareBytes(heads[run].key, heads[other].key)
+            return order < 0 || order == 0 && run < other
+        }
+
+        /// Fills a subtree, and returns its winner.
+        private func play(at node: Int) -> Int {
+            guard node < count else { return node - count }
+            var (winner, loser) = (play(at: 2 * node), play(at: 2 * node + 1))
+            if precedes(loser, winner) { swap(&winner, &loser) }
+            tree[node] = loser
+            return winner
+        }
+
+        /// After the winning run has advanced.
+        private func replay(_ run: Int) {
+            var (winner, node) = (run, (count + run) / 2)
+            while node > 0 {
+                if precedes(tree[node], winner) { swap(&tree[node], &winner) }
+                node /= 2
             }
+            tree[0] = winner
         }
     }
 }

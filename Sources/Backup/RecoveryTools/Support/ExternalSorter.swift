@@ -20,7 +20,7 @@ final class ExternalSorter: @unchecked Sendable {
     private var runs: [Range<Int>] = []
     private(set) var count = 0
 
-    init(scratch: String, memoryBytes: Int = 32 << 20, runsMax: Int = 512) {
+    init(scratch: String, memoryBytes: Int = 32 << 20, runsMax: Int = 4_096) {
         self.scratch = scratch
         self.memoryBytes = min(memoryBytes, 1 << 30)
         self.runsMax = runsMax

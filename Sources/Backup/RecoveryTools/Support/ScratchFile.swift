@@ -2,10 +2,13 @@ import BackupRepository
 import Cryptography
 import Glibc
 import Primitives
+import SnapshotArchive
 
-/// Blocks of records in a temporary file without a name. They are encrypted under a key that exists only in memory, so
-/// the scratch disk keeps no patient data.
+/// Blocks of records in a temporary file without a name. They are compressed, and encrypted under a key that exists only
+/// in memory, so the scratch disk keeps no patient data.
 final class ScratchFile {
+    private static let compressionLevel: Int32 = -1
+
     private let descriptor: Int32
     private let directory: String
     private let cipher: ChaChaPoly
@@ -26,10 +29,15 @@ final class ScratchFile {
     deinit { close(descriptor) }
 
     func append(_ block: Bytes) throws {
-        var header = ByteWriter(reserving: block.count + 32)
-        header.write(UInt32(block.count + ChaChaPoly.tagBytes))
+        // The size is sealed with the frame, so that a damaged one allocates nothing.
+        var content = ByteWriter()
+        content.write(UInt32(block.count))
+        content.writeRaw(try Zstandard.compress(block, level: Self.compressionLevel))
+        var header = ByteWriter(reserving: content.count + 32)
+        header.write(UInt32(content.count + ChaChaPoly.tagBytes))
         var sealed = header.bytes
-        try cipher.seal(block[...], nonce: ChaChaPoly.nonce(counter: UInt64(size)), into: &sealed)
+        try cipher.seal(
+            content.bytes[...], nonce: ChaChaPoly.nonce(counter: UInt64(size)), into: &sealed)
         var rest = sealed[...]
         while !rest.isEmpty {
             let written = rest.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
@@ -45,14 +53,16 @@ final class ScratchFile {
     func block(at offset: inout Int) throws -> Bytes {
         var header = ByteReader(try readExactly(descriptor, at: offset, count: 4, of: directory))
         let count = Int(try header.read(UInt32.self, "length"))
-        var block: Bytes = []
+        var content: Bytes = []
         guard offset + 4 + count <= size,
             cipher.open(
                 try readExactly(descriptor, at: offset + 4, count: count, of: directory)[...],
-                nonce: ChaChaPoly.nonce(counter: UInt64(offset)), into: &block)
+                nonce: ChaChaPoly.nonce(counter: UInt64(offset)), into: &content)
         else { throw BackupProblem(.altered, "a temporary file in \(directory) was damaged") }
         offset += 4 + count
-        return block
+        var fields = ByteReader(content)
+        let blockBytes = Int(try fields.read(UInt32.self, "size"))
+        return try Zstandard.decompress(content.suffix(fields.remaining), size: blockBytes).get()
     }
 }
 
