@@ -101,6 +101,8 @@ package final class RestoredDirectory {
         var settings = RocksDBSettings()
         settings.cacheBytes = 32 << 20
         settings.memtableBytes = 4 << 20
+        // A large restore writes thousands of tables, and a shell often allows 1,024 open files.
+        settings.openFilesMax = 256
         return try RocksDBEngine.open(directory: try statePath(), settings: settings, keys: keys)
     }
 
