@@ -175,5 +175,5 @@ private func stageRows(_ bytes: Bytes) throws {
         term: Term(1), index: LogIndex(1), timestamp: .zero,
         semantics: ClusterLevel.latest.semantics, payload: .command(stage.encode()))
     _ = try store.apply([entry])
-    try StagedRestore(into: store, attempt: entry.index)?.add(PackedRows(bytes))
+    try StagedRestore(into: store, attempt: entry.index)?.check(PackedRows(bytes)).write()
 }

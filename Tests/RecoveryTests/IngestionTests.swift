@@ -60,7 +60,7 @@ import Testing
     private func stage(_ bytes: Bytes, on shard: Shard) throws -> (StagedRestore, Command.Body) {
         let found = try StagedRestore(into: shard.store, attempt: LogIndex(2))
         let staged = try #require(found)
-        try staged.add(PackedRows(bytes))
+        try staged.check(PackedRows(bytes)).write()
         let receipt = try staged.seal(rowCount: tally.count, digest: tally.digest)
         return (staged, .restore(.adopt(restoreID: "r", receipt)))
     }
@@ -118,7 +118,7 @@ import Testing
         try shard.run(.restore(.stage(restoreID: "r")))
         let staged = try StagedRestore(into: shard.store, attempt: LogIndex(2))
         let rows = try Self.rows(in: engine).filter { $0.key[0] != Table.leases.rawValue }
-        try staged?.add(PackedRows(Self.packed(rows)))
+        try staged?.check(PackedRows(Self.packed(rows))).write()
         _ = try staged?.seal(rowCount: export.count, digest: export.digest)
         #expect(try staged?.install() == true)
         #expect(try shard.store.checkRows(from: [], bytesTarget: .max).next == nil)

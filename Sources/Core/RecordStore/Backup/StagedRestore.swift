@@ -8,11 +8,21 @@ import Synchronization
 /// Belongs to one thread, beside `apply`, and is of no use after an error. One that is released before `install` leaves
 /// nothing behind.
 package final class StagedRestore {
+    /// Another thread may write these while the next rows are checked. Writes must keep their order, and not overlap.
+    package struct CheckedRows: @unchecked Sendable {
+        fileprivate let owner: StagedRestore
+        fileprivate let rows: PackedRows
+
+        /// - Throws: `.storage` if the rows cannot be written here.
+        package func write() throws(RecordStoreError) { try owner.write(rows) }
+    }
+
     private let store: RecordStore
     private let attempt: LogIndex
     private let replacement: any Replacement
-    private var check: StagedRowCheck
+    private var rowCheck: StagedRowCheck
     private var checksum = EffectDigest()
+    private let unwrittenParts = Atomic<Int>(0)
     private var isSealed = false
 
     /// nil unless the shard takes the rows of this attempt.
@@ -21,18 +31,16 @@ package final class StagedRestore {
             return nil
         }
         (self.store, self.attempt) = (store, attempt)
-        check = StagedRowCheck(store.layout, restore, skipped: state.skippedRevisions)
+        rowCheck = StagedRowCheck(store.layout, restore, skipped: state.skippedRevisions)
         replacement = try storage { () throws(StorageError) in
             try store.engine.makeReplacement(
                 of: store.layout.ingestedRanges.map { KeySpan(lower: $0.lower, upper: $0.upper) })
         }
     }
 
-    /// - Throws: `.storage` if the rows cannot be written here. Any other error is the sender's fault.
-    package func add(_ rows: PackedRows) throws(RecordStoreError) {
+    /// Any error is the sender's fault.
+    package func check(_ rows: PackedRows) throws(RecordStoreError) -> CheckedRows {
         checksum.add(rows.bytes)
-        // Elsewhere the activation attaches keys: until then, an earlier lease with the same ID may expire.
-        let attachesKeys = store.layout.startsClosed
         var (key, value) = (Bytes(), Bytes())
         do {
             try rows.forEach { rawKey, rawValue in
@@ -40,25 +48,43 @@ package final class StagedRestore {
                 key.append(contentsOf: rawKey.assumingMemoryBound(to: UInt8.self))
                 value.removeAll(keepingCapacity: true)
                 value.append(contentsOf: rawValue.assumingMemoryBound(to: UInt8.self))
-                try check.take(key, value)
+                try rowCheck.take(key, value)
+            }
+        } catch {
+            throw .inconsistent("\(error)")
+        }
+        unwrittenParts.add(1, ordering: .relaxed)
+        return CheckedRows(owner: self, rows: rows)
+    }
+
+    private func write(_ rows: PackedRows) throws(RecordStoreError) {
+        // Elsewhere the activation attaches keys: until then, an earlier lease with the same ID may expire.
+        let attachesKeys = store.layout.startsClosed
+        do {
+            try rows.forEach { key, value in
                 guard attachesKeys || key[0] != Table.leaseKeys.rawValue else { return }
-                try replacement.add(key, value)
+                let key = key.assumingMemoryBound(to: UInt8.self)
+                let value = value.assumingMemoryBound(to: UInt8.self)
+                try replacement.add(key: key.span, value: value.span)
             }
         } catch let error as StorageError {
             throw .storage(error)
         } catch {
             throw .inconsistent("\(error)")
         }
+        unwrittenParts.subtract(1, ordering: .relaxed)
     }
 
-    /// Compares the rows with the backup's count and digest, and finishes the files. Throws as `add` does.
+    /// Compares the rows with the backup's count and digest, and finishes the files. Throws as `check` and `write` do.
     package func seal(rowCount: UInt64, digest: LogicalDigest) throws(RecordStoreError)
         -> IngestionReceipt
     {
-        try check.finish(rowCount: rowCount, digest: digest)
+        let unwritten = unwrittenParts.load(ordering: .relaxed)
+        precondition(unwritten == 0, "group \(store.group): \(unwritten) parts are not written")
+        try rowCheck.finish(rowCount: rowCount, digest: digest)
         var receipt = IngestionReceipt(attempt: attempt)
         (receipt.rowCount, receipt.digest) = (rowCount, digest)
-        (receipt.checksum, receipt.newest) = (checksum.value, check.newest)
+        (receipt.checksum, receipt.newest) = (checksum.value, rowCheck.newest)
         let (row, value) = store.layout.row(of: receipt)
         try storage { () throws(StorageError) in
             try replacement.add(row, value)

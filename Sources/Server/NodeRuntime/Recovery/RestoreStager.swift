@@ -26,6 +26,29 @@ final class RestoreStager: NodeComponent {
         let done: CheckedContinuation<Outcome, Never>
     }
 
+    /// Compresses and writes a part while the next one is received and checked.
+    private final class PartWriter: Sendable {
+        private let thread = Mutex<DedicatedThread?>(nil)
+        private let failure = Mutex<RecordStoreError?>(nil)
+
+        /// Only after `wait`.
+        func start(_ rows: StagedRestore.CheckedRows) {
+            let started = DedicatedThread(name: "spine-tables") { self.write(rows) }
+            thread.withLock { $0 = started }
+        }
+
+        func wait() throws(RecordStoreError) {
+            thread.withLock { $0.take() }?.join()
+            if let error = failure.withLock({ $0 }) { throw error }
+        }
+
+        private func write(_ rows: StagedRestore.CheckedRows) {
+            do throws(RecordStoreError) { try rows.write() } catch {
+                failure.withLock { $0 = error }
+            }
+        }
+    }
+
     private struct Attempt: Hashable {
         let store: ObjectIdentifier
         let index: LogIndex
@@ -87,6 +110,9 @@ final class RestoreStager: NodeComponent {
 
     private func run(_ mailbox: Mailbox<Work>, _ store: RecordStore, _ index: LogIndex) {
         var staged: StagedRestore?
+        let writer = PartWriter()
+        // The engine may be closed once this thread has ended.
+        defer { try? writer.wait() }
         var next: UInt64 = 0
         // A receipt or a failure is final, and is also the response to a repeated part.
         var outcome = Outcome.success(nil)
@@ -96,10 +122,13 @@ final class RestoreStager: NodeComponent {
                 if case .success(nil) = outcome, work.part.sequence >= next {
                     outcome =
                         work.part.sequence == next
-                        ? take(work.part, &staged, store) : .failure(Self.lost)
+                        ? take(work.part, &staged, writer, store) : .failure(Self.lost)
                     next += 1
                 }
-                if case .failure = outcome { staged = nil }
+                if case .failure = outcome {
+                    try? writer.wait()
+                    staged = nil
+                }
                 work.done.resume(returning: outcome)
             }
             if !Self.isStaging(store, index) { mailbox.close() }
@@ -108,14 +137,11 @@ final class RestoreStager: NodeComponent {
 
     private func take(
         _ part: Spine_V1_IngestRestoreRowsRequest, _ staged: inout StagedRestore?,
-        _ store: RecordStore
+        _ writer: PartWriter, _ store: RecordStore
     ) -> Outcome {
         let rows = Bytes(part.rows)
         guard CRC32C.checksum(rows) == part.checksum else {
             return .failure(.malformed("the rows do not match their checksum"))
-        }
-        guard gauge.admitsRestore(of: store.group, bytes: rows.count) else {
-            return .failure(.noSpace)
         }
         let receipt: IngestionReceipt?
         do throws(RecordStoreError) {
@@ -123,10 +149,17 @@ final class RestoreStager: NodeComponent {
                 staged = try StagedRestore(into: store, attempt: LogIndex(part.attempt))
             }
             guard let staged else { return .failure(Self.lost) }
-            try staged.add(PackedRows(rows))
+            let checked = try staged.check(PackedRows(rows))
+            try writer.wait()
+            guard gauge.admitsRestore(of: store.group, bytes: rows.count) else {
+                return .failure(.noSpace)
+            }
             guard let digest = LogicalDigest(bytes: Bytes(part.digest)) else {
+                // The first part shows at once whether files can be created.
+                if part.sequence == 0 { try checked.write() } else { writer.start(checked) }
                 return .success(nil)
             }
+            try checked.write()
             receipt = try staged.seal(rowCount: part.rowCount, digest: digest)
         } catch {
             logger.warning(
