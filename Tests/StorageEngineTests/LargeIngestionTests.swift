@@ -71,6 +71,20 @@ import Testing
         #expect(!log.contains("@6 files") && engine.stagedBytes == 0)
     }
 
+    @Test func deletedRowsInASmallStoreCauseNoRewrite() throws {
+        let engine = try open()
+        for key: Bytes in [[0], Self.key(2, 0), [9]] { try engine.put(key, [0]) }
+        var batch = WriteBatch()
+        batch.deleteRange(from: [2], to: [3])
+        try engine.commit(batch)
+        try Self.stage(2, rows: 50, in: engine).install()
+        let log = try String(contentsOfFile: engine.directory + "/LOG", encoding: .utf8)
+        let files = log.split(separator: "\n").filter { $0.contains("ingested in") }
+        let areFinal = files.allSatisfy { $0.contains("in L6") && $0.contains("global_seqno=0") }
+        #expect(files.count > 3 && areFinal)
+        #expect(try engine.makeReadView().entries().count == 52)
+    }
+
     /// RocksDB 7.8 can drop ingested rows under a view with sequence number 0.
     @Test func anIngestionIntoAnEmptyStoreAdvancesItsSequenceForGood() throws {
         let engine = try open()

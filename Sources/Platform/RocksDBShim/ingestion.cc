@@ -60,6 +60,7 @@ Status Ingestion::prepare() {
             cuts.push_back(table.span.lower);
         }
         db_.cuts->set(this, std::move(cuts));
+        drop_deleted_rows();
         wait_for_compactions(60);
         split_straddling_tables();
     }
@@ -93,6 +94,27 @@ uint64_t Ingestion::fresh_bytes_between(
         if (smallest < table.span.lower && table.span.upper <= largest) bytes += table.bytes;
     }
     return bytes;
+}
+
+/// A single deleted row under the files has them all rewritten (`spans_to_mask`), and a restore begins by deleting the
+/// index of the empty base. Compacting a store that is smaller than one file costs far less.
+void Ingestion::drop_deleted_rows() {
+    const auto is_small = [&] {
+        uint64_t stored = 0;
+        return db_.db->GetIntProperty(rocksdb::DB::Properties::kLiveSstFilesSize, &stored)
+            && stored <= large_bytes_;
+    };
+    const auto has_deleted_rows = [&](const StagedTable &table) {
+        return table.has_rows && probe(db_, table.span, true) != Found::nothing;
+    };
+    if (!is_small() || std::none_of(fresh_.begin(), fresh_.end(), has_deleted_rows)) return;
+    // On a full disk it would wait for free space.
+    uint64_t free_bytes = 0;
+    if (!db_.env->GetFreeSpace(db_.db->GetName(), &free_bytes).ok()) return;
+    if (free_bytes < 4 * large_bytes_ || !db_.flush().ok() || !is_small()) return;
+    // All of it, for the other groups of the same restore. A failure that matters is a background error.
+    rocksdb_shim_status status = rocksdb_shim_compact_range(&db_, "", 0, "\xFF", 1);
+    rocksdb_shim_status_free(&status);
 }
 
 /// In the last level such a table keeps the files out. Higher up, its next compaction would rewrite them all.

@@ -33,6 +33,7 @@ class Ingestion {
     rocksdb::Status run();
 
    private:
+    void drop_deleted_rows();
     void split_straddling_tables();
     void wait_for_compactions(uint64_t seconds_max);
     std::vector<KeySpan> spans_to_mask() const;
