@@ -74,6 +74,35 @@ import WireProtocol
         }
     }
 
+    @Test func rangesAndPutsHaveTheBytesOfTheGeneratedCode() throws {
+        // Both sides of each length of a varint.
+        var numbers: [Int64] = [.max, -1]
+        for bits in stride(from: 0, through: 56, by: 7) {
+            let edge: Int64 = 1 << bits
+            numbers += [edge - 1, edge]
+        }
+        for number in numbers {
+            var header = Etcdserverpb_ResponseHeader()
+            (header.clusterID, header.revision) = (UInt64(bitPattern: number), number)
+            (header.memberID, header.raftTerm) = (header.clusterID / 2, header.clusterID / 3)
+            let encoder = KVResponseEncoder(header: header)
+            let records: [Record] = [0, 127, 128, 20_000].map {
+                record([1], Bytes(repeating: 7, count: $0), abs(number), lease: number)
+            }
+            for count in 0...records.count {
+                let result = RangeResult(
+                    records: Array(records.prefix(count)), count: count * 100, more: count == 2)
+                let range: Bytes = try Etcdserverpb_RangeResponse(result, header: header)
+                    .serializedBytes()
+                #expect(Array(buffer: encoder.range(result)) == range)
+                let previous = result.records.last
+                let put: Bytes = try Etcdserverpb_PutResponse(previous: previous, header: header)
+                    .serializedBytes()
+                #expect(Array(buffer: encoder.put(previous: previous)) == put)
+            }
+        }
+    }
+
     /// etcd `recvLoop`: an empty key is the first key there can be; `\0` as the end has no end.
     @Test func requestsMeanWhatTheyMeanInEtcd() {
         var wire = Etcdserverpb_WatchCreateRequest()

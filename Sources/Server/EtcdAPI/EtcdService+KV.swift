@@ -1,4 +1,5 @@
 import AccessModel
+import NIOCore
 import Primitives
 import RPC
 import RecordModel
@@ -35,15 +36,18 @@ extension EtcdService {
         let request = try RangeRequest(wire)
         @Sendable func answer(
             _ reader: RecordReader
-        ) throws(RecordReadFailure) -> Etcdserverpb_RangeResponse {
+        ) throws(RecordReadFailure) -> ByteBuffer {
             let result = try reader.range(request, answerLimits)
-            return Etcdserverpb_RangeResponse(
-                result, header: header(revision: reader.completeRevision, keyspace: keyspace))
+            return KVResponseEncoder(
+                header: header(revision: reader.completeRevision, keyspace: keyspace)
+            ).range(result)
         }
         let isScan = request.range.end != .single
         var context = try store.authorize(reading: [request.range], call.context(keyspace))
         context.readsOneKey = !isScan
-        read(context, linearizable: !wire.serializable, isScan: isScan, call, answer)
+        read(context, linearizable: !wire.serializable, isScan: isScan, call, answer) {
+            $0.succeed(encoded: $1)
+        }
     }
 
     private func put(_ wire: Etcdserverpb_PutRequest, _ call: ServiceCall) throws(EtcdError) {
@@ -51,10 +55,9 @@ extension EtcdService {
         let request = try PutRequest(wire)
         try write(.put(request), to: keyspace, call) { outcome, result in
             guard case .put(let previous) = result else { return false }
-            call.succeed(
-                Etcdserverpb_PutResponse(
-                    previous: previous,
-                    header: header(revision: outcome.revision, keyspace: keyspace)))
+            let encoder = KVResponseEncoder(
+                header: header(revision: outcome.revision, keyspace: keyspace))
+            call.succeed(encoded: encoder.put(previous: previous))
             return true
         }
     }
@@ -128,16 +131,24 @@ extension EtcdService {
         _ context: RequestContext, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
     ) {
+        read(context, linearizable: linearizable, isScan: isScan, call, body) { $0.succeed($1) }
+    }
+
+    private func read<Response: Sendable>(
+        _ context: RequestContext, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response,
+        send: @escaping @Sendable (ServiceCall, Response) -> Void
+    ) {
         store.read(ReadMode(linearizable: linearizable), context) { result in
             guard let reader = call.valueOrFail(result) else { return }
             // A scan also waits for locks.
             if isScan || !reader.pendingTransactions.isEmpty {
                 return store.scan(result, context, body) {
-                    if let response = call.valueOrFail($0) { call.succeed(response) }
+                    if let response = call.valueOrFail($0) { send(call, response) }
                 }
             }
             do throws(RecordReadFailure) {
-                call.succeed(try body(reader))
+                send(call, try body(reader))
             } catch {
                 call.fail(store.failed(error, of: reader))
             }

@@ -46,14 +46,20 @@ package struct ServiceCall: Sendable {
         }
     }
 
+    package func succeed(encoded message: ByteBuffer) { reply.succeed(message) }
+
     package func fail(_ error: EtcdError) { reply.fail(RPCStatus(error)) }
 
     package func fail(_ error: NodeError) { fail(EtcdError(error)) }
 
     /// - Returns: nil if the result is an error; the call has then failed with it.
     package func valueOrFail<Value>(_ result: Result<Value, NodeError>) -> Value? {
-        if case .failure(let error) = result { fail(error) }
-        return try? result.get()
+        switch result {
+        case .success(let value): return value
+        case .failure(let error):
+            fail(error)
+            return nil
+        }
     }
 }
 
