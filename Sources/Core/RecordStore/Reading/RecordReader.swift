@@ -6,14 +6,24 @@ import StorageEngine
 /// work is done on the caller's thread. While a restore has begun and not been activated, every
 /// read is refused.
 package struct RecordReader: Sendable {
-    let view: any ReadView
-    /// For size estimates only.
-    let engine: any StorageEngine
-    let layout: KeyLayout
-    private var state: AppliedState
+    private struct Source: Sendable {
+        let view: any ReadView
+        let engine: any StorageEngine
+        let layout: KeyLayout
+        var state: AppliedState
+        let counter: KeyCounter
+        let preparedCache: PreparedCache
+    }
+
+    /// A request copies its reader many times, and the source holds many references that all threads count.
+    private final class SharedSource: Sendable {
+        let source: Source
+
+        init(_ source: Source) { self.source = source }
+    }
+
+    private var shared: SharedSource
     private let startRevision: Revision
-    let counter: KeyCounter
-    let preparedCache: PreparedCache
     /// `RecordStore.generation` of what is read.
     package let generation: UInt64
     /// Whether anybody waits for what is read: asked now and then by what may go through many rows, which are ranges,
@@ -35,15 +45,23 @@ package struct RecordReader: Sendable {
         _ keyCounts: SharedKeyCounts,
         epoch: UInt64, _ preparedCache: PreparedCache
     ) throws(RecordStoreError) {
-        self.view = view
-        self.engine = engine
-        self.layout = layout
+        let state = try AppliedState.load(from: view, layout)
+        let counter = KeyCounter(keyCounts, epoch: epoch, view, at: state.appliedIndex)
+        shared = SharedSource(
+            Source(
+                view: view, engine: engine, layout: layout, state: state, counter: counter,
+                preparedCache: preparedCache))
         self.startRevision = startRevision
         self.generation = generation
-        self.preparedCache = preparedCache
-        state = try AppliedState.load(from: view, layout)
-        counter = KeyCounter(keyCounts, epoch: epoch, view, at: state.appliedIndex)
     }
+
+    var view: any ReadView { shared.source.view }
+    /// For size estimates only.
+    var engine: any StorageEngine { shared.source.engine }
+    var layout: KeyLayout { shared.source.layout }
+    var counter: KeyCounter { shared.source.counter }
+    var preparedCache: PreparedCache { shared.source.preparedCache }
+    private var state: AppliedState { _read { yield shared.source.state } }
 
     package var group: GroupID { layout.group }
     package var keyspace: KeyspaceID { layout.keyspace }
@@ -71,8 +89,9 @@ package struct RecordReader: Sendable {
     /// Reads a verified restore before it serves, to index it; nil in any other phase.
     package var verifiedRestore: RecordReader? {
         guard restoreProgress.phase == .verified else { return nil }
-        var open = self
-        open.state.restore?.progress.phase = .active
+        var (open, source) = (self, shared.source)
+        source.state.restore?.progress.phase = .active
+        open.shared = SharedSource(source)
         return open
     }
 
