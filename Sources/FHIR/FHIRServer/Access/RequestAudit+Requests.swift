@@ -58,9 +58,11 @@ extension PatientClues {
     }
 
     /// For a request to a facade, or one that has no FHIR route.
-    init(_ head: RequestHead) {
+    ///
+    /// - Parameter target: nil if it is malformed.
+    init(target: RequestHead.Target?) {
         self.init()
-        guard let target = try? head.target() else { return }
+        guard let target else { return }
         for (type, id) in zip(target.path, target.path.dropFirst()) {
             add(resource: "\(type)/\(id)")
         }

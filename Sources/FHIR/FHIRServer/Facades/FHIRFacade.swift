@@ -45,7 +45,9 @@ package struct FacadeRequest: Sendable {
     let fields: HTTPFields
 
     /// Repeated fields are joined by commas.
-    package func header(_ name: String) -> String? { HTTPField.Name(name).flatMap { fields[$0] } }
+    package func header(_ name: String) -> String? {
+        HTTPField.Name(name).flatMap { fields.value(of: $0) }
+    }
 
     /// The body's media type in lower case; nil if it is missing or its charset is not UTF-8.
     package var mediaType: String? {

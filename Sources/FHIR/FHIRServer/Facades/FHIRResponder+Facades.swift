@@ -23,6 +23,7 @@ extension FHIRResponder {
         var isAdmitted = false
         var body = FacadeBody([])
         let parsed = ParsedResources()
+        let target = Result { () throws(FHIRFailure) in try head.target() }
         var caller = FHIRCaller(peer: upload.client.peer, requestID: requestID)
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
@@ -31,7 +32,8 @@ extension FHIRResponder {
                 admitted.audit, true, admitted.audit?.admission
             )
             let base = try baseURL(http, upload.client)
-            let request = try Self.request(to: facade, head, base: base, access: admitted.access)
+            let request = try Self.request(
+                to: facade, head, target.get(), base: base, access: admitted.access)
             let routed = try facade.operation(for: request)
             operation = routed
             let handler = try routed.prepare()
@@ -57,11 +59,11 @@ extension FHIRResponder {
             // Routed only to name the operation in the metrics.
             let nobody = FHIRAccess(grant: .nothing, actor: nil)
             operation = try? facade.operation(
-                for: Self.request(to: facade, head, base: "", access: nobody))
+                for: Self.request(to: facade, head, target.get(), base: "", access: nobody))
         }
         let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)
         func asked() -> PatientClues {
-            var clues = PatientClues(head)
+            var clues = PatientClues(target: try? target.get())
             if let number = operation?.patient { clues.add(nhsNumber: number) }
             if let json = try? body.json() { clues.add(body: json) }
             return clues
@@ -88,10 +90,10 @@ extension FHIRResponder {
     }
 
     private static func request(
-        to facade: any FHIRFacade, _ head: RequestHead, base: String, access: FHIRAccess
-    ) throws(FHIRFailure) -> FacadeRequest {
-        let target = try head.target()
-        return FacadeRequest(
+        to facade: any FHIRFacade, _ head: RequestHead, _ target: RequestHead.Target, base: String,
+        access: FHIRAccess
+    ) -> FacadeRequest {
+        FacadeRequest(
             method: head.methodName,
             path: Array(target.path.dropFirst(facade.mount.utf8.count { $0 == UInt8(ascii: "/") })),
             query: target.query.map { ($0.name, $0.value) },
@@ -160,7 +162,7 @@ extension FHIRResponder {
             {
                 headers[.contentType] = facade.contentType + "; fhirVersion=4.0"
             }
-            headers[Self.correlationID] = head.fields[Self.correlationID]
+            headers[Self.correlationID] = head.fields.value(of: Self.correlationID)
             for (name, value) in result.headers where HTTPField.isValidValue(value) {
                 if let name = HTTPField.Name(name) { headers[name] = value }
             }
@@ -168,7 +170,7 @@ extension FHIRResponder {
                 headers[.contentType] = nil
                 return Response(status: .noContent, headers: headers)
             }
-            return ResponseEncoder(head).response(result.status, headers, result.body.serialized())
+            return BodyEncoder(head).response(result.status, headers, result.body.serialized())
         }
         do {
             return try plain(result).reserved(

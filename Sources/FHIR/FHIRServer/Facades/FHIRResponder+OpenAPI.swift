@@ -45,7 +45,7 @@ extension FHIRResponder {
                     isFHIR ? facade.contentType : "application/json; charset=utf-8"
                 if !isFHIR { body = ["capabilityStatement": body] }
             }
-            response = try ResponseEncoder(head).response(200, headers, body.serialized())
+            response = try BodyEncoder(head).response(200, headers, body.serialized())
                 .reserved(in: memory, client: client, mayDrop: true)
         } catch {
             response = ResponseEncoder(head).response(error)

@@ -97,7 +97,6 @@ struct FHIRResponder: HTTPResponder {
     private func serve(
         _ request: Request, _ head: RequestHead, requestID: String, _ client: any FHIRConnection
     ) async -> Response {
-        var encoder = ResponseEncoder(head)
         var upload = Upload(request, from: client)
         var response: Response
         var interaction: FHIRInteraction?
@@ -105,38 +104,11 @@ struct FHIRResponder: HTTPResponder {
         metrics.inFlight.add()
         defer { metrics.inFlight.add(-1) }
         var facadeOperation: String?
-        do throws(FHIRFailure) {
-            if let facade = service.settings.facades.first(where: { head.isUnder($0.mount) }) {
-                (response, facadeOperation) = await serve(
-                    facade, head, &upload, http: request.head, requestID: requestID)
-            } else if let preflight = try cors.preflight(head) {
-                response = preflight
-            } else {
-                let parsed = Result { () throws(FHIRFailure) -> FHIRRequest in
-                    if upload.expectation == .unsupported {
-                        throw FHIRFailure(
-                            417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
-                    }
-                    let target = try head.target()
-                    encoder.apply(target.query)
-                    try head.checkEncoding()
-                    return try parse(head, target, base: try baseURL(request.head, client))
-                }
-                interaction = try? parsed.get().interaction
-                // A malformed request needs credentials too, so that it is throttled and logged.
-                let peer = client.peer
-                let admitted = try await admit(try? parsed.get(), head, peer, requestID)
-                let valid = try parsed.get()
-                let caller = FHIRCaller(
-                    peer: peer, requestID: requestID, admission: admitted.service.audit?.admission)
-                response = await FHIRCaller.$current.withValue(caller) {
-                    await EventLoopExecutor.leave(unless: valid.isOfOneResource) {
-                        await admitted.audited(valid, head, &upload, &encoder)
-                    }
-                }
-            }
-        } catch {
-            response = encoder.response(error)
+        if let facade = service.settings.facades.first(where: { head.isUnder($0.mount) }) {
+            (response, facadeOperation) = await serve(
+                facade, head, &upload, http: request.head, requestID: requestID)
+        } else {
+            response = await serveBase(request, head, &upload, requestID: requestID, &interaction)
         }
         if facadeOperation != nil || interaction == .expunge, head.fields[.provenance] != nil {
             response.headers.append(
@@ -157,6 +129,44 @@ struct FHIRResponder: HTTPResponder {
         return response
     }
 
+    /// Serves a request outside the facades.
+    ///
+    /// - Parameter interaction: set if the request names one.
+    private func serveBase(
+        _ request: Request, _ head: RequestHead, _ upload: inout Upload, requestID: String,
+        _ interaction: inout FHIRInteraction?
+    ) async -> Response {
+        let client = upload.client
+        var encoder = ResponseEncoder(head)
+        do throws(FHIRFailure) {
+            if let preflight = try cors.preflight(head) { return preflight }
+            let parsed = Result { () throws(FHIRFailure) -> FHIRRequest in
+                if upload.expectation == .unsupported {
+                    throw FHIRFailure(
+                        417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
+                }
+                let target = try head.target()
+                encoder.apply(target.query)
+                try head.checkEncoding()
+                return try parse(head, target, base: try baseURL(request.head, client))
+            }
+            interaction = try? parsed.get().interaction
+            // A malformed request needs credentials too, so that it is throttled and logged.
+            let peer = client.peer
+            let admitted = try await admit(try? parsed.get(), head, peer, requestID)
+            let valid = try parsed.get()
+            let caller = FHIRCaller(
+                peer: peer, requestID: requestID, admission: admitted.service.audit?.admission)
+            return await FHIRCaller.$current.withValue(caller) {
+                await EventLoopExecutor.leave(unless: valid.isOfOneResource) {
+                    await admitted.audited(valid, head, &upload, &encoder)
+                }
+            }
+        } catch {
+            return encoder.response(error)
+        }
+    }
+
     /// A responder that acts for the request's caller.
     ///
     /// - Parameter request: nil if it is malformed.
@@ -170,7 +180,10 @@ struct FHIRResponder: HTTPResponder {
             return admitted
         }
         var asked = head.admissionRequest(peer: peer, requestID: requestID)
-        asked.patients = { (request.map(PatientClues.init) ?? PatientClues(head)).ids.sorted() }
+        asked.patients = {
+            (request.map { PatientClues($0) } ?? PatientClues(target: try? head.target())).ids
+                .sorted()
+        }
         asked.emergencyReason = head.fields[.emergencyReason]
         asked.statedRole = head.fields[.sessionRole]
         asked.statedOrganisation = head.fields[.endUserOrganisation]

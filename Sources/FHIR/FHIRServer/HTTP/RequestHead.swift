@@ -16,6 +16,14 @@ extension HTTPField.Name {
     static let securityContext = Self("X-Security-Context")!
 }
 
+extension HTTPFields {
+    /// `self[name]`, for a field that most requests have. The subscript joins even one value, in unspecialised code.
+    func value(of name: HTTPField.Name) -> String? {
+        let values = self[values: name]
+        return values.count > 1 ? self[name] : values.first
+    }
+}
+
 /// A request's line and header fields, read as FHIR reads them.
 struct RequestHead: Sendable {
     /// Of the URL and the headers' names and values together; more is 414 or 431.
@@ -111,27 +119,28 @@ struct RequestHead: Sendable {
 
     func admissionRequest(peer: SocketAddress?, requestID: String) -> FHIRAdmissionRequest {
         FHIRAdmissionRequest(
-            authorization: fields[.authorization], peer: peer,
+            authorization: fields.value(of: .authorization), peer: peer,
             requestID: requestID, method: methodName,
             path: String(decoding: path.utf8.prefix { $0 != UInt8(ascii: "?") }, as: UTF8.self),
             declaredBodyBytes: fields[.transferEncoding] != nil
-                ? nil : fields[.contentLength].map { Int($0) ?? .max } ?? 0)
+                ? nil : fields.value(of: .contentLength).map { Int($0) ?? .max } ?? 0)
     }
 
     var hasBody: Bool {
-        fields[.transferEncoding] != nil || fields[.contentLength].map { Int($0) != 0 } ?? false
+        fields[.transferEncoding] != nil
+            || fields.value(of: .contentLength).map { Int($0) != 0 } ?? false
     }
 
     /// Whether the head shows that the body, if there is one, takes little time to parse and validate.
     var isSmall: Bool {
         fields[.transferEncoding] == nil && fields[.contentEncoding] == nil
-            && fields[.contentLength].map { Int($0) ?? .max } ?? 0
+            && fields.value(of: .contentLength).map { Int($0) ?? .max } ?? 0
                 <= EventLoopExecutor.briefBodyBytesMax
     }
 
     /// The client's `X-Request-Id`, if it is safe to repeat in a header and in a log.
     var requestID: String? {
-        fields[.requestID].flatMap {
+        fields.value(of: .requestID).flatMap {
             $0.utf8.count <= Self.requestIDBytesMax && $0.isAlphanumeric(or: "-_.:+/=@") ? $0 : nil
         }
     }

@@ -1,7 +1,6 @@
 import FHIRCore
 import FHIRDatabase
 import FHIRValidation
-import Gzip
 import HTTPTypes
 import Hummingbird
 import JSON
@@ -11,31 +10,24 @@ import ResourceLimits
 
 /// Writes answers and failures in the format and the content coding that a request asks for.
 struct ResponseEncoder {
-    /// gzip's own overhead cancels the gain on a smaller body.
-    private static let compressedBytesMin = 256
     private static let notAcceptable = FHIRFailure(
         406, .notSupported,
         "Only application/fhir+json and application/fhir+xml of fhirVersion 4.0 are served")
 
     private let accept: [HeaderElement]
-    private let acceptsGzip: Bool
-    private let isHead: Bool
+    private let coding: BodyEncoder
     /// nil if the client accepts neither format. Failures are then JSON.
     private var format: ResourceFormat?
     private var formatParameter: String?
     private var isPretty = false
 
     init(_ head: RequestHead) {
-        isHead = head.methodName == "HEAD"
-        accept = HeaderElement.list(head.fields[.accept])
-        let sent = head.hasBody ? head.fields[.contentType].map { HeaderElement($0) } : nil
+        coding = BodyEncoder(head)
+        accept = HeaderElement.list(head.fields.value(of: .accept))
+        let sent =
+            head.hasBody ? head.fields.value(of: .contentType).map { HeaderElement($0) } : nil
         format = ResourceFormat(
             accept: accept, fallback: sent.flatMap { ResourceFormat($0) } ?? .json)
-        let codings = HeaderElement.list(head.fields[.acceptEncoding])
-        let gzip =
-            codings.first { $0.name == "gzip" || $0.name == "x-gzip" }
-            ?? codings.first { $0.name == "*" }
-        acceptsGzip = (gzip?.quality ?? 0) > 0
     }
 
     /// Applies `_format`, which overrides `Accept`, and `_pretty`.
@@ -67,33 +59,34 @@ struct ResponseEncoder {
         var headers = Self.headers(of: answer, base: request.base)
         if let stream = answer.stream {
             headers[.contentType] = stream.contentType
-            if acceptsGzip { headers[.contentEncoding] = "gzip" }
+            if coding.acceptsGzip { headers[.contentEncoding] = "gzip" }
             var response = Response(status: .init(code: answer.status), headers: headers)
-            if isHead {
+            if coding.isHead {
                 // NIO writes the last chunk even after HEAD, where it would precede the next response.
                 response.headers[.connection] = "close"
             } else {
-                response.body = stream.body(isGzip: acceptsGzip, memory: memory, client: client)
+                response.body = stream.body(
+                    isGzip: coding.acceptsGzip, memory: memory, client: client)
             }
             response.headers[.contentLength] = nil
             return response
         }
         if let text = answer.text {
             headers[.contentType] = ResourceFormat.json.contentType
-            return response(answer.status, headers, text)
+            return coding.response(answer.status, headers, text)
         }
         guard let body = answer.body else {
             return Response(status: .init(code: answer.status), headers: headers)
         }
         if let contentType = answer.contentType {
             headers[.contentType] = contentType
-            return response(answer.status, headers, json(body))
+            return coding.response(answer.status, headers, json(body))
         }
         if request.method == .get, request.route.carriesBinary(.get) {
             let isSubset = request.query.contains { ResultShape.names.contains($0.name) }
             if formatParameter == nil, !isSubset, RawBinary.isPreferred(body, by: accept) {
                 let content = try RawBinary.content(of: body, headers: &headers)
-                return response(answer.status, headers, content)
+                return coding.response(answer.status, headers, content)
             }
             if format == nil { throw Self.notAcceptable }
         }
@@ -112,7 +105,7 @@ struct ResponseEncoder {
             }
         }
         headers[.contentType] = ResourceFormat.json.contentType
-        return response(answer.status, headers, json(body))
+        return coding.response(answer.status, headers, json(body))
     }
 
     func response(_ failure: FHIRFailure) -> Response {
@@ -128,7 +121,7 @@ struct ResponseEncoder {
             return xml
         }
         headers[.contentType] = ResourceFormat.json.contentType
-        return response(failure.status, headers, json(outcome))
+        return coding.response(failure.status, headers, json(outcome))
     }
 
     private static func headers(of answer: FHIRAnswer, base: String) -> HTTPFields {
@@ -154,19 +147,6 @@ struct ResponseEncoder {
     ) throws(FHIRXMLError) -> Response {
         var headers = headers
         headers[.contentType] = ResourceFormat.xml.contentType
-        return response(status, headers, try FHIRXML.write(body, pretty: isPretty))
-    }
-
-    func response(_ status: Int, _ headers: HTTPFields, _ bytes: [UInt8]) -> Response {
-        var headers = headers
-        var bytes = bytes
-        if acceptsGzip, bytes.count >= Self.compressedBytesMin {
-            bytes = Gzip.compress(bytes)
-            headers[.contentEncoding] = "gzip"
-        }
-        headers[.contentLength] = String(bytes.count)
-        return Response(
-            status: .init(code: status), headers: headers,
-            body: isHead ? ResponseBody() : ResponseBody(byteBuffer: ByteBuffer(bytes: bytes)))
+        return coding.response(status, headers, try FHIRXML.write(body, pretty: isPretty))
     }
 }
