@@ -1,18 +1,22 @@
 """What one request costs a whole server: a single member without protections, and one client.
 
-Callgrind and strace distort each other's counts, and both add wakeups, so each has a run of its own. The work of an idle
-server in the same time is subtracted.
+Callgrind and strace distort each other's counts, and both add wakeups, so each has a run of its own. Timers and the scheduler would
+decide much of each count. So the timers of background tasks are held, the server runs on one core without preemption
+at wakeups, and each request finds all threads asleep. The remaining idle work, such as Raft's ticks, is subtracted.
 """
 
+import fcntl
+import os
 import re
 import subprocess
 import time
-from collections.abc import Callable, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from lib import etcd
 from lib.cluster import ClusterError, LocalCluster
+from lib.processes import wait_until
 
 from . import http_load, spine_people
 from .national_requests import National
@@ -23,12 +27,32 @@ KINDS = {"get": "get", "put": "put", "pds-read": "PDS read", "pds-search": "PDS 
 TOLERANCES = {"instructions": 0.1, "allocations": 0.1, "system calls": 0.3, "wakeups": 0.3}
 PATIENTS, REQUESTS, WARM_UP = 200, 100, 10
 ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc", "operator new(unsigned long)")
-# Left out, like the scrubber: it runs by the clock and in bursts, so under callgrind it would outweigh the requests.
-PERIODIC = "*UsageMonitorC5sizes*F"
 # Only bounds a hang.
 SECONDS_MAX = 600
-# Valgrind 3.19 writes to the mask of sigsuspend, and crashes on libdispatch's constant one. Its thread only has to sleep.
-SLEEP = "int pause(void); int sigsuspend(const void *mask) { return pause(); }"
+SHIM = r"""
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+// Valgrind 3.19 writes to the mask, and crashes on libdispatch's constant one. Its thread only has to sleep.
+int sigsuspend(const sigset_t *mask) { return pause(); }
+
+// One thread of libdispatch ends every Task.sleep. It waits here while the file TIMERS is locked.
+int epoll_wait(int poll, struct epoll_event *events, int count, int timeout) {
+    static __thread Dl_info caller;
+    if (!caller.dli_fname) dladdr(__builtin_return_address(0), &caller);
+    if (strstr(caller.dli_fname, "libdispatch")) {
+        int file = open(TIMERS, O_RDONLY);
+        flock(file, LOCK_SH);
+        close(file);
+    }
+    return epoll_pwait(poll, events, count, timeout, NULL);
+}
+"""
 
 Counts = dict[str, float]
 
@@ -43,17 +67,20 @@ class Server:
 
     def __init__(self, folder: Path, spined: Path) -> None:
         self.output = folder / "output"
-        self.cluster = LocalCluster(folder, spined, 1, wrap=lambda _: self.tool(), flags=["--scrub-bytes-per-second=0"])
+        self.timers = folder / "timers"
+        self.cluster = LocalCluster(folder, spined, 1, wrap=lambda _: self._wrapper(), flags=["--scrub-bytes-per-second=0"])
         self.node = self.cluster.nodes[0]
         self.workload = Anonymous(spine_people.population(1), PATIENTS, {})
+        # By thread, including those that have ended.
+        self.wakeups: dict[Path, str] = {}
 
     def tool(self) -> list[str]:
         return []
 
     def totals(self) -> Counts:
         """Since any fixed time before the first call."""
-        threads = "".join(path.read_text() for path in Path(f"/proc/{self.node.pid}/task").glob("*/status"))
-        return {"wakeups": sum(map(int, re.findall(r"^voluntary_ctxt_switches:\s+(\d+)", threads, re.MULTILINE)))}
+        self.wakeups |= self._of_threads("voluntary_ctxt_switches")
+        return {"wakeups": sum(map(int, self.wakeups.values()))}
 
     def measure(self, kinds: Sequence[str]) -> dict[str, Counts]:
         self.cluster.start()
@@ -64,20 +91,49 @@ class Server:
                 for key in range(REQUESTS):
                     client.put(b"%d" % key, bytes(256), SECONDS_MAX)
                 runs = {kind: [self._prepare(KINDS[kind], count, client) for count in (WARM_UP, REQUESTS)] for kind in kinds}
-                return {kind: self._per_request(*runs[kind]) for kind in kinds}
+                with self._timers_held():
+                    return {kind: self._per_request(*runs[kind]) for kind in kinds}
         finally:
             self.cluster.stop()
 
+    def _wrapper(self) -> list[str]:
+        library = self.output.with_name("shim.so")
+        subprocess.run(["cc", "-shared", "-fPIC", f'-DTIMERS="{self.timers}"', "-o", library, "-xc", "-"], input=SHIM, text=True, check=True)
+        return ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), "chrt", "--batch", "0",
+                "env", f"LD_PRELOAD={library}", "SWIFT_DETERMINISTIC_HASHING=1", *self.tool()]
+
+    @contextmanager
+    def _timers_held(self) -> Iterator[None]:
+        with self.timers.open("w") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            waiter = re.compile(rf"-> FLOCK +ADVISORY +READ +{self.node.pid} ")
+            wait_until("the server's timers are held", lambda: waiter.search(Path("/proc/locks").read_text()), SECONDS_MAX)
+            yield
+
+    def _of_threads(self, field: str) -> dict[Path, str]:
+        values = {}
+        for path in Path(f"/proc/{self.node.pid}/task").iterdir():
+            # libdispatch ends idle threads.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                values[path] = (path / "status").read_text().partition(f"\n{field}:")[2].split()[0]
+        return values
+
+    def _paced(self, count: int) -> Iterator[int]:
+        for number in range(count):
+            yield number
+            wait_until("the server's threads sleep", lambda: set(self._of_threads("State").values()) <= {"S", "Z"}, SECONDS_MAX, pause=0.001)
+
     def _prepare(self, kind: str, count: int, client: etcd.Client) -> Callable[[], object]:
         if kind == "put":
-            return lambda: [client.put(b"%d" % key, bytes(256), SECONDS_MAX) for key in range(count)]
+            return lambda: [client.put(b"%d" % key, bytes(256), SECONDS_MAX) for key in self._paced(count)]
         if kind == "get":
-            return lambda: [client.get(b"%d" % key, SECONDS_MAX)["kvs"][0] for key in range(count)]
+            return lambda: [client.get(b"%d" % key, SECONDS_MAX)["kvs"][0] for key in self._paced(count)]
         requests = self.workload.phase([kind] * count, self._send)
         return lambda: self._send(requests)
 
     def _send(self, requests: Sequence[Request]) -> object:
-        return checked(requests, http_load.exchange_all(self.node.fhir_port, [each.encoded for each in requests], 1))
+        with closing(http_load.Connection(self.node.fhir_port)) as connection:
+            return checked(requests, [connection.exchange(requests[index].encoded) for index in self._paced(len(requests))])
 
     def _per_request(self, warm_up: Callable[[], object], run: Callable[[], object]) -> Counts:
         self.totals()
@@ -105,10 +161,7 @@ class ProfiledServer(Server):
         self.dumps = 0
 
     def tool(self) -> list[str]:
-        library = self.output.with_name("sleep.so")
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, "-xc", "-"], input=SLEEP, text=True, check=True)
-        return ["env", f"LD_PRELOAD={library}", "valgrind", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes",
-                f"--toggle-collect={PERIODIC}", "--collect-atstart=yes", "--compress-strings=no",
+        return ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes", "--compress-strings=no",
                 f"--callgrind-out-file={self.output}"]
 
     def totals(self) -> Counts:
