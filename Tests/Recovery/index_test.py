@@ -13,6 +13,7 @@ from Harness.checks import check
 from Harness.cluster import log
 from lib import prescriptions, processes
 from lib.backups import wait_archived
+from lib.demographics import security
 from NHS import eps_client, retention_test
 from Recovery.support import content, manifests, moment
 
@@ -39,7 +40,8 @@ def searches(cluster, queries=QUERIES, base=""):
     def find(query):
         url = f"{cluster.nodes[0].fhir}{base}/Patient?{query}&_count=200"
         processes.wait_until("the index", lambda: http("GET", url)[0] == 200, PATIENCE)
-        return sorted(entry["resource"]["id"] for entry in json.loads(http("GET", url)[1]).get("entry", []))
+        return sorted(entry["resource"]["id"] for entry in json.loads(http("GET", url)[1]).get("entry", [])
+                      if entry["search"]["mode"] == "match")
 
     return [find(query) for query in queries]
 
@@ -60,6 +62,11 @@ def restore(site, repository, *words):
 def index_packs(repository):
     return [repository / "packs" / f"{pack['sha256']}.age" for path in manifests(repository)
             for group in content(path)["keyspaces"] for pack in group.get("indexPacks", [])]
+
+
+def index_bytes(site, repository):
+    return b"".join(subprocess.check_output(["sh", "-c", 'age -d -i "$1" "$2" | zstd -d', "sh", site.identity_file, pack])
+                    for pack in index_packs(repository))
 
 
 def filled(site):
@@ -156,3 +163,77 @@ def test_a_deferred_prescription_is_derived_again(site):
     drill = site.ctl.ok("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
     ((covered, records),) = re.findall(r"covers (\d+) of (\d+)", drill.stderr)
     assert int(covered) == int(records) - 1
+
+
+@pytest.mark.full
+def test_pruning_deletes_the_terms_of_an_erased_patient_and_keeps_the_rest(site):
+    source, repository = filled(site)
+    create = ["snapshot", "create", repository, "--recipient", site.recipient, "--keep", "1s"]
+    write(source, [20], "Erased")
+    source.ok(*create)
+    (old,) = index_packs(repository)
+    assert b"erased" in index_bytes(site, repository)
+    send(source, "POST", "/Patient/p20/$expunge")
+    source.ok(*create)
+    processes.wait_until("the pruning", lambda: site.ctl.ok("backup", "prune", "--repository", repository) and not old.exists(), PATIENCE, 0.5)
+    kept = index_bytes(site, repository)
+    assert b"okafor" in kept and b"erased" not in kept
+    site.ctl.ok("snapshot", "verify", repository, *site.identity)
+    restored, said = restore(site, repository)
+    assert "covers 12 of 12" in said and searches(restored) == searches(source)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("online", [False, True], ids=["offline", "online"])
+def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
+    def restored_to(*target):
+        if not online:
+            return restore(site, repository, *target)
+        cluster = site.cluster(flags=LONDON)
+        processes.wait_until("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, PATIENCE)
+        return cluster, cluster.ctl().ok("snapshot", "restore", repository, *site.identity, *target).stderr
+
+    def count(cluster, family):
+        """Reads only the index, so it would show a posting without a record."""
+        return send(cluster, "GET", f"/Patient?family={family}&_summary=count")["total"]
+
+    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+    source, repository = filled(site)
+    write(source, [20, 21], "Erased")
+    write(source, [22], "Hidden")
+    source.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    wait_archived(site.ctl, source, PATIENCE)
+    queries = ["family=erased", "family=hidden", *QUERIES]
+    before, clean = searches(source, queries), moment()
+    wait_archived(site.ctl, source, PATIENCE)
+    for number in (20, 21):
+        send(source, "POST", f"/Patient/p{number}/$expunge")
+    write(source, [21], "Later")
+    send(source, "PUT", "/Patient/p22", send(source, "GET", "/Patient/p22") | {"meta": security("V")})
+    after = searches(source, queries)
+    wait_archived(site.ctl, source, PATIENCE)
+    source.kill()
+    assert b"erased" in index_bytes(site, repository)
+    with check("after the erasure its terms are gone, also where the id was used again"):
+        restored, said = restored_to("--latest")
+        assert "covers 12 of 14" in said and searches(restored, queries) == after
+        assert (after[0], count(restored, "erased"), count(restored, "later")) == ([], 0, 1)
+        restored.ok("snapshot", "create", again := site.path("point"), "--recipient", site.recipient)
+        exported = index_bytes(site, again)
+        assert b"later" in exported and b"erased" not in exported
+        restored.kill()
+    with check("before it, holds keep the erased and the restricted patients out of searches"):
+        restored, said = restored_to("--to-time", clean)
+        held = [[key for key in found if key not in ("p20", "p21", "p22")] for found in before]
+        assert "covers 15 of 20" in said and searches(restored, queries) == held
+        assert count(restored, "erased") == count(restored, "hidden") == 0
+    with check("a point of the held base keeps the holds, and clearing them shows the whole index"):
+        restored.ok("snapshot", "create", repository := site.path("point"), "--recipient", site.recipient)
+        restored.kill()
+        restored, said = restored_to()
+        assert "covers 20 of 20" in said and searches(restored, queries) == held
+        restored.ok("backup", "holds", "clear", "--all")
+        assert searches(restored, queries) == before
+    with check("a repeated erasure removes the restored terms"):
+        send(restored, "POST", "/Patient/p20/$expunge")
+        assert (searches(restored, queries)[0], count(restored, "erased")) == (["p21"], 1)
