@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import grpc
 import pytest
+from Durability import space_test
 from Harness.calls import PATIENCE, eventually, http
 from Harness.checks import check
 from Harness.cluster import log
@@ -21,6 +22,7 @@ from Recovery.support import client, records
 INGESTED = "restored rows ingested"
 CALL = "IngestRestoreRows"
 PATIENTS = int(os.environ.get("SPINE_INGESTED_PATIENTS", "120"))
+disk = space_test.disk
 
 
 @pytest.fixture(autouse=True)
@@ -234,3 +236,37 @@ def test_a_restore_that_does_not_fit_is_removed(site, backup):
     target.refuses(*backup.restore, "--keyspace", "default", "--as", "copy", saying="space")
     eventually("the deletion", lambda: "copy" not in target.ok("keyspace", "list") and not staged_files(target))
     target.ok("put", "a", "1")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("verb", ["restore", "load"])
+def test_a_disk_that_fills_during_an_ingestion(disk, site, backup, verb):
+    target = new_cluster(site, data_root=lambda node: disk if node.name == "n3" else node.folder,
+                         flags=["--disk-reserve-bytes", str(space_test.RESERVE)])
+    ballast, file = disk / "ballast", site.path("input").with_suffix(".ndjson")
+    file.write_text("\n".join(json.dumps({"resourceType": "Binary", "id": f"b{n}", "contentType": "text/plain",
+                                          "data": base64.b64encode(random.Random(n).randbytes(200_000)).decode()}) for n in range(20)))
+    name, words, keys = {"restore": ("copy", [*backup.restore, "--keyspace", "default", "--as"], set(backup.records)),
+                         "load": ("fhir-copy", ["fhir", "load", file, "--base"], {b"Binary/b%d" % n for n in range(20)})}[verb]
+    target.ok("keyspace", "create", "other")
+    space_test.wait_reserve(disk)
+    with check("it is refused, and leaves nothing"):
+        with paused_at(site, target, (CALL, 3), [*words, name]) as resume:
+            assert any(disk in path.parents for path in staged_files(target))
+            space_test.fill(ballast)
+            said = resume(succeeds=False)
+        assert "space" in said
+        eventually("the deletion", lambda: name not in target.ok("keyspace", "list") and not staged_files(target))
+    with check("other keyspaces take writes"):
+        space_test.fill(ballast)
+        space_test.wait_alarm(target.client())
+        for keyspace in (None, "other"):
+            space_test.wait_taken(target.client(keyspace=keyspace), PATIENCE)
+    with check("with space again, the same command succeeds"):
+        ballast.unlink()
+        space_test.wait_alarm(target.client(), is_raised=False)
+        target.ok(*words, name)
+        copies = [records_soon(target, name, index) for index in range(3)]
+        assert copies[0] == copies[1] == copies[2] and set(copies[0]) == keys
+        assert set(records_soon(target, "other", 2)) == {b"probe"}
+        target.assert_running()

@@ -37,7 +37,7 @@ class Relay(grpc.GenericRpcHandler):
 
 @contextmanager
 def paused_at(site, cluster, stage, words):
-    """Gives a function that lets spinectl succeed, and returns its output. Without that, spinectl is killed."""
+    """Gives a function that lets spinectl finish, and returns its output. Without that, spinectl is killed."""
     relay = Relay(cluster.nodes[0].endpoint, *stage)
     server = grpc.server(ThreadPoolExecutor(4), handlers=[relay])
     port = server.add_insecure_port("127.0.0.1:0")
@@ -45,10 +45,10 @@ def paused_at(site, cluster, stage, words):
     command = [site.ctl.program, *words, "--endpoints", f"127.0.0.1:{port}", "--timeout", PATIENCE]
     process = subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
-    def resume():
+    def resume(succeeds=True):
         relay.released.set()
         output = process.communicate(timeout=3 * PATIENCE)[0]
-        assert process.returncode == 0, output
+        assert (process.returncode == 0) == succeeds, output
         return output
 
     try:
