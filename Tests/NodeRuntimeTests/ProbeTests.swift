@@ -1,5 +1,8 @@
 import NIOCore
+import Primitives
 import RPC
+import RecordModel
+import RecordStore
 import Testing
 
 @testable import EtcdAPI
@@ -31,6 +34,29 @@ import Testing
         #expect(Probe(path: "/readyz/linearizable_read")?.checks == [.linearizableRead])
         for path in ["/", "/health", "/livez/", "/livez/linearizable_read", "/readyz/a/b"] {
             #expect(Probe(path: path) == nil, "\(path)")
+        }
+    }
+
+    @Test func aReplicaThatMissedARestoreIsNotReadyAndNotCorrupt() async throws {
+        try await TestCluster.with(nodes: 3) { cluster in
+            let leader = try await cluster.leader()
+            let node = try #require(cluster.running[leader]?.node)
+            _ = await Self.ask(node, "/readyz")
+            // So that no snapshot ends the wait.
+            for name in cluster.names where name != leader { await cluster.stop(name) }
+            let group = KeyspaceID.default.group
+            #expect(node.stateGuard.failed(.rowsNotIngested, in: group, "adopt"))
+            #expect(node.context.stores[group]?.trust == .distrusted)
+            #expect(node.stateGuard.trust == .trusted)
+            for path in ["/health", "/readyz/replicas"] {
+                let answer = await Self.ask(node, path)
+                #expect(answer.status == 503 && answer.text.contains("missed the rows"), "\(path)")
+            }
+            let metrics = node.exporter.metricsText()
+            #expect(metrics.contains("\nspine_groups_missing_restored_rows 1\n"))
+            #expect(metrics.contains("\nspine_state_untrusted{keyspace=\"default\"} 0\n"))
+            node.stateGuard.quarantined(group)
+            #expect(node.stateGuard.trust == .distrusted)
         }
     }
 

@@ -60,6 +60,7 @@ import Testing
 
     private static let metricCases: [([String: Double?], String?)] = [
         (["spine_groups_quarantined": 1], "critical replicas n2 replace-node"),
+        (["spine_groups_missing_restored_rows": 1], "warning replicas n2 recovery"),
         ([#"spine_state_untrusted{keyspace="fhir"}"#: 1], "critical replicas n2 integrity"),
         ([#"spine_setting_disagrees{setting="eps-base"}"#: 1], "critical members n2 install"),
         ([#"spine_setting_disagrees{setting="encryption"}"#: 1], "critical members n2 encryption"),

@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import random
+import re
 import subprocess
 from contextlib import closing, suppress
 from typing import NamedTuple
@@ -16,6 +17,7 @@ from Harness.checks import check
 from Harness.cluster import log
 from lib import processes
 from lib.backups import wait_archived
+from lib.cluster import http_get
 from Recovery.relay import kill_at, paused_at
 from Recovery.support import client, records
 
@@ -149,6 +151,20 @@ def test_killed_members(site, backup, stage, fault):
         target.start(victims)
     backup.assert_in(target)
     eventually("the end of the alarms", lambda: not target.etcdctl("alarm", "list").strip())
+
+
+@pytest.mark.full
+def test_a_running_replica_that_is_left_out_is_not_corrupt(site, backup):
+    target = new_cluster(site)
+    late = target.nodes[2]
+    with paused_at(site, target, (CALL, 3), [*backup.restore, "--keyspace", "default", "--as", "copy"]) as resume:
+        target.restart(late)
+        assert "a replica is left out" in resume()
+    assert records_soon(target, "copy", 2) == backup.records
+    eventually("readiness", lambda: http("GET", f"{late.client}/readyz")[0] == 200)
+    assert "missed the rows of a restore" in log(late)
+    assert not re.search(r"(?i)\bcorrupt\b", log(late)) and not target.etcdctl("alarm", "list").strip()
+    assert {"spine_state_rebuilds_total 0", "spine_groups_missing_restored_rows 0"} <= set(http_get(f"{late.client}/metrics", PATIENCE).decode().splitlines())
 
 
 @pytest.mark.full

@@ -174,7 +174,8 @@ extension RecordServiceError {
         case .storage: self = .unavailable(reason: "this node's storage failed")
         case .untrusted:
             self = .unavailable(
-                reason: "this node's copy of the records is damaged; use another member")
+                reason:
+                    "this node's copy of the records is incomplete or damaged; use another member")
         case .outcomeUnknown:
             self = .outcomeUnknown(reason: "the write timed out, and may still commit")
         case .zonesMissing(let needed):

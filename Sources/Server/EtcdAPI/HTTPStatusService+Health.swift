@@ -80,6 +80,7 @@ extension HTTPStatusService {
         -> String?
     {
         if check == .shutdown { return isShuttingDown() ? Self.shuttingDown : nil }
+        if check == .replicas, store.health(context).lacksRestoredRows { return Self.copiesRows }
         if check == .replicas { return await catchUp.failure(store, context) }
         if check == .sickness {
             guard let sickness = store.health(context).sickness,
@@ -126,6 +127,8 @@ extension HTTPStatusService {
     }
 
     private static let catchesUp = "the member serves no clients until it has caught up"
+    private static let copiesRows =
+        "a replica has missed the rows of a restore, and is copying them"
     private static let shuttingDown = "the member is shutting down"
 
     /// Healthy: a linearizable read of every keyspace that serves clients succeeds, or with
@@ -151,6 +154,7 @@ extension HTTPStatusService {
         if health.hasFoundDamage, !excluded.contains(Alarm.Kind.corrupt.name[...]) {
             return say("ALARM \(Alarm.Kind.corrupt.name)")
         }
+        if health.lacksRestoredRows { return say(Self.copiesRows) }
         let isSerializable = Self.values(of: "serializable", in: query).first == "true"
         if !isSerializable, !servesClients() { return say(Self.catchesUp) }
         if !isSerializable, health.sickness == .hung { return say(Self.reason(Sickness.hung)) }
@@ -202,7 +206,8 @@ extension HTTPStatusService {
         case .readTimedOut, .outcomeUnknown: "no quorum responded in time"
         case .zonesMissing: "writes wait for a zone"
         case .storage: "this node's storage failed; see its log"
-        case .untrusted: "this node's copy of a keyspace is damaged and being replaced"
+        case .untrusted:
+            "this node's copy of a keyspace is incomplete or damaged, and being replaced"
         case .refused(.restoring): "a keyspace is being restored"
         case .refused, .tooLarge, .denied: "a read was refused"
         }

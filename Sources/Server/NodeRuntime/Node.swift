@@ -189,7 +189,8 @@ package final class Node: Sendable {
             context, proposer: proposer, clock: clock, directory: directory)
         exporter = MetricsExporter(
             context, storage: storage, proposer: proposer, reads: reads, replicator: replicator,
-            watching: watching, alarms: alarms, zones: zones, prober: prober)
+            watching: watching, alarms: alarms, zones: zones, prober: prober, stateGuard: stateGuard
+        )
         pools = PoolMetrics(context)
         pools.add(eventLoops, as: "grpc")
         pools.add(peerLoops, as: "peer")

@@ -91,6 +91,8 @@ package struct MemberHealth: Sendable {
     package var quotaBytes: Int64
     /// Of this member, and of each peer that has sent it a probe since it started.
     package var progress: [NodeID: MemberProgress]
+    /// A replica here was left out of a restore, and serves nothing until it has a group snapshot.
+    package var lacksRestoredRows = false
     package var isDrained = false
     /// This member's own; nil while it is well.
     package var sickness: Sickness?

@@ -24,6 +24,14 @@ extension Examination {
                     action: "Check its disk. If the quarantine does not end, replace the member.",
                     .replaceNode)
             }
+            if let count = metrics.value("spine_groups_missing_restored_rows"), count > 0 {
+                report(
+                    .warning, name,
+                    "\(name) missed the rows of a restore or first load; replicas still to be copied: "
+                        + Words.whole(count),
+                    action: "Nothing is damaged. Keep the other members up until it has the rows.",
+                    .recovery)
+            }
             let damaged = Set(
                 metrics.raised("spine_state_untrusted", by: "keyspace")
                     + metrics.raised("spine_log_damaged_entries", by: "keyspace"))

@@ -17,7 +17,8 @@ import Threading
 ///    own state is sound: members that meet the same damage must not all give up theirs.
 /// 2. What is found wrong with a state is held against that one only (`RecordStore.generation`).
 /// 3. `mark` names a group if and only if another state is to take its state's place, but for crashes in
-///    between: at worst a state is taken once more.
+///    between: at worst a state is taken once more. A replica that has only missed a restore's rows is not marked:
+///    after a restart it meets the same log entry again.
 final class StateGuard: Sendable {
     /// From when damage is found until the state is given up for it, so that the others can answer.
     private static let damagePause: UInt64 = 3_000_000_000
@@ -43,6 +44,8 @@ final class StateGuard: Sendable {
         var quarantined: Set<GroupID> = []
         /// Those of them whose entries are to go, and of which `takeUnneeded` has not told.
         var unneeded: [GroupID] = []
+        /// The generation of each state that has missed the rows of a restore. An entry outlives its state.
+        var missedRows: [GroupID: UInt64] = [:]
     }
 
     private let stores: KeyspaceRegistry
@@ -85,10 +88,27 @@ final class StateGuard: Sendable {
 
     /// The worst of all groups.
     var trust: StateTrust {
-        let all = stores.values.map(\.trust)
+        let all: [StateTrust] = stores.values.map { condition(of: $0).trust }
         let isDamaged = state.withLock { !$0.damage.isEmpty || $0.engineDamage != nil }
         return all.contains(.distrusted) || isDamaged
             ? .distrusted : all.contains(.disputed) ? .disputed : .trusted
+    }
+
+    /// For alarms and metrics. A replica that has missed the rows of a restore serves nothing, but is not damaged.
+    func condition(of store: RecordStore) -> (trust: StateTrust, lacksRestoredRows: Bool) {
+        // In this order, so that neither the start nor the end of the wait looks like damage.
+        let generation = store.generation
+        let trust = store.trust
+        guard trust == .distrusted else { return (trust, false) }
+        let lacksRows: Bool = state.withLock { state in
+            guard !state.quarantined.contains(store.group) else { return false }
+            return state.missedRows[store.group] == generation
+        }
+        return lacksRows ? (.trusted, true) : (.distrusted, false)
+    }
+
+    var replicasLackingRestoredRows: Int {
+        stores.values.count { condition(of: $0).lacksRestoredRows }
     }
 
     /// Learners may have nothing yet.
@@ -115,7 +135,7 @@ final class StateGuard: Sendable {
         switch error {
         case .distrusted: return true
         case .rowsNotIngested:
-            distrust(group, of: generation, "\(error)", hasSource: hasOtherMembers)
+            missedRows(of: group, "\(error)")
             return true
         case _ where error.isDamageToShard:
             found(group, generation, "\(what): \(error)")
@@ -253,16 +273,30 @@ final class StateGuard: Sendable {
 
     // MARK: What is wrong
 
+    /// On the group's apply thread, so no snapshot is installed meanwhile.
+    private func missedRows(of group: GroupID, _ why: String) {
+        guard let store = stores[group], store.trust != .distrusted else { return }
+        // No exit: after a restart, the member list may not have been replayed yet.
+        if !hasOtherMembers {
+            logger.error("group \(group): \(why), and no other member is known to have them")
+        }
+        let generation = store.generation
+        state.withLock { $0.missedRows[group] = generation }
+        guard store.setTrust(.distrusted, of: generation) else { return }
+        untrusted(group)
+        forgetDispute(group)
+        logger.warning(
+            "\(why): it serves no reads until it has copied them from another member",
+            metadata: ["keyspace": "\(store.keyspace)"])
+        requestSnapshot(group, store)
+    }
+
     /// The group's state is wrong here: another member's takes its place.
-    ///
-    /// - Parameter hasSource: whether another member may have the state; nil if only a voter would.
-    func distrust(
-        _ group: GroupID, of generation: UInt64? = nil, _ why: String, hasSource: Bool? = nil
-    ) {
+    func distrust(_ group: GroupID, of generation: UInt64? = nil, _ why: String) {
         guard let store = stores[group], store.trust != .distrusted,
             generation ?? store.generation == store.generation
         else { return }
-        guard hasSource ?? hasOtherVoters else {
+        guard hasOtherVoters else {
             return fatal("group \(group): \(why). No other member has this state")
         }
         // Several may have met it.
@@ -285,6 +319,10 @@ final class StateGuard: Sendable {
             // A start that does not know finds it out again.
             logger.error("\(error)")
         }
+        requestSnapshot(group, store)
+    }
+
+    private func requestSnapshot(_ group: GroupID, _ store: RecordStore) {
         tellConsensus(group, store)
         consensus.postRegardless(
             .tell { multi in
@@ -322,6 +360,7 @@ final class StateGuard: Sendable {
     func forget(_ group: GroupID) {
         state.withLock { state in
             state.damage[group] = nil
+            state.missedRows[group] = nil
             state.doubted.remove(group)
             state.quarantined.remove(group)
             state.unneeded.removeAll { $0 == group }

@@ -17,6 +17,7 @@ final class MetricsExporter: NodeComponent {
     let alarms: AlarmManager
     let zones: ZoneMonitor
     let prober: PeerProber
+    let stateGuard: StateGuard
     /// The client listeners, which know how many response bytes their clients have not read.
     let clientServers = Mutex<[RPCServer]>([])
     /// The metrics of services outside the node, in the text format.
@@ -25,7 +26,7 @@ final class MetricsExporter: NodeComponent {
     init(
         _ context: NodeContext, storage: NodeStorage, proposer: Proposer, reads: ReadCoordinator,
         replicator: Replicator, watching: WatchService, alarms: AlarmManager, zones: ZoneMonitor,
-        prober: PeerProber
+        prober: PeerProber, stateGuard: StateGuard
     ) {
         self.context = context
         self.storage = storage
@@ -36,6 +37,7 @@ final class MetricsExporter: NodeComponent {
         self.alarms = alarms
         self.zones = zones
         self.prober = prober
+        self.stateGuard = stateGuard
     }
 
     /// The body of `/metrics`.
@@ -136,9 +138,14 @@ final class MetricsExporter: NodeComponent {
                 "1 while this node's copy of the keyspace is damaged or differs from the others', and is not read.",
             type: "gauge",
             samples: stores.keyspaces.map { keyspace in
-                let isTrusted = stores[keyspace.group]?.trust == .trusted
+                let isTrusted = stores[keyspace.group].map(stateGuard.condition)?.trust == .trusted
                 return ("keyspace=\"\(keyspace)\"", isTrusted ? "0" : "1")
             }
+        ).write(into: &text)
+        MetricLine.gauge(
+            "spine_groups_missing_restored_rows",
+            "Replicas that were left out of a restore or first load, and await a group snapshot.",
+            stateGuard.replicasLackingRestoredRows
         ).write(into: &text)
         MetricLine(
             name: "spine_log_damaged_entries",

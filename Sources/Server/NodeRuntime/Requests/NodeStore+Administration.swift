@@ -107,6 +107,7 @@ extension NodeStore {
             quotaBytes: Int64(clamping: node.configuration.quotaBytes),
             progress: node.prober.progress.report(own: node.prober.positions, of: node.id, at: .now)
         )
+        health.lacksRestoredRows = node.stateGuard.replicasLackingRestoredRows > 0
         health.isDrained = node.membership.isDrained
         health.sickness = node.context.conditions.sick[node.id]
         health.groupsWithoutSpace = node.context.conditions.isolation.withoutSpace

@@ -146,7 +146,7 @@ final class SnapshotFetcher {
         }
         environment.logger.notice(
             store.trust == .distrusted
-                ? "fetching a group snapshot to replace a corrupt state"
+                ? "fetching a group snapshot to replace this replica's state"
                 : "this member needs log entries that have been truncated: fetching a group snapshot",
             metadata: [
                 "group": "\(group)", "index": "\(fetch.metadata.index)", "source": "\(source)",
