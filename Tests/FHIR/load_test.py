@@ -13,6 +13,7 @@ from Harness.checks import check
 from lib import backups, fhir, reindexing
 from lib.demographics import NHS_NUMBER, address, name, numbers, security
 from NHS.clients import PDS
+from NHS.people import practice
 from Recovery.relay import kill_at
 from Recovery.support import Site, client, moment
 from Security import restore_test
@@ -171,6 +172,10 @@ def test_bad_input_is_named_and_nothing_is_created(clusters):
     cluster.refuses(*load, write(site, tree[:1]), "--scratch-dir", site.path("none"), saying="temporary file")
     assert "fhir-new" not in cluster.ok("keyspace", "list")
     assert cluster.json(*load, write(site, tree[:100]))["loaded"] == 100
+    with check("unchecked ODS codes are reported once"):
+        path = write(site, [patient(SURVIVOR), *(patient(number, generalPractitioner=[practice("B99999")]) for number in NUMBERS[1:3])])
+        (notice,) = cluster.json("fhir", "load", "--base", "fhir-coded", path)["notices"]
+        assert (notice["severity"], notice["line"]) == ("warning", 2) and "does not check ODS codes" in notice["message"]
 
 
 @pytest.mark.full

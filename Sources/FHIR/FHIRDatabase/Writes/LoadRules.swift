@@ -19,6 +19,8 @@ package struct LoadRules: Sendable {
             "a new base has only R4's profiles, so meta.profile was not checked; see `spinectl fhir validate --package`"
         case versionedLink =
             "a load gives new version ids, so links to the source's versions will be wrong; `spinectl fhir migrate` rewrites them"
+        case organisations =
+            "a load does not check ODS codes, so unknown or closed practices and pharmacies are accepted; `spinectl fhir import` into PDS's base reports them"
         case absoluteLink =
             "an absolute link has this base's name, but is stored as a link to another server; if it means this base, make it relative or set fhir-base-url"
     }
@@ -58,6 +60,11 @@ package struct LoadRules: Sendable {
         guard changes.conditional.isEmpty else { throw Self.refusal("a conditional reference") }
         changes.apply(to: &resource)
         if mode != .off { try validate(.object(resource.tree), warn) }
+        if type == "Patient", NHSNumber.isValid(id),
+            !OrganisationUse.all(inPatient: .object(resource.tree), replacing: nil).isEmpty
+        {
+            warn(.organisations)
+        }
         let (put, bytesMax) = (resource.put, RecordLimits().valueBytesMax)
         guard put.terms.reduce(put.value.count, { $0 + $1.name.count + $1.value.count }) <= bytesMax
         else { throw Self.refusal("a resource of more than \(bytesMax >> 20) MiB") }
