@@ -260,7 +260,7 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
 @pytest.mark.full
 def test_other_members_follow_and_outlive_the_directory(clusters):
     cluster = at_level_four(clusters.serving(nodes=3, flags=["--ods-base", "fhir-ods"]))
-    assert order(cluster.nodes[0], "FA999") == "ok", "the base does not exist"
+    assert order(cluster.nodes[0], "FA999") == "warned", "the base does not exist"
     cluster.ok("keyspace", "create", "fhir-ods", "--replicas", 1)
     holder = cluster.leader("fhir-ods")
     first, second = (each for each in cluster.nodes if each is not holder)
@@ -273,6 +273,16 @@ def test_other_members_follow_and_outlive_the_directory(clusters):
     prescription = eps_client.new(nominated="FA777")
     for message in (prescription.order(), prescription.release("FA777"), prescription.dispense("FA777")):
         assert verdict(EPS(second).send(message)) == "warned"
+
+
+def test_a_member_that_has_never_read_the_directory_says_so(clusters):
+    cluster = at_level_four(clusters.serving(nodes=1, flags=["--ods-base", "fhir-ods"]))
+    node, patient = cluster.nodes[0], p.patient(generalPractitioner=[p.practice("A22222")])
+    for response in (EPS(node).send(eps_client.new(nominated="FA999").order()), FHIR(node).request("PUT", f"Patient/{patient['id']}", patient)):
+        assert response.status < 300 and response.headers.get("warning", "").count("ODS codes were not checked") == 1, response
+    assert verdict(PDS(node).update(patient["id"], [p.replace("/gender", "male")])) == "ok", "it brings no code"
+    cluster.ok("keyspace", "create", "fhir-ods", "--replicas", 1)
+    eventually("a read of the empty directory", lambda: order(node, "FA999") == "ok")
 
 
 @pytest.mark.full

@@ -36,6 +36,7 @@ extension Database {
         if state.isOlder(than: Self.refreshAge), !state.isRefreshing {
             settings.directoryCache.refresh(from: self)
         }
+        if state.isMissing, !uses.isEmpty { return [.unchecked] }
         return uses.compactMap { $0.finding(in: state.copy.directory, at: wallClockMicroseconds()) }
     }
 
@@ -51,6 +52,8 @@ extension Database {
         if let current = await promptDirectory() {
             return uses.compactMap { $0.finding(in: current, at: wallClockMicroseconds()) }
         }
+        settings.directoryCache.timedOut()
+        if settings.directoryCache.state.isMissing || found == [.unchecked] { return [.unchecked] }
         return found.map { finding in
             var warning = finding
             warning.text += ", as last read; the directory is unavailable"

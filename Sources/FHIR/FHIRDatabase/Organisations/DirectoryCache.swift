@@ -12,16 +12,23 @@ final class DirectoryCache: Sendable {
         /// When the last refresh ended.
         var checked: ContinuousClock.Instant?
         var hasFailed = false
+        fileprivate var hasBeenRead = false
+        fileprivate var hasTimedOut = false
         /// The newest refresh that has not ended.
         fileprivate var pending: (task: Refresh, hasStarted: Bool)?
 
         func isOlder(than age: Duration) -> Bool { checked.map { .now - $0 > age } ?? true }
         var isRefreshing: Bool { pending != nil }
+        /// The copy is empty because every read so far has failed or is overdue.
+        var isMissing: Bool { !hasBeenRead && (hasFailed || hasTimedOut) }
     }
 
     private let guarded = Mutex(State())
 
     var state: State { guarded.withLock { $0 } }
+
+    /// A request has stopped waiting for a refresh.
+    func timedOut() { guarded.withLock { $0.hasTimedOut = true } }
 
     /// Its read starts after this call. Refreshes run one at a time, and the callers that wait share the next.
     @discardableResult func refresh(from db: Database) -> Refresh {
@@ -55,6 +62,7 @@ final class DirectoryCache: Sendable {
         }
         guarded.withLock { state in
             (state.copy, state.checked, state.hasFailed) = (copy, .now, failure != nil)
+            if failure == nil { state.hasBeenRead = true }
             if state.pending?.hasStarted == true { state.pending = nil }
         }
         return failure.map { .failure($0) } ?? .success(copy)

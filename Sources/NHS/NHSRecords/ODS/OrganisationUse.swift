@@ -14,6 +14,11 @@ package struct OrganisationUse: Equatable, Sendable {
         /// It has no names, so it fits into a header.
         package var text: String
         package var isRefusal: Bool
+
+        package static let unchecked = Finding(
+            text:
+                "ODS codes were not checked: this member has not been able to read the directory of organisations",
+            isRefusal: false)
     }
 
     /// An older list lacks too many new organisations to refuse a code that it does not have.
