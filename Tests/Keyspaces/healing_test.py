@@ -108,6 +108,7 @@ def test_an_absent_zone_and_a_drained_member_cause_no_rebuild(sites):
         earlier = rebuilds(site)
         site.kill([storage])
         site.ok("member", "drain", storage.name)
+        eventually("the warning", lambda: "is unreachable, so no replica moves" in site.run("member", "drain", storage.name).stderr)
         site.ok("autopilot", "enable", "--dead-after", f"{DELAY}s")
         time.sleep(2 * DELAY)
         assert rebuilds(site) == earlier and any(storage.name in members for members in serving(site).values())

@@ -1,11 +1,12 @@
 """Replicas upload their own groups' backups, and a group that stalls delays only itself."""
 
+import json
 import os
 import re
 from contextlib import closing
 
 import pytest
-from Harness.calls import PATIENCE
+from Harness.calls import PATIENCE, eventually, http
 from Harness.checks import check
 from lib import processes
 from lib.backups import now, wait_archived
@@ -106,6 +107,41 @@ def test_a_keyspace_with_a_lost_shard_returns_with_the_later_writes_of_the_other
         processes.wait_until("the deletion", lambda: all(row["name"] != "notes" for row in cluster.json("keyspace", "list", at=voter)), PATIENCE, 0.3)
         cluster.ok(*restore, "notes", *re.search(r"--manifest-sha256 \w+", result.stderr)[0].split(), at=voter)
         assert values(cluster, "notes") == expected
+
+
+@pytest.mark.full
+def test_a_base_with_a_lost_partition_returns_with_the_later_writes_of_the_others(site):
+    def put(key, family):
+        resource = {"resourceType": "Patient", "id": key, "name": [{"family": family}]}
+        return http("PUT", f"{voter[0].fhir}-parts/Patient/{key}", resource, content_type="application/fhir+json")[0] in (200, 201)
+
+    def found(family):
+        status, text = http("GET", f"{voter[0].fhir}-copy/Patient?family={family}")
+        return status == 200 and {entry["resource"]["id"] for entry in json.loads(text).get("entry", [])}
+
+    cluster, keys = site.cluster(1), {f"p{number}" for number in range(12)}
+    voter = cluster.founders
+    cluster.add_storage("z2")
+    cluster.add_storage("z3")
+    cluster.wait_serving()
+    cluster.ok("keyspace", "create", "fhir-parts", "--partitions", 3, "--replicas", 1)
+    for key in keys:
+        eventually("a write", lambda key=key: put(key, "Before"))
+    shards = next(row for row in cluster.json("keyspace", "list") if row["name"] == "fhir-parts")["shards"]
+    holders = [shard["replicas"][0]["name"] for shard in shards]
+    # Every write needs the definitions in the first partition.
+    victim = next(node for node in cluster.nodes[1:] if node.name in holders and node.name != holders[0])
+    lost = {key for number, name in enumerate(holders, 1) if name == victim.name
+            for key in re.findall(r"Patient/(\w+)", cluster.ok("get", "Patient/", "--prefix", "--keyspace", f"fhir-parts.{number}"))}
+    assert set() < lost < keys
+    repository = enable(site, cluster)
+    cluster.kill([victim])
+    eventually("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"))
+    assert all(put(key, "After") for key in keys - lost)
+    end = moment()
+    eventually("a segment", lambda: content(manifests(repository)[-1])["covered"] > end)
+    cluster.ok("snapshot", "restore", repository, *site.identity, "--keyspace", "fhir-parts", "--as", "fhir-copy", "--latest", at=voter)
+    assert (eventually("the base", lambda: found("before")), found("after")) == (lost, keys - lost)
 
 
 @pytest.mark.full
