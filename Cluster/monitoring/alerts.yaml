@@ -163,6 +163,16 @@ groups:
           summary: "{{ $labels.cluster }}: member {{ $labels.instance }} rejects requests, or soon will"
           runbook_url: docs/operations/alerts.md#spineoverloaded
 
+      - alert: SpinePoolSaturated
+        expr: |
+          max by (cluster, instance, pool) (rate(spine_pool_saturated_seconds_total{job="spined", pool="read"}[2m])) > 0.5
+          or max by (cluster, instance, pool) (rate(spine_thread_busy_seconds_total{job="spined", pool="apply"}[2m])) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: requests wait for the {{ $labels.pool }} threads of member {{ $labels.instance }}"
+          runbook_url: docs/operations/alerts.md#spinepoolsaturated
+
   - name: spine-maintenance
     rules:
       - alert: SpineUpgradeUnfinished

@@ -49,6 +49,10 @@ def replicas(applied):
             f'etcd_server_proposals_applied_total{{keyspace="fhir"}} {applied}x30']
 
 
+def apply_threads(*seconds):
+    return [f'spine_thread_busy_seconds_total{{pool="apply",thread="{number}"}} 0+{busy}x30' for number, busy in enumerate(seconds)]
+
+
 def ratio(name, limit_name, limit, bad, good):
     return tuple([f"{name} {value}x30", f"{limit_name} {limit}x30"] for value in (bad, good))
 
@@ -102,6 +106,8 @@ CASES = [
     Case("SpineOverloaded", 1, 3, *ratio("spine_queue_length", "spine_queue_limit", 100, 81, 79), ONE, has_job=False),
     Case("SpineOverloaded", 1, 3, *ratio("spine_connections", "spine_connections_limit", 100, 91, 89), ONE, has_job=False),
     Case("SpineOverloaded", 1, 6, *flag("spine_request_memory_refusals_total", "0+10", "900+1"), ONE, has_job=False),
+    Case("SpinePoolSaturated", 9, 14, *flag('spine_pool_saturated_seconds_total{pool="read"}', "0+33", "900+27"), ONE | {"pool": "read"}, has_job=False),
+    Case("SpinePoolSaturated", 9, 14, apply_threads(57, 0), apply_threads(51, 51), ONE | {"pool": "apply"}, has_job=False),
 
     Case("SpineUpgradeUnfinished", 1439, 1441, ["spine_cluster_level 1x1500", "spine_cluster_level_supported 2x1500"],
          ["spine_cluster_level 2x1500", "spine_cluster_level_supported 2x1500"]),

@@ -8,8 +8,10 @@ import socket
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
+import grpc
 import pytest
 from lib import etcd, fhir, processes
 from lib.backups import endpoints, make_identity, wait_archived
@@ -17,6 +19,7 @@ from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 from Monitoring.monitoring import PATIENCE, renew_peer_certificate, sample
 from Monitoring.on_call import USERS
+from suites.slow_disk import SlowDisk
 
 MIB = 1 << 20
 
@@ -177,6 +180,35 @@ def full_disk(on_call):
             on_call.prometheus.wait_cleared("SpineDiskFilling")
     finally:
         subprocess.run(["umount", disk], check=True)
+
+
+def slow_reads(on_call):
+    disk = SlowDisk(on_call.folder, seconds=0)
+    cluster = on_call.clusters.new(nodes=1, wrap=disk.wrap, flags=["--read-threads", 1, "--scrub-bytes-per-second", 0])
+    with on_call.watching(cluster):
+        # Each value has a block to itself, and is read once.
+        keys, calls, client = [b"%04d" % number for number in range(1000)], [], cluster.connect()
+        for key in keys:
+            client.put(key, os.urandom(20_000))
+        cluster.restart(cluster.nodes[0])
+        client = cluster.connect()
+        disk.delay(0.3)
+
+        def queue_reads():
+            while len(calls) > 4:
+                with suppress(grpc.RpcError):
+                    calls.pop(0).result()
+            calls.extend(client.begin("Range", {"key": keys.pop()}, PATIENCE) for _ in range(3))
+
+        def is_diagnosed():
+            with ThreadPoolExecutor(1) as pool:
+                doctor = pool.submit(cluster.run, "doctor")
+                while not doctor.done():
+                    queue_reads()
+            return "reads on n1 waited for a thread" in doctor.result().stdout
+
+        on_call.follow("SpinePoolSaturated", r'saturated_seconds_total{pool="read"} [1-9]', meanwhile=queue_reads, pool="read")
+        processes.wait_until("doctor's finding", is_diagnosed, PATIENCE)
 
 
 def fhir_clients(on_call):

@@ -150,6 +150,24 @@ import Testing
         ([stalled: 40, started: now - 3_600], "warning write-stalls n2 stalls"),
     ]
 
+    @Test func aPoolIsJudgedByItsShareOfTheCheck() throws {
+        let read = #"spine_pool_saturated_seconds_total{pool="read"}"#
+        let scan = #"spine_pool_saturated_seconds_total{pool="scan"}"#
+        let apply = #"spine_thread_busy_seconds_total{pool="apply",thread="1"}"#
+        let cases: [(String, Double, Double, Bool)] = [
+            (read, 100, 106, true), (read, 100, 104, false), (read, 10, 20, false),
+            (apply, 100, 109.5, true), (apply, 100, 108, false), (scan, 100, 110, false),
+        ]
+        for (series, before, after, warns) in cases {
+            var facts = try cluster()
+            let uptime = "spine_uptime_seconds"
+            facts.members[0].earlierMetrics = try metrics([series: before, uptime: 500])
+            facts.members[0].metrics = .success(try metrics([series: after, uptime: 510]))
+            let expected: [String] = warns ? ["warning pools n1 overload"] : []
+            #expect(found(facts) == expected, "\(series) \(after)")
+        }
+    }
+
     @Test func aGoodPastDoesNotHideTheEnginesPresent() throws {
         var facts = try cluster()
         facts.members[0].earlierMetrics = try metrics([

@@ -5,12 +5,13 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
     case diskSpace = "disk-space"
     case clocks, certificates, tls, authentication, backups, versions, keyspaces, cache
     case writeStalls = "write-stalls"
+    case pools
 }
 
 /// A page of the operations manual.
 package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case install, upgrades, rotate, alerts, backup, space, clocks, stalls, zones, integrity
-    case membership, recovery, tls, audit, keyspaces, encryption, signatures, ods
+    case membership, recovery, tls, audit, keyspaces, encryption, signatures, ods, overload
     case replaceNode = "replace-node"
     case loseZone = "lose-zone"
     case loseQuorum = "lose-quorum"

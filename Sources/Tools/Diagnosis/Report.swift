@@ -114,6 +114,7 @@ extension Examination {
         case .versions: checkVersions()
         case .cache: checkCache()
         case .writeStalls: checkWriteStalls()
+        case .pools: checkPools()
         }
     }
 }

@@ -2,6 +2,7 @@ import Glibc
 import NIOCore
 import Primitives
 import Synchronization
+import Threading
 
 struct PoolUsage: Sendable {
     var name: String
@@ -13,6 +14,7 @@ struct PoolUsage: Sendable {
 /// The sizes and the load of the node's thread pools (docs/operations/overload.md, "Threads").
 package final class PoolMetrics: NodeComponent {
     let context: NodeContext
+    private let startedAt = monotonicNanoseconds()
     /// The CPU clock of each event loop, by its labels.
     private let clocks = Mutex<[String: clockid_t]>([:])
 
@@ -55,7 +57,12 @@ package final class PoolMetrics: NodeComponent {
         func samples(_ value: (PoolUsage) -> String) -> [(labels: String, value: String)] {
             pools.map { ("pool=\"\($0.name)\"", value($0)) }
         }
+        let uptime = Double(monotonicNanoseconds() - startedAt) / 1e9
         return MetricLine.text([
+            MetricLine(
+                name: "spine_uptime_seconds",
+                help: "Time since the node started, by the clock that times its pools.",
+                type: "gauge", samples: [("", "\(uptime)")]),
             .gauge(
                 "spine_cache_limit_bytes", "The value of --cache-bytes in force.",
                 configuration.cacheBytes),
