@@ -9,6 +9,7 @@ from Keyspaces.fhir_bases_test import at, expect, served, url
 from Keyspaces.fhir_rules_test import UNIQUE
 from lib import auth
 from lib.backups import endpoints
+from lib.demographics import security
 
 NHS, LOINC, SNOMED = "https://fhir.nhs.uk/Id/nhs-number", "http://loinc.org", "http://snomed.info/sct"
 RESTRICTED = {"security": [{"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}]}
@@ -80,6 +81,15 @@ def result(patient="ada", **more):
 def parameter(expression, *components):
     parts = [{"definition": "http://hl7.org/fhir/SearchParameter/Location-identifier", "expression": text} for text in components]
     return {**UNIQUE, "base": ["Organization", "Location"], "expression": expression, **({"type": "composite", "component": parts} if parts else {})}
+
+
+def test_an_invalidated_patient_is_redacted_outside_the_base_of_pds_too(base):
+    name, scope = "Patient/9990000042", "user/*.rs"
+    base.put(name, meta=security("REDACTED"), address=[{"postalCode": "YO9 9ZZ"}])
+    assert "address" in expect(200, base.call("GET", name))
+    assert "address" not in expect(200, base.call("GET", name, scope=scope))
+    assert len(base.found("Patient?address-postalcode=YO99ZZ")) == 1
+    assert not base.found("Patient?address-postalcode=YO99ZZ", scope=scope)
 
 
 def test_every_path_of_a_search_parameter_is_checked(base):

@@ -1,6 +1,7 @@
 import AccessModel
 import FHIRCore
 import FHIRSearch
+import FHIRValidation
 import JSON
 import NHSRecords
 import Primitives
@@ -134,8 +135,8 @@ struct PolicyCheck: Sendable {
             isPatient ? [] : versions.flatMap(\.mentions.numbers))
         var labels = people.map { Demographics.Confidentiality(restrictionOf: $0) }
         if Filing.personTypes.contains(filing.type) { labels.append(facts.label) }
-        // An invalidation may have replaced the label `R`.
-        if facts.service == .pds,
+        // An invalidation may have replaced the label `R`. That holds in a restored copy of PDS's base too.
+        if isPatient, NHSNumber.isValid(filing.id),
             Demographics.Confidentiality(latest?.tree ?? filing.tree) == .invalidated
         {
             labels.append(.restricted)
