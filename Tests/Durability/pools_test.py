@@ -35,11 +35,18 @@ def test_sizes_follow_the_cores_the_memory_and_the_flags(clusters):
     threads = {f"{pool}/{n}" for pool, size in {"apply": 4, "grpc": 4, "fhir": 3, "peer": 2}.items() for n in range(size)}
     eventually("every thread's load", lambda: set(metric(node, "spine_thread_busy_seconds_total")) == threads)
     assert "thread pools" in log(node)
+    assert "--cache-bytes exceeds" not in log(node)
+
+
+def test_a_cache_larger_than_the_memory_gets_a_warning(clusters):
+    node = clusters.serving(nodes=1, flags=["--memory-bytes", 1 << 30, "--cache-bytes", 2 << 30]).nodes[0]
+    assert "--cache-bytes exceeds this member's memory" in log(node)
 
 
 @pytest.mark.parametrize(("before", "after", "message"), [
     ([], ["--apply-threads", "0"], "--apply-threads: 0 must be from 1 to 256"),
     ([], ["--cores", "0"], "--cores: 0 must be from 1"),
+    (["prlimit", "--nofile=256"], ["--fhir-loops", "64", "--grpc-loops", "64"], "event loops do not fit the limit of 256 open files"),
     (["env", "SPINED_MEMORY_BYTES=8Gi"], [], 'SPINED_MEMORY_BYTES: "8Gi" must be a whole number')])
 def test_a_bad_size_is_refused(clusters, before, after, message):
     cluster = clusters.new(nodes=1, flags=after)

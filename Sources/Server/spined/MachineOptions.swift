@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import Logging
 import NIOCore
 import NodeRuntime
 
@@ -76,13 +77,29 @@ struct MachineOptions: ParsableArguments {
         try set(&sizes.compaction, "--compaction-threads", compactionThreads, upTo: 256)
         try set(&sizes.grpcLoops, "--grpc-loops", grpcLoops, upTo: 256)
         try set(&sizes.peerLoops, "--peer-loops", peerLoops, upTo: 256)
+        // SwiftNIO ends the process if a loop cannot open its three descriptors. The start needs a few more.
+        let loops: Int = sizes.fhirLoops + sizes.grpcLoops + sizes.peerLoops
+        let limit = NodeConfiguration.descriptorsMax
+        guard 3 * loops + 40 <= limit else {
+            throw ConfigurationError(
+                "\(loops) event loops do not fit the limit of \(limit) open files: raise it with ulimit -n or LimitNOFILE, or lower --fhir-loops, --grpc-loops and --peer-loops"
+            )
+        }
         return sizes
     }
 
-    func applyMemory(to configuration: inout NodeConfiguration) throws(ConfigurationError) {
-        let usual = max(try memory() / 4, 64 << 20)
+    func applyMemory(to configuration: inout NodeConfiguration, logger: Logger)
+        throws(ConfigurationError)
+    {
+        let available = try memory()
+        let usual = max(available / 4, 64 << 20)
         configuration.cacheBytes = cacheBytes ?? usual
         try check("--cache-bytes", configuration.cacheBytes, in: NodeConfiguration.cacheBytesRange)
+        if let cacheBytes, cacheBytes > available {
+            logger.warning(
+                "--cache-bytes exceeds this member's memory: the process may be killed as the cache fills",
+                metadata: ["cacheBytes": "\(cacheBytes)", "memoryBytes": "\(available)"])
+        }
         if let memtableBytes {
             try check("--memtable-bytes", memtableBytes, in: (1 << 20)...(1 << 30))
         }

@@ -200,7 +200,7 @@ struct Spined: AsyncParsableCommand {
         configuration.logBytesKept = logBytesKept
         let readiness = try Readiness(shutdownDelay: shutdownDelay)
         try limits.apply(to: &configuration)
-        try machine.applyMemory(to: &configuration)
+        try machine.applyMemory(to: &configuration, logger: logger)
         configuration.pools = pools
         let keyReloads = try await encryption.apply(to: &configuration)
         let isSecure = !clientSecurity.certFile.isEmpty
