@@ -2,9 +2,12 @@
 
 import json
 import re
+import subprocess
+from pathlib import Path
 
 import pytest
 from FHIR.subscriptions_test import Receiver, wait_for_delivery
+from Harness.calls import eventually
 from Harness.checks import check
 from Harness.cluster import LONG_BASES
 from lib import fhir, reindexing
@@ -163,3 +166,15 @@ def test_a_restored_base_leaves_the_same_parameters_unindexed(clusters, base):
             assert server.request("DELETE", "SearchParameter/no-gender").status in (200, 204)
             reindexing.wait_complete(server, SECONDS)
             assert ids(server.get("Patient?gender=male")) == ["a"]
+
+
+def test_the_manuals_recipe_for_pds_goes_into_a_first_load(clusters, tmp_path):
+    section = (Path(__file__).parents[2] / "docs/fhir.md").read_text().partition("### Unindexed parameters")[2]
+    subprocess.run(["bash", "-ec", re.search(r"```sh\n(.*?)```", section, re.DOTALL)[1]], cwd=tmp_path, check=True)
+    (tmp_path / "patients.ndjson").write_text(json.dumps(PATIENT))
+    cluster = clusters.serving(nodes=1)
+    eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
+    assert cluster.json("fhir", "load", *tmp_path.glob("*.ndjson"), "--base", "fhir-pds")["loaded"] == 15
+    server = fhir.Server(cluster.nodes[0].fhir + "-pds", SECONDS)
+    assert_refused(server.get("Patient?address=LS1"))
+    assert ids(server.get("Patient?family=ash&address-postalcode=LS1")) == ["a"]
