@@ -178,3 +178,19 @@ def test_the_manuals_recipe_for_pds_goes_into_a_first_load(clusters, tmp_path):
     server = fhir.Server(cluster.nodes[0].fhir + "-pds", SECONDS)
     assert_refused(server.get("Patient?address=LS1"))
     assert ids(server.get("Patient?family=ash&address-postalcode=LS1")) == ["a"]
+
+
+@pytest.mark.full
+def test_an_online_restore_indexes_in_the_zone_of_the_members_flags(clusters, monkeypatch):
+    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+    site = Site(clusters)
+    source, point = site.cluster(flags=["--fhir-time-zone", "Asia/Tokyo"]), site.path("point")
+    eventually("the stored zone", lambda: source.json("upgrade", "status")["level"] >= 4 and "Asia/Tokyo" in source.ok("settings", "list"))
+    store(serving(source, "fhir"), [PATIENT | {"deceasedDateTime": "2020-06-01T22:30:00Z"}])
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    target = site.cluster(flags=["--fhir-time-zone", "Europe/London"])
+    eventually("the stored zone", lambda: target.json("upgrade", "status")["level"] >= 4 and "Europe/London" in target.ok("settings", "list"))
+    said = target.ctl().ok("snapshot", "restore", point, *site.identity).stderr
+    assert "--fhir-time-zone overrides" in said, said
+    assert ids(serving(target, "fhir").get("Patient?death-date=2020-06-01")) == ["a"]
+    assert "another time zone" in said, said

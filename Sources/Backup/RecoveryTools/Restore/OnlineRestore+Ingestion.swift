@@ -36,6 +36,12 @@ extension OnlineRestore {
         for setting in found.settings {
             guard let name = ClusterSettings.Name(rawValue: setting.name) else { continue }
             settings.values[name] = setting.value
+            guard name == .timeZone, !setting.disagreements.isEmpty else { continue }
+            // Members whose flag names another zone would index every record again.
+            let members = try await client.members().count
+            var counts: [String: Int] = [:]
+            for each in setting.disagreements { counts[each.value, default: 0] += 1 }
+            for (zone, count) in counts where 2 * count > members { settings.values[name] = zone }
         }
         let builder = GroupBuilder(source, settings: settings, meter: meter, workspace)
         for keyspace in large { try await ingest(keyspace, from: builder) }
