@@ -170,6 +170,7 @@ def test_bad_input_is_named_and_nothing_is_created(clusters):
     cluster.refuses(*load, write(site, ["{}"] * 3000), saying="too many errors")
     cluster.refuses(*load, write(site, []), saying="no resources")
     cluster.refuses(*load, write(site, tree[:1]), "--scratch-dir", site.path("none"), saying="temporary file")
+    cluster.refuses(*load, write(site, tree[:1]), "--replicas", 3, saying="needs as many members")
     assert "fhir-new" not in cluster.ok("keyspace", "list")
     assert cluster.json(*load, write(site, tree[:100]))["loaded"] == 100
     with check("unchecked ODS codes are reported once"):

@@ -76,6 +76,14 @@ struct FHIRLoadCommand: AsyncParsableCommand {
         try listed.checkNotFormerName(base)
         let voters = listed.first { $0.name == KeyspaceID.default.name }?.replicasWanted ?? 0
         let copies = replicas ?? (voters >= 3 ? 3 : 1)
+        if replicas != nil {
+            let members = try await client.members().count
+            guard Int(copies) <= members else {
+                throw refusal(
+                    "--replicas \(copies) needs as many members, and the cluster has \(members); nothing was loaded"
+                )
+            }
+        }
         let begun = try await FirstLoad.interruptedStart(of: target, in: client)
         let rows = FirstLoad(
             target, map: try map(replicas: copies), replicas: Int(copies),
