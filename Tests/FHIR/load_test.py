@@ -189,6 +189,9 @@ def test_an_interrupted_load_continues_or_is_replaced(clusters):
         assert base.get("Patient").status == 503
         if n:
             cluster.refuses(*load, other, saying="--discard-interrupted")
+        if n == 2:
+            assert "or fhir load has stopped" in cluster.run("doctor", code=1).stdout
+            cluster.refuses(*load, other, saying="with other files, partitions or another user")
         cluster.ok(*load, *([other, "--discard-interrupted"] if n == 1 else [path]))
         assert len(found(base, "Patient?_count=1000")) == (1 if n == 1 else len(NUMBERS))
     site.cluster(flags=["--max-cluster-level", "3"]).refuses(*load, path, saying="level 4")

@@ -37,7 +37,7 @@ extension Examination {
                         ? "is being restored, and does" : "are being restored, and do")
                     + " not serve",
                 action:
-                    "If spinectl snapshot restore has stopped, run it again, or run spinectl snapshot abort. Moves and repairs of its replicas may wait until then.",
+                    "If spinectl snapshot restore or fhir load has stopped, run it again, or run spinectl snapshot abort. Moves and repairs of its replicas may wait until then.",
                 .recovery, keyspaces: restoring)
         }
         let stuck = (facts.builtInGroups + keyspaces.map(\.group)).filter(\.isStuckInChange).map(

@@ -1,5 +1,6 @@
 import Primitives
 import RecordModel
+import RecordStore
 import SpineClient
 import WireProtocol
 
@@ -26,12 +27,17 @@ extension OnlineRestore {
         ])
         if ids == [id] { return }
         guard ids.isEmpty || discardsInterrupted else {
+            let isLoad = interrupted.unfinished.contains { $0.state.progress.loadStart != nil }
+            let other =
+                isLoad
+                ? "`spinectl fhir load` with other files, partitions or another user"
+                : "restore of another backup or time"
             throw SpineError(
                 code: .refused,
                 message:
                     """
-                    keyspace \(target) holds an interrupted restore of another backup or \
-                    time; finish that one, or give --discard-interrupted; nothing was done
+                    keyspace \(target) holds an interrupted \(other); finish that one, \
+                    or give --discard-interrupted; nothing was done
                     """
             )
         }
