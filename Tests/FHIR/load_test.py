@@ -180,6 +180,17 @@ def test_bad_input_is_named_and_nothing_is_created(clusters):
 
 
 @pytest.mark.full
+def test_patients_that_pds_cannot_serve_get_a_warning(clusters):
+    site = Site(clusters)
+    cluster, texts = site.cluster(), ("not a valid NHS number", "different NHS numbers", "not in the files")
+    sound = [patient(SURVIVOR, SURVIVOR), patient(MERGED, SURVIVOR, SURVIVOR), patient("12345")]
+    odd = [patient("9990000019"), patient(HIDDEN, NUMBERS[3]), patient(NUMBERS[4], into=NUMBERS[5]), patient(NUMBERS[6], into=NUMBERS[7])]
+    for count, resources in enumerate([sound, sound + odd]):
+        said = cluster.ctl().ok("fhir", "load", write(site, resources), "--base", f"fhir-b{count}").stderr
+        assert [said.count(text) for text in texts] == [count] * 3, said
+
+
+@pytest.mark.full
 def test_an_interrupted_load_continues_or_is_replaced(clusters):
     site = Site(clusters)
     cluster, path, other = site.cluster(), write(site, map(patient, NUMBERS)), write(site, [patient("other")])

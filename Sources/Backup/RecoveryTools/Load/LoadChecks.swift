@@ -7,7 +7,7 @@ import RecordModel
 /// in the input.
 struct LoadChecks: Sendable {
     /// How a resource uses a key. It follows the key and a zero byte, so a key's records sort before its other uses.
-    private enum Use: UInt8 { case supersededRecord, record, nhsNumber, reference }
+    private enum Use: UInt8 { case supersededRecord, record, nhsNumber, reference, successor }
 
     private let uses: SharedSorter
     /// By a superseded Patient's id: its successor's id, then its position.
@@ -38,6 +38,7 @@ struct LoadChecks: Sendable {
                     note(Bytes("Patient/\(number)".utf8), .nhsNumber)
                 }
             } else if isSuperseded, let successor = PatientIdentity.successor(of: tree) {
+                note(Bytes("Patient/\(successor)".utf8), .successor)
                 var link = ByteWriter()
                 link.writeLengthPrefixed(successor.utf8)
                 try merges.add([(Bytes(resource.filing.id.utf8), link.bytes + position.bytes)])
@@ -56,6 +57,7 @@ struct LoadChecks: Sendable {
         var (key, count): (ArraySlice<UInt8>, Int) = ([], 0)
         var record: ArraySlice<UInt8>?
         var holder: ArraySlice<UInt8>?
+        var hasWarned = false
         while let entry = try cursor.next(), let use = entry.key.last.flatMap(Use.init(rawValue:)) {
             if compareBytes(entry.key.dropLast(2), key) != 0 {
                 (key, record, holder) = (entry.key.dropLast(2), nil, nil)
@@ -82,6 +84,13 @@ struct LoadChecks: Sendable {
                     )
                 }
                 holder = entry.value
+            case .successor:
+                guard record == nil, !hasWarned else { continue }
+                hasWarned = true
+                let (file, line) = try Self.position(entry.value)
+                workspace.warn(
+                    "\(file):\(line): the Patient is replaced by one that is not in the files, so PDS treats it as invalidated until that is imported (reported once)"
+                )
             case .reference:
                 guard record == nil else { continue }
                 try reject(

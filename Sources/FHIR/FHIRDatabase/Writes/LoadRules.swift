@@ -21,6 +21,10 @@ package struct LoadRules: Sendable {
             "a load gives new version ids, so links to the source's versions will be wrong; `spinectl fhir migrate` rewrites them"
         case organisations =
             "a load does not check ODS codes, so unknown or closed practices and pharmacies are accepted; `spinectl fhir import` into PDS's base reports them"
+        case checkDigit =
+            "the Patient's id has ten digits but is not a valid NHS number, so PDS cannot serve it"
+        case secondNumber =
+            "the Patient's id and its identifier are different NHS numbers; PDS finds it by its id"
         case absoluteLink =
             "an absolute link has this base's name, but is stored as a link to another server; if it means this base, make it relative or set fhir-base-url"
     }
@@ -60,15 +64,27 @@ package struct LoadRules: Sendable {
         guard changes.conditional.isEmpty else { throw Self.refusal("a conditional reference") }
         changes.apply(to: &resource)
         if mode != .off { try validate(.object(resource.tree), warn) }
-        if type == "Patient", NHSNumber.isValid(id),
-            !OrganisationUse.all(inPatient: .object(resource.tree), replacing: nil).isEmpty
-        {
-            warn(.organisations)
-        }
+        if type == "Patient" { Self.checkForPDS(resource.tree, id: id, warn) }
         let (put, bytesMax) = (resource.put, RecordLimits().valueBytesMax)
         guard put.terms.reduce(put.value.count, { $0 + $1.name.count + $1.value.count }) <= bytesMax
         else { throw Self.refusal("a resource of more than \(bytesMax >> 20) MiB") }
         return (put, resource.filing)
+    }
+
+    /// Only warnings, because the base may never become PDS's.
+    private static func checkForPDS(_ patient: JSONObject, id: String, _ warn: (Warning) -> Void) {
+        guard NHSNumber.isValid(id) else {
+            if id.utf8.count == 10, id.isDigits { warn(.checkDigit) }
+            return
+        }
+        if !OrganisationUse.all(inPatient: .object(patient), replacing: nil).isEmpty {
+            warn(.organisations)
+        }
+        if PatientIdentity.successorLink(in: patient) == nil,
+            !PatientRecords.presentNumbers(besideIDOf: patient).isEmpty
+        {
+            warn(.secondNumber)
+        }
     }
 
     private func refuseSpecial(_ resource: KeptResource) throws {
