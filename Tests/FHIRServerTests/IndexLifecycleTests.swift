@@ -51,6 +51,21 @@ import Testing
         }
     }
 
+    @Test func viewsShareAMemoOnlyUntilTheNextEntry() async throws {
+        try await withIndexedFHIR { fhir in
+            let first = try SearchView(fhir.service.reader())
+            #expect(try HoldReads(of: first) == nil && first.findAll("Basic", []).isEmpty)
+            #expect(try SearchView(fhir.service.reader(), earlier: first.memo).memo === first.memo)
+            let unindexed = PutRequest(
+                key: Bytes("Basic/b".utf8), value: Bytes(#"{"resourceType":"Basic"}"#.utf8))
+            let marker = PutRequest(key: RecoveryHold.marker, value: [])
+            try fhir.service.apply(TxnRequest(success: [.put(unindexed), .put(marker)]))
+            let later = try SearchView(fhir.service.reader(), earlier: first.memo)
+            #expect(try HoldReads(of: later) != nil)
+            #expect(try later.findAll("Basic", []).map(\.name) == ["Basic/b"])
+        }
+    }
+
     @Test func pagesKeepTheirRevisionWhileRecordsChange() async throws {
         try await withIndexedFHIR { fhir in
             try await fhir.store(Self.observations(0..<6))

@@ -153,18 +153,18 @@ package final class Parameter: Sendable {
 
         /// Splits at each `|` outside parentheses and quotes.
         static func operands(of text: String) -> [String] {
-            var (operands, depth, isQuoted, isEscaped) = ([""], 0, false, false)
-            for character in text {
+            var (depth, isQuoted, isEscaped) = (0, false, false)
+            let parts = text.split(omittingEmptySubsequences: false) { character in
                 if character == "'", !isEscaped { isQuoted.toggle() }
                 isEscaped = character == "\\" && !isEscaped
                 if !isQuoted { depth += character == "(" ? 1 : character == ")" ? -1 : 0 }
-                if character == "|", depth == 0, !isQuoted {
-                    operands.append("")
-                } else if !character.isWhitespace || operands[operands.count - 1] != "" {
-                    operands[operands.count - 1].append(character)
-                }
+                return character == "|" && depth == 0 && !isQuoted
             }
-            return operands.map { String($0.reversed().drop(while: \.isWhitespace).reversed()) }
+            return parts.map { part in
+                var trimmed = part.drop(while: \.isWhitespace)
+                while trimmed.last?.isWhitespace == true { trimmed.removeLast() }
+                return String(trimmed)
+            }
         }
 
         /// R4 applies `as` to collections, which FHIRPath forbids; it means `ofType`.

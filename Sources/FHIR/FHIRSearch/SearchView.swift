@@ -41,7 +41,9 @@ package final class SearchView {
     /// `revision`, with the late revisions above it that the view shows.
     package let cut: RevisionCut
     package let limits: SearchLimits
-    package let indexState: DerivedIndexState?
+    /// Of `ownReader`.
+    package let memo: StateMemo?
+    package var indexState: DerivedIndexState? { memo?.indexState }
     package let definition: IndexDefinition?
     /// The server's base URL.
     package var base = ""
@@ -96,10 +98,11 @@ package final class SearchView {
 
     /// - Parameters:
     ///   - revision: nil for the newest.
+    ///   - earlier: of another view of the same group. It is used if nothing has been applied in between.
     ///   - definition: decodes the stored definition for a pass; the caller may cache it.
     package init(
         _ reader: RecordReader, at revision: Revision? = nil, limits: SearchLimits = SearchLimits(),
-        zone: LocalZone = .utc,
+        zone: LocalZone = .utc, earlier: StateMemo? = nil,
         definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
     ) throws {
         ownReader = reader
@@ -108,8 +111,9 @@ package final class SearchView {
         cut = reader.cut.flatMap { $0.revision == own ? $0 : nil } ?? RevisionCut(revision: own)
         self.limits = limits
         try reader.checkReadable(self.revision)
-        let state = try reader.derivedState()
-        indexState = state
+        let memo = try earlier.flatMap { $0.describes(reader) ? $0 : nil } ?? StateMemo(reader)
+        self.memo = memo
+        let state = memo.indexState
         let current = try state.flatMap(
             definition ?? { _ in
                 try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
@@ -130,7 +134,7 @@ package final class SearchView {
     /// A view of a partitioned base that has no partition of its own.
     package init(_ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone) {
         (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
-        (ownReader, revision, indexState, definition) = (nil, .none, nil, nil)
+        (ownReader, revision, memo, definition) = (nil, .none, nil, nil)
         cut = RevisionCut(revision: .none)
         (hasLocalDateTerms, hasWordTerms, findsWords) = (true, true, true)
     }
@@ -253,11 +257,11 @@ package final class SearchView {
     /// The resources under a key prefix that the index does not describe at this revision, hidden ones included.
     func unindexed(prefix: Bytes) throws -> [Hit] {
         if let known = unindexedByPrefix[prefix] { return known }
-        guard let reader = ownReader?.latest else { return [] }
+        guard let reader = ownReader?.latest, let memo else { return [] }
         let limit = limits.unindexedMax
         let live =
             isIndexed
-            ? try reader.unindexedKeys(prefix: prefix, oversized: true, limit: limit + 1)
+            ? try memo.unindexedKeys(prefix: prefix, limit: limit + 1, reader)
             : try reader.keys(in: prefix.isEmpty ? .everything : .prefix(prefix), limit: limit + 1)
         guard live.count <= limit else { throw indexing }
         let keys = Set(live).union(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
@@ -285,6 +289,7 @@ package final class SearchView {
     private func replacedKeys() throws -> [Bytes] {
         if let replaced { return replaced }
         var keys = Array(cut.late.keys)
+        if isCurrent { return keys }
         let log = try reader.changeLog(
             in: positions.upperBound ..< .first(of: reader.revision.next), descending: false)
         var count = 0

@@ -10,6 +10,7 @@ package final class FHIRCaches: Sendable {
     private struct Index {
         var state: DerivedIndexState?
         var definition: IndexDefinition?
+        var memo: StateMemo?
         var isReady = false
         var appliedIndex = LogIndex.zero
     }
@@ -63,13 +64,17 @@ package final class FHIRCaches: Sendable {
     ) throws
         -> SearchView
     {
-        let view = try SearchView(reader, at: revision, limits: limits, zone: zone) { state in
-            let known = self.index.withLock { $0 }
+        let known = index.withLock { $0 }
+        let view = try SearchView(
+            reader, at: revision, limits: limits, zone: zone, earlier: known.memo
+        ) { state in
             if known.state?.pass == state.pass { return known.definition }
             return try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
         }
+        if view.memo === known.memo { return view }
         let seen = Index(
-            state: view.indexState, definition: view.definition, isReady: view.isIndexed,
+            state: view.indexState, definition: view.definition, memo: view.memo,
+            isReady: view.isIndexed,
             appliedIndex: reader.appliedIndex)
         index.withLock { if $0.appliedIndex <= seen.appliedIndex { $0 = seen } }
         return view

@@ -13,7 +13,9 @@ package final class HoldReads {
     private var known: [Bytes: [RecoveryHold]] = [:]
 
     package init?(of view: SearchView) throws {
-        hasOwn = try (view.state?.newest ?? view.ownReader)?.hasHolds() == true
+        hasOwn =
+            try (view.state?.newest ?? view.ownReader).flatMap { try view.memo?.hasHolds($0) }
+            == true
         guard hasOwn || view.partitions?.known.holding.isEmpty == false else { return nil }
     }
 

@@ -40,7 +40,7 @@ struct Candidates {
         _ view: SearchView, type: String, filters: [[TermFilter]],
         in window: Range<VersionPosition>, descending: Bool,
         streams: Bool
-    ) throws {
+    ) {
         self.view = view
         self.type = type
         let window = window.clamped(to: view.positions)
@@ -53,9 +53,7 @@ struct Candidates {
         if usesNamePairs { view.plan.note("name-pairs", on: type) }
         probes = (paired ?? filters).map { Probe(all: $0, filters: $0[...]) }
         if !streams {
-            let all = try view.reader.postings(
-                of: Term.all(of: type), in: window, descending: false)
-            probes.append(Probe(all: [], filters: [], wholeType: all))
+            probes.append(Probe(all: [], filters: [], wholeType: (type, window)))
         }
     }
 
@@ -175,7 +173,8 @@ struct Candidates {
         let all: [TermFilter]
         var filters: ArraySlice<TermFilter>
         /// Read in place of filters.
-        var wholeType: TermCursor?
+        var wholeType: (name: String, window: Range<VersionPosition>)?
+        var typeCursor: TermCursor?
         var cursor: PostingCursor?
         var positions: [VersionPosition] = []
         var rows = 0
@@ -187,8 +186,12 @@ struct Candidates {
 
         /// - Returns: true once all postings have been gathered.
         mutating func advance(_ view: SearchView, by count: Int) throws -> Bool {
+            if typeCursor == nil, let wholeType {
+                typeCursor = try view.reader.postings(
+                    of: Term.all(of: wholeType.name), in: wholeType.window, descending: false)
+            }
             for _ in 0..<count {
-                if let position = try wholeType?.next() {
+                if let position = try typeCursor?.next() {
                     rows += 1
                     try view.charge(steps: 1)
                     positions.append(position)
@@ -211,7 +214,7 @@ struct Candidates {
                 try view.charge(1)
                 if filter.accepts?(posting.term) != false { positions.append(posting.position) }
             }
-            return filters.isEmpty && wholeType?.head == nil
+            return filters.isEmpty && typeCursor?.head == nil
         }
     }
 }

@@ -229,7 +229,7 @@ extension SearchView {
             let isExact =
                 screen?.affects(type) != true
                 && criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }
-            var candidates = try Candidates(
+            var candidates = Candidates(
                 self, type: type, filters: criteria.compactMap(\.filters), in: window,
                 descending: descending, streams: streams)
             while let position = try candidates.next() {

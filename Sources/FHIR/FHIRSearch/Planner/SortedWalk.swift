@@ -26,7 +26,7 @@ extension SearchView {
             return true
         }
 
-        var candidates = try Candidates(
+        var candidates = Candidates(
             self, type: type, filters: selection.criteria.compactMap(\.filters),
             in: selection.window,
             descending: false, streams: true)

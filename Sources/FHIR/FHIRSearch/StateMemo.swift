@@ -1,0 +1,43 @@
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+
+/// The reads with which nearly every view begins, shared by the views of one applied index.
+package final class StateMemo: Sendable {
+    let indexState: DerivedIndexState?
+    private let mark: DigestMark
+    private let generation: UInt64
+    private let holds = Mutex<Bool?>(nil)
+    /// Each is empty, or the prefix of a type.
+    private let indexedPrefixes = Mutex<[Bytes]>([])
+
+    init(_ reader: RecordReader) throws {
+        indexState = try reader.derivedState()
+        mark = DigestMark(index: reader.appliedIndex, digest: reader.effectDigest)
+        generation = reader.generation
+    }
+
+    func describes(_ reader: RecordReader) -> Bool {
+        mark.index == reader.appliedIndex && mark.digest == reader.effectDigest
+            && generation == reader.generation
+    }
+
+    func hasHolds(_ reader: RecordReader) throws -> Bool {
+        guard reader.cut == nil, !reader.meetsPreparedWrites, describes(reader) else {
+            return try reader.hasHolds()
+        }
+        if let known = holds.withLock({ $0 }) { return known }
+        let found = try reader.hasHolds()
+        holds.withLock { $0 = found }
+        return found
+    }
+
+    /// Includes the oversized records. The memo must describe the reader.
+    func unindexedKeys(prefix: Bytes, limit: Int, _ reader: RecordReader) throws -> [Bytes] {
+        if indexedPrefixes.withLock({ $0.contains(prefix) }) { return [] }
+        let keys = try reader.unindexedKeys(prefix: prefix, oversized: true, limit: limit)
+        if keys.isEmpty { indexedPrefixes.withLock { $0.append(prefix) } }
+        return keys
+    }
+}
