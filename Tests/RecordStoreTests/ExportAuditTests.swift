@@ -117,15 +117,6 @@ import Testing
         #expect(rows == expected)
     }
 
-    @Test func aBoundedCountContinuesWhereItStopped() throws {
-        let store = try Self.shard(isCompacted: false).store
-        let all = KeyRange(lower: [], end: .unbounded)
-        let counts = try (0..<10).map { _ in try store.makeReader().countKeys(in: all, partsMax: 4)
-        }
-        #expect(!counts[0].isComplete && counts[0].count < 29)
-        #expect(counts[9].isComplete && counts[9].count == 29)
-    }
-
     /// A digest at an old revision skips rows without returning any.
     @Test func anAbandonedExportStopsWhileItSkipsRows() throws {
         var reader = try Self.shard(isCompacted: false).store.makeReader()

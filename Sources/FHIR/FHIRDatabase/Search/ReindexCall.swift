@@ -7,8 +7,6 @@ import RecordStore
 /// Reports on the index of a plain base or of one partition, and may first start a pass over all its records.
 struct ReindexCall: PartitionCall {
     static let kind = PartitionCallKind.reindex
-    /// About 130,000 records. The first count of a national base would otherwise outlast any request.
-    private static let countedPartsMax = 128
 
     var restarts: Bool
 
@@ -40,19 +38,13 @@ struct ReindexCall: PartitionCall {
                 view.definition?.visitedTypes?.map { .prefix(Bytes("\($0)/".utf8)) } ?? [
                     .everything
                 ]
-            // The reply of a partition may go to an older member, which could not decode `isCounting`.
-            let isBounded: Bool = level >= .four || view.partitions == nil
-            let partsMax: Int = isBounded ? Self.countedPartsMax : .max
-            var (records, isCounting) = (0, false)
-            for range in ranges {
-                let found = try reader.countKeys(in: range, partsMax: partsMax)
-                records += found.count
-                if !found.isComplete { isCounting = true }
+            let counts: [Int] = try ranges.map {
+                try reader.range(RangeRequest(range: $0, countOnly: true)).count
             }
             return IndexProgress(
                 isStarted: view.indexState != nil, isComplete: isComplete,
                 isSearchable: view.isIndexed, visited: Int(view.indexState?.visited ?? 0),
-                records: records, isCounting: isCounting)
+                records: counts.reduce(0, +))
         }
     }
 }
@@ -68,14 +60,12 @@ extension ReindexCall {
 extension IndexProgress {
     func write(to wire: inout ByteWriter) {
         wire.put(isStarted, isComplete, isSearchable, visited, records)
-        if isCounting { wire.put(isCounting) }
     }
 
     init(from wire: inout ByteReader) throws {
         self.init(
             isStarted: try wire.take(), isComplete: try wire.take(), isSearchable: try wire.take(),
             visited: try wire.take(), records: try wire.take())
-        if wire.remaining > 0 { isCounting = try Bool(from: &wire) }
     }
 }
 
@@ -87,8 +77,6 @@ package struct IndexProgress: WireValue {
     package var visited: Int
     /// Of the types that the current or last pass visits.
     package var records: Int
-    /// `records` is only the number counted so far.
-    package var isCounting = false
 }
 
 extension Database {
