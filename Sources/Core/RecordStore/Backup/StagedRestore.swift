@@ -9,7 +9,7 @@ import Synchronization
 /// nothing behind.
 package final class StagedRestore {
     /// Another thread may write these while the next rows are checked. Writes must keep their order, and not overlap.
-    package struct CheckedRows: @unchecked Sendable {
+    package struct CheckedRows {
         fileprivate let owner: StagedRestore
         fileprivate let rows: PackedRows
 

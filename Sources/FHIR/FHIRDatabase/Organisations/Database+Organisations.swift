@@ -36,7 +36,7 @@ extension Database {
         if state.isOlder(than: Self.refreshAge), !state.isRefreshing {
             settings.directoryCache.refresh(from: self)
         }
-        if state.isMissing, !uses.isEmpty { return [.unchecked] }
+        if state.isMissing, !uses.isEmpty { return [.notChecked] }
         return uses.compactMap { $0.finding(in: state.copy.directory, at: wallClockMicroseconds()) }
     }
 
@@ -53,7 +53,9 @@ extension Database {
             return uses.compactMap { $0.finding(in: current, at: wallClockMicroseconds()) }
         }
         settings.directoryCache.timedOut()
-        if settings.directoryCache.state.isMissing || found == [.unchecked] { return [.unchecked] }
+        if settings.directoryCache.state.isMissing || found == [.notChecked] {
+            return [.notChecked]
+        }
         return found.map { finding in
             var warning = finding
             warning.text += ", as last read; the directory is unavailable"

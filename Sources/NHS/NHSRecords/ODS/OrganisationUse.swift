@@ -15,7 +15,7 @@ package struct OrganisationUse: Equatable, Sendable {
         package var text: String
         package var isRefusal: Bool
 
-        package static let unchecked = Finding(
+        package static let notChecked = Finding(
             text:
                 "ODS codes were not checked: this member has not been able to read the directory of organisations",
             isRefusal: false)

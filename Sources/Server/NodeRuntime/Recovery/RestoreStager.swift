@@ -28,12 +28,16 @@ final class RestoreStager: NodeComponent {
 
     /// Compresses and writes a part while the next one is received and checked.
     private final class PartWriter: Sendable {
+        /// `wait` orders the writes, and a check touches nothing that a write does.
+        private struct Handover: @unchecked Sendable { let rows: StagedRestore.CheckedRows }
+
         private let thread = Mutex<DedicatedThread?>(nil)
         private let failure = Mutex<RecordStoreError?>(nil)
 
         /// Only after `wait`.
         func start(_ rows: StagedRestore.CheckedRows) {
-            let started = DedicatedThread(name: "spine-tables") { self.write(rows) }
+            let handover = Handover(rows: rows)
+            let started = DedicatedThread(name: "spine-tables") { self.write(handover.rows) }
             thread.withLock { $0 = started }
         }
 
