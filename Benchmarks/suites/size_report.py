@@ -14,6 +14,7 @@ BULK = {"member": "Adding a second member", "backup": "Backup", "offline": "Offl
 ROWS = {
     "Load by transactions, s": "load.seconds", "Load: CPU, s": "load.cpu", "Load: bytes written per patient": "load.written_bytes",
     "Load: peak memory, MiB": "load.peak_mib", "Load: cache, % of the final state": "load.cache_percent",
+    "Load: most compactions pending, MiB": "load.backlog_mib", "Load: compaction after the last write, s": "load.settling_seconds",
     "State per patient, with prescriptions and indexes, bytes": "prescriptions.state_bytes",
     "Cache, MiB": "mix.cache_mib", "Cache, % of the state": "mix.cache_percent",
     f"PDS reads a second, {CLIENTS} clients": "reads.rate", "Table reads per PDS read": "reads.table_reads",

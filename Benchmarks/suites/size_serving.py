@@ -37,23 +37,28 @@ def load_patients(site: Site) -> Figures:
     member.leave_unindexed()
     workload, ends = site.subject(member).workload, [site.patients * step // 10 for step in range(11)]
     people = itertools.chain(shuffled(range(ends[1])), shuffled(range(ends[1], site.patients)))
-    total, rates, peak = Counter[str](), [], 0.0
+    total, rates, backlogs, peak = Counter[str](), [], [], 0.0
     for start, end in itertools.pairwise(ends):
         before, count = member.usage(), end - start
         workload.load(member.url("fhir"), member.tls, itertools.islice(people, count))
         rates.append(count / (time.monotonic() - before["seconds"]))
+        backlogs.append(member.metrics("spine_rocksdb_pending_compaction_bytes")[0] / 2**20)
+        ended = time.monotonic()
         if not start or end == site.patients:
             member.cpu_at_rest()
+        settling = time.monotonic() - ended
         total += (used := member.usage() - before)
         peak = max(peak, peak_mib(member.first.pid))
         print(f"  {end:,}: {rates[-1]:,.0f} a second; each took {used['cpu'] / count * 1e6:,.0f} µs of CPU and "
-              f"{used['table_reads'] / count:.2f} table reads, and wrote {used['written_bytes'] / count:,.0f} bytes", flush=True)
+              f"{used['table_reads'] / count:.2f} table reads, and wrote {used['written_bytes'] / count:,.0f} bytes; "
+              f"{backlogs[-1]:,.0f} MiB of compactions were pending", flush=True)
         if not start:
             site.save(member, "tenth")
             member.serve()
     site.save(member, "patients")
     return {"rates": rates, "first_rate": rates[0], "last_rate": rates[-1], "seconds": total["seconds"], "cpu": total["cpu"],
             "written_bytes": total["written_bytes"] / site.patients, "peak_mib": peak,
+            "backlog_mib": max(backlogs), "settling_seconds": settling,
             "generator_cpu_us": total["generator_cpu"] / site.patients * 1e6,
             **site.cache_figures(member, "patients")}
 

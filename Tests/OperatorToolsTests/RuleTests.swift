@@ -145,6 +145,10 @@ import Testing
         ([#"spine_rocksdb_cache_misses_total{kind="data"}"#: 1e9], nil),
         (["spine_rocksdb_unpartitioned_block_bytes": 1e6], nil),
         (["spine_rocksdb_unpartitioned_block_bytes": 14e6], "warning cache n2 stalls"),
+        (
+            [stalled: 0, "spine_rocksdb_pending_compaction_bytes": 9e9],
+            "warning write-stalls n2 stalls"
+        ),
         ([stalled: 0, "spine_rocksdb_write_stalled": 1], "warning write-stalls n2 stalls"),
         ([stalled: 30, started: now - 3_600], nil),
         ([stalled: 40, started: now - 3_600], "warning write-stalls n2 stalls"),

@@ -56,6 +56,8 @@ extension Examination {
         for (member, metrics) in scrapedMembers() {
             guard let seconds = metrics.value(counter) else { continue }
             let uptime = facts.now - (metrics.value("process_start_time_seconds") ?? 0)
+            let backlog: Double = metrics.value("spine_rocksdb_pending_compaction_bytes") ?? 0
+            let backlogGiB = backlog / 1_073_741_824
             let summary: String
             if metrics.value("spine_rocksdb_write_stalled") == 1
                 || seconds > member.earlierMetrics?.value(counter) ?? seconds
@@ -65,6 +67,11 @@ extension Examination {
                 summary =
                     "RocksDB has stalled writes on \(member.name) for \(Words.duration(seconds)) "
                     + "in \(Words.duration(uptime))"
+            } else if backlogGiB >= 8 {
+                // RocksDB merges files within level 0, so a backlog can grow far without a stall.
+                summary =
+                    "\(member.name) has \(Words.whole(backlogGiB)) GiB of compactions pending, "
+                    + "which takes disk space and slows searches"
             } else {
                 continue
             }
