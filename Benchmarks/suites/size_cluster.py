@@ -15,7 +15,7 @@ from lib.cluster import ClusterError, Node
 
 from . import load, spine_people, stores
 from .fhir import disk_bytes
-from .national_cluster import WAIT_SECONDS_MAX, NationalCluster
+from .national_cluster import NationalCluster
 from .national_phases import Figures, Subject
 from .national_requests import National
 from .slow_disk import SlowDisk
@@ -72,7 +72,7 @@ class Member(NationalCluster):
 
     def wait_indexed(self) -> None:
         for base in self.BASES.values():
-            with closing(fhir.Server(self.url(base), WAIT_SECONDS_MAX, tls=self.tls)) as server:
+            with closing(fhir.Server(self.url(base), tls=self.tls)) as server:
                 reindexing.wait_complete(server, FOREVER)
 
     def cpu_at_rest(self) -> float:
