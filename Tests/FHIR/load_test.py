@@ -180,6 +180,15 @@ def test_bad_input_is_named_and_nothing_is_created(clusters):
 
 
 @pytest.mark.full
+def test_an_exports_manifest_is_skipped(clusters):
+    site = Site(clusters)
+    cluster, manifest = site.cluster(), site.path("manifest").with_suffix(".json")
+    manifest.write_text(json.dumps({"transactionTime": "2026-01-01T00:00:00Z", "output": [{"type": "Patient", "url": "Patient.ndjson"}]}))
+    totals = cluster.ctl().json("fhir", "load", manifest, write(site, [patient("one")]), "--base", "fhir-b")
+    assert (totals["loaded"], totals["rejected"], totals["skipped"]) == (1, 0, 1)
+
+
+@pytest.mark.full
 def test_patients_that_pds_cannot_serve_get_a_warning(clusters):
     site = Site(clusters)
     cluster, texts = site.cluster(), ("not a valid NHS number", "different NHS numbers", "not in the files")

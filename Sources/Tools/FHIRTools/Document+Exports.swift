@@ -21,8 +21,12 @@ extension Document {
     }
 
     /// Calls `body` with the document, or with the lines inside it: HAPI serves an export file as a Binary.
+    /// An export's manifest is skipped.
     func unwrap(notify: @escaping NoticeHandler, _ body: @escaping (Document) throws -> Void) throws
     {
+        if value["resourceType"] == nil, value["transactionTime"] != nil {
+            return notify(Notice(.skipped, origin, "an export's manifest"))
+        }
         guard value["resourceType"] == "Binary", value["contentType"] == "application/fhir+ndjson",
             !isLineOfExport, let data = value["data"]?.string.flatMap({ Data(base64Encoded: $0) })
         else { return try body(self) }

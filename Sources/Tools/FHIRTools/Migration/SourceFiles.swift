@@ -71,9 +71,6 @@ final class SourceFiles {
 
     private func add(_ document: Document, _ notify: NoticeHandler) throws {
         var (value, origin) = (document.value, document.origin)
-        if value["resourceType"] == nil, value["transactionTime"] != nil {
-            return notify(Notice(.skipped, origin, "an export's manifest"))
-        }
         if file.name != origin.file {
             let path = URL(fileURLWithPath: origin.file).resolvingSymlinksInPath().path
             file = (origin.file, origin.file == "-" ? String(state.reading) : path)
