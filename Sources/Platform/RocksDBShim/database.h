@@ -7,6 +7,7 @@
 #include "rocksdb_shim.h"
 #include "table_cuts.h"
 #include "view_masks.h"
+#include "write_pacer.h"
 
 #include <rocksdb/db.h>
 #include <rocksdb/listener.h>
@@ -83,6 +84,7 @@ struct rocksdb_shim_db {
     std::shared_ptr<rocksdb::Statistics> statistics;
     std::shared_ptr<TableCuts> cuts;
     std::unique_ptr<Level0Limits> level0;
+    std::unique_ptr<WritePacer> pacer;
     WriteGate writes;
     ViewMasks masks;
     /// One ingestion at a time.

@@ -51,7 +51,7 @@ rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
     // No write stop on the estimate of pending compaction bytes: before 8.7 it can last forever, with no
     // compaction scheduled (facebook/rocksdb#10257).
     options.hard_pending_compaction_bytes_limit = 0;
-    // No slowdown either: one large ingestion exceeds any limit. The limits on level 0 remain. Zero also lets
+    // No slowdown either: one large ingestion exceeds any limit. `WritePacer` takes its place. Zero also lets
     // RocksDB use all compaction threads at any time, not only once it is far behind.
     options.soft_pending_compaction_bytes_limit = 0;
     // Each compaction of level 0 rewrites the whole next level, which therefore shrinks with the memtables.
@@ -62,10 +62,11 @@ rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
     options.max_compaction_bytes = 1600 << 20;
     options.compaction_readahead_size = 1 << 20;
     options.level_compaction_dynamic_level_bytes = true;
-    // From level 0 on, which is merged soon, into the next that is in use: how many there are depends on the size.
+    // Level 0, then the levels in use, whose number depends on the size. RocksDB picks compactions by file sizes,
+    // so it would merge an uncompressed level 0 too early.
     const auto compression = static_cast<rocksdb::CompressionType>(settings.compression);
     options.compression_per_level = {
-        rocksdb::kNoCompression, compression, compression,
+        compression, compression, compression,
         static_cast<rocksdb::CompressionType>(settings.deep_compression)};
     options.compression = compression;
     // Zstandard's default of 3 saves only 1% more.

@@ -144,6 +144,7 @@ rocksdb_shim_status rocksdb_shim_open(
     handle->errors = errors;
     handle->cuts = cuts;
     handle->level0 = std::make_unique<Level0Limits>(*handle);
+    handle->pacer = std::make_unique<WritePacer>(*handle);
     handle->statistics = options.statistics;
     handle->encryption = std::move(encryption);
     handle->side_env = std::move(side_env);
@@ -203,6 +204,7 @@ rocksdb_shim_status rocksdb_shim_write(rocksdb_shim_db *db, rocksdb_shim_batch *
     rocksdb::WriteOptions options;
     options.disableWAL = true;
     db->level0->review();
+    db->pacer->wait_before_write(batch->batch.GetDataSize());
     const auto lock = db->writes.share();
     return make_status(db->db->Write(options, &batch->batch));
 }
