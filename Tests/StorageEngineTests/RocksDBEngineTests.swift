@@ -254,7 +254,7 @@ import Testing
     }
 
     /// docs/decisions/0015-small-stores-are-compressed-lightly.md
-    @Test func tablesAreCompressedOnceTheyAreMerged() async throws {
+    @Test func flushedAndMergedTablesAreCompressed() throws {
         var settings = RocksDBSettings.small
         settings.compression = .lz4
         settings.level0CompactionTrigger = 2
@@ -262,14 +262,11 @@ import Testing
         let engine = try RocksDBEngine.open(directory: path, settings: settings)
         try engine.put([1], Bytes(repeating: 7, count: 500_000))
         try engine.flush()
-        #expect(engine.diskBytes > 500_000)
+        #expect((1..<100_000).contains(engine.diskBytes))
         try engine.put([1], Bytes(repeating: 8, count: 500_000))
         try engine.flush()
-        for _ in 0..<1_000 {
-            if engine.diskBytes < 100_000 { return }
-            try await Task.sleep(for: .milliseconds(10))
-        }
-        Issue.record("\(engine.diskBytes) bytes are left")
+        try engine.compactRange(KeySpan(lower: [0], upper: [2]))
+        #expect((1..<100_000).contains(engine.diskBytes))
     }
 
     // Stopping.

@@ -25,7 +25,7 @@ package struct RocksDBSettings: Hashable, Sendable {
     /// Memtables in memory. At the limit commits wait until one is written.
     package var memtableCount = 3
 
-    /// Compression of the two levels below level 0, which are rewritten often. A store of up to some 2 GB has no more.
+    /// Compression of level 0 and the next two, which are rewritten often. A store of up to some 2 GB has no more.
     package var compression = Compression.lz4
 
     /// Compression of the levels below them, which hold nearly all of a large store.
