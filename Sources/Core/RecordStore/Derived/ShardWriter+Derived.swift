@@ -82,9 +82,9 @@ extension ShardWriter {
         _ key: Bytes, new: VersionPosition?, at timestamp: HybridTimestamp,
         over previous: StoredRow?
     ) throws(RecordStoreError) {
-        guard layout.keyspace.isFHIR, try tables.value(for: layout.derived(.state)) != nil else {
-            return
-        }
+        guard layout.keyspace.isFHIR else { return }
+        // Terms are supplied only for an existing index. Its state is an old row, so a lookup visits every level.
+        if suppliedTerms.isEmpty, try tables.value(for: layout.derived(.state)) == nil { return }
         if let position = previous?.position {
             try removeDerived(key, at: position, terms: shard.derivedEntry(at: position)?.terms)
         }
