@@ -16,7 +16,7 @@ from lib import processes
 from lib.cluster import ClusterError, free_base_port
 from publishing.files import write_all
 
-from . import load, size_bulk, size_report, size_serving, spine_people
+from . import load, size_bulk, size_load, size_report, size_serving, spine_people
 from .national_phases import Figures
 from .results import Results, machine, print_bars, programs_digest, ratio, refuse_memory, table, text_of
 from .size_cluster import CACHE_MIB_MIN, READ_SECONDS, Site
@@ -26,7 +26,7 @@ SHARED = ("quick", "seconds")
 PATIENTS_MIN, QUICK_PATIENTS = 500, 10_000
 # Each phase, and the one whose files it needs.
 PHASES: dict[str, tuple[Callable[[Site], Figures], str | None]] = {
-    "load": (size_serving.load_patients, None),
+    "load": (size_load.load_patients, None),
     "reads": (size_serving.read_patients, "load"),
     "searches": (size_serving.search_patients, "load"),
     "prescriptions": (size_serving.load_prescriptions, "load"),

@@ -12,7 +12,8 @@ from . import postgresql, recovery, spine_people
 from .fhir import disk_bytes
 from .national_phases import Figures
 from .size_cluster import FOREVER, Member, Site, peak_mib
-from .size_serving import EXPECTED_BYTES_PER_PATIENT, SEARCHES, search, seeded
+from .size_load import EXPECTED_BYTES_PER_PATIENT
+from .size_serving import SEARCHES, search, seeded
 
 SAMPLE = 100
 LOADED_BASE = "fhir-first"

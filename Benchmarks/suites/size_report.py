@@ -45,6 +45,7 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
     return [
         ("Bytes read per PDS read ÷ 64 KiB", "bytes", of("reads.table_bytes"), 65_536, "<=", 1),
         (f"Load rate in the last {patients // 10:,} ÷ the first", "a second", of("load.last_rate"), of("load.first_rate"), ">=", 0.6),
+        ("The same, with the first repeated in turns with the last", "a second", of("load.last_rate"), of("load.repeated_first_rate"), ">=", 0.6),
         ("Rate of the mix on the slow disk ÷ with the data in memory", "a second", of("mix.rate"), of("memory.rate"), ">=", 0.5),
         *((f"CPU of an {kind} restore until searches work ÷ loading by transactions", "s", of(f"{kind}.cpu"), loading, "<=", 0.2)
           for kind in RESTORES),

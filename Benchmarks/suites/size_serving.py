@@ -1,10 +1,8 @@
-"""The phases of the size benchmark that send requests: the load, reads, searches and the mix."""
+"""The phases of the size benchmark that send requests: prescriptions, reads, searches and the mix."""
 
-import itertools
 import math
 import os
 import pickle
-import time
 from collections import Counter
 from collections.abc import Sequence
 from urllib.parse import quote, urlencode
@@ -17,50 +15,14 @@ from .national_requests import resources
 from .open_load import Sender
 from .size_cluster import Member, Site, peak_mib
 from .spine_names import folded
-from .spine_people import Population, shuffled
+from .spine_people import Population
 from .spine_requests import Json, Request, checked, found
 
-# Sizes the cache during the load, before the state is known. The report gives the share that it came to.
-EXPECTED_BYTES_PER_PATIENT = 1_300
 CLIENTS, SEARCH_CLIENTS = 64, 4
 ROUNDS, WARM_UP_ROUNDS_MAX = 3, 6
 NATIONAL_PEAK = 3_500
 # What each search has besides `family`.
 SEARCHES = ("address-postalcode", "given")
-
-
-def load_patients(site: Site) -> Figures:
-    """In ten steps. The first is a population of its own, which is saved for the searches."""
-    member = Member(site, site.cache_for(EXPECTED_BYTES_PER_PATIENT * site.patients))
-    member.serve()
-    member.create_bases()
-    member.leave_unindexed()
-    workload, ends = site.subject(member).workload, [site.patients * step // 10 for step in range(11)]
-    people = itertools.chain(shuffled(range(ends[1])), shuffled(range(ends[1], site.patients)))
-    total, rates, backlogs, peak = Counter[str](), [], [], 0.0
-    for start, end in itertools.pairwise(ends):
-        before, count = member.usage(), end - start
-        workload.load(member.url("fhir"), member.tls, itertools.islice(people, count))
-        rates.append(count / (time.monotonic() - before["seconds"]))
-        backlogs.append(member.metrics("spine_rocksdb_pending_compaction_bytes")[0] / 2**20)
-        ended = time.monotonic()
-        if not start or end == site.patients:
-            member.cpu_at_rest()
-        settling = time.monotonic() - ended
-        total += (used := member.usage() - before)
-        peak = max(peak, peak_mib(member.first.pid))
-        print(f"  {end:,}: {rates[-1]:,.0f} a second; each took {used['cpu'] / count * 1e6:,.0f} µs of CPU and "
-              f"{used['table_reads'] / count:.2f} table reads, and wrote {used['written_bytes'] / count:,.0f} bytes; "
-              f"{backlogs[-1]:,.0f} MiB of compactions were pending", flush=True)
-        if not start:
-            site.save(member, "tenth")
-            member.serve()
-    site.save(member, "patients")
-    return {"rates": rates, "first_rate": rates[0], "last_rate": rates[-1], "seconds": total["seconds"], "cpu": total["cpu"],
-            "written_bytes": total["written_bytes"] / site.patients, "peak_mib": peak,
-            "backlog_mib": max(backlogs), "settling_seconds": settling,
-            "generator_cpu_us": total["generator_cpu"] / site.patients * 1e6,
-            **site.cache_figures(member, "patients")}
 
 
 def load_prescriptions(site: Site) -> Figures:

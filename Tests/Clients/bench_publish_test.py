@@ -157,7 +157,7 @@ def test_the_readme_has_no_figure_from_a_disturbed_suite(lines):
 
 def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
     for phase, figures in {
-            "load": {"cpu": 900, "first_rate": 2000, "last_rate": 1000}, "reads": {"table_bytes": 16_384},
+            "load": {"cpu": 900, "first_rate": 2000, "repeated_first_rate": 1250, "last_rate": 1000}, "reads": {"table_bytes": 16_384},
             "prescriptions": {"state_bytes": 1000, "cpu": 100}, "memory": {"rate": 1000}, "pipeline": {"pipeline_restore": 100},
             "mix": {"cpu_us": 1100, "cache_percent": 2, "table_reads": 3, "busiest_thread_percent": 40, "rate": 600},
             "offline": {"seconds": 200, "cpu": 150}, "online": {"seconds": 800, "cpu": 300}, "postgresql": {"rate": 10}, "first-load": {"rate": 16},
@@ -166,8 +166,8 @@ def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
         Run(lines).one("size", phase).update(figures, patients=10_000_000)
     page = page_of(lines)
     assert [row[1] for row in rows(page, "sizing")] == ["8", "40", "1.80", "180", "10,500", "30 minutes", "2.0 hours"]
-    assert [row[3] for row in rows(page, "size")[:10]] == [
-        "0.25", "**0.50**", "0.60", "0.15", "**0.30**", "2.00", "**8.00**", "1.60", "1.10", "**3.00**"]
+    assert [row[3] for row in rows(page, "size")[:11]] == [
+        "0.25", "**0.50**", "0.80", "0.60", "0.15", "**0.30**", "2.00", "**8.00**", "1.60", "1.10", "**3.00**"]
 
 
 def test_puts_run_until_their_compactions_have_averaged_out():

@@ -5,12 +5,14 @@ import json
 import signal
 import subprocess
 import sys
+from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from Clients.benchmarking import HAS_POSTGRESQL, folder_on_disk, run_suite
 from lib import processes
 from lib.cluster import ClusterError
-from suites import size, slow_disk
+from suites import size, size_load, slow_disk
 from suites.results import Results
 
 
@@ -63,6 +65,24 @@ def test_a_failed_phase_costs_only_those_that_need_it(folder, monkeypatch):
         run("--patients", "500")
     with pytest.raises(ClusterError, match="is not empty"):
         run("--keep", str(folder))
+
+
+def test_only_the_member_whose_turn_it_is_runs(folder, monkeypatch):
+    class Loader(size_load.Loader):
+        def __init__(self, _, pid="fresh"):
+            self.member = SimpleNamespace(first=SimpleNamespace(pid=pid), kill=list)
+
+        def load(self, count):
+            turns.append((self.member.first.pid, count, [pid for pid in signals if signals[pid] == signal.SIGSTOP]))
+            return Counter(seconds=len(turns))
+
+    turns, signals = [], {}
+    with monkeypatch.context() as patch:
+        patch.setattr(size_load, "Loader", Loader)
+        patch.setattr(size_load.os, "kill", signals.__setitem__)
+        result = size_load.load_in_turns(size.Site(folder, *[None] * 7), Loader(None, "full"), 12_000)
+    assert turns == [("fresh", 10_000, ["full"]), ("full", 10_000, ["fresh"]), ("fresh", 2_000, ["full"]), ("full", 2_000, ["fresh"])]
+    assert result == (Counter(seconds=2 + 4), 12_000 / (1 + 3)) and signals["full"] == signal.SIGCONT
 
 
 @pytest.mark.full
