@@ -65,7 +65,7 @@ typedef struct rocksdb_shim_settings {
     /// Bytes of one memtable, and how many may exist before writes wait for a flush.
     size_t memtable_bytes;
     int32_t memtable_count;
-    /// Compression of the first two levels below level 0, and of those that only a large database has.
+    /// Compression of level 0 and the next two, and of those that only a large database has.
     int32_t compression;
     int32_t deep_compression;
     /// Bits per key of each table's Bloom filter over whole keys; zero is no filter.
