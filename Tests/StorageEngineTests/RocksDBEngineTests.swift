@@ -254,7 +254,7 @@ import Testing
     }
 
     /// docs/decisions/0015-small-stores-are-compressed-lightly.md
-    @Test func flushedAndMergedTablesAreCompressed() throws {
+    @Test func flushedAndMergedTablesAreCompressed() async throws {
         var settings = RocksDBSettings.small
         settings.compression = .lz4
         settings.level0CompactionTrigger = 2
@@ -262,11 +262,17 @@ import Testing
         let engine = try RocksDBEngine.open(directory: path, settings: settings)
         try engine.put([1], Bytes(repeating: 7, count: 500_000))
         try engine.flush()
-        #expect((1..<100_000).contains(engine.diskBytes))
+        let flushed = engine.diskBytes
+        #expect((1..<50_000).contains(flushed))
         try engine.put([1], Bytes(repeating: 8, count: 500_000))
+        // Makes the tables overlap, so that they are merged and not just moved.
+        try engine.put([2], [])
         try engine.flush()
-        try engine.compactRange(KeySpan(lower: [0], upper: [2]))
-        #expect((1..<100_000).contains(engine.diskBytes))
+        for _ in 0..<1_000 {
+            if engine.diskBytes < flushed * 3 / 2 { return }
+            try await Task.sleep(for: .milliseconds(10))
+        }
+        Issue.record("\(engine.diskBytes) bytes are left")
     }
 
     // Stopping.
