@@ -15,7 +15,7 @@ from .size_cluster import Member, Site, peak_mib
 from .spine_people import shuffled
 
 # Sizes the cache during the load, before the state is known. The report gives the share that it came to.
-EXPECTED_BYTES_PER_PATIENT = 1_300
+EXPECTED_BYTES_PER_PATIENT = 860
 TURN_PATIENTS = 10_000
 
 
