@@ -264,9 +264,12 @@ import Testing
         try engine.flush()
         let flushed = engine.diskBytes
         #expect((1..<50_000).contains(flushed))
-        try engine.put([1], Bytes(repeating: 8, count: 500_000))
-        // Makes the tables overlap, so that they are merged and not just moved.
-        try engine.put([2], [])
+        // One batch makes one table. It surrounds the first, so the two are merged and not just moved.
+        var batch = WriteBatch()
+        batch.put([0], [])
+        batch.put([1], Bytes(repeating: 8, count: 500_000))
+        batch.put([2], [])
+        try engine.commit(batch)
         try engine.flush()
         for _ in 0..<1_000 {
             if engine.diskBytes < flushed * 3 / 2 { return }
