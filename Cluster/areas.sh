@@ -99,6 +99,7 @@ power-loss,power-loss-enc -       apart  Tests/Durability/power_loss_test.py
 pools                     -       apart  Tests/Durability/pools_test.py
 replacement               -       apart  Tests/Durability/replacement_test.py
 group-snapshots           -       apart  Tests/Durability/snapshot_test.py
+long-snapshots            -       apart  Tests/Durability/long_snapshot_test.py
 sickness                  -       apart  Tests/Durability/sickness_test.py
 space                     -       apart  Tests/Durability/space_test.py
 stalls                    -       apart  Tests/Durability/stall_test.py

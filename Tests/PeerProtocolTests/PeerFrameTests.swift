@@ -316,6 +316,7 @@ import PeerProtocol
                         place: [1, 0, 9], isUrgent: true))),
             .snapshot(.part(SnapshotPartFound(id: 5, part: [1, 2, 3], isUrgent: true))),
             .snapshot(.part(SnapshotPartFound(id: 6, part: []))),
+            .snapshot(.retain(GroupID(2), after: LogIndex(300))),
             .integrity([1, 2, 3]), .integrity([]),
             .hello(
                 PeerHello(

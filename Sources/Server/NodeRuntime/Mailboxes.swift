@@ -16,6 +16,7 @@ final class Mailboxes: Sendable {
     let leases = Mailbox<LeaseEvent>(capacity: NodeLimits.leaseQuestions)
     let snapshotSource = Mailbox<SnapshotSource.Event>(capacity: NodeLimits.snapshotMessages)
     let snapshotFetcher = Mailbox<SnapshotFetcher.Event>(capacity: NodeLimits.snapshotMessages)
+    let retention = Mailbox<LogRetention.Request>(capacity: NodeLimits.snapshotMessages)
     let digests = Mailbox<DigestExchange.Event>(capacity: NodeLimits.integrityMessages)
 
     init(_ sizes: PoolSizes) {

@@ -241,7 +241,8 @@ package final class Node: Sendable {
         reads.start(in: threads.apply)
         snapshots.start(
             transport: transport, watchFeed: watching.feed, remover: replicator.remover,
-            firstToken: firstToken, in: threads.repair)
+            roster: membership.roster, levels: level.levels, firstToken: firstToken,
+            in: threads.repair)
         replicator.startConsensus(
             completions: proposer.completions, clock: prober.clock,
             membershipChanged: { [keeper = membership.keeper, placementKeeper] in

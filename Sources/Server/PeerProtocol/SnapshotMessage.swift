@@ -6,6 +6,8 @@ import Primitives
 package enum SnapshotMessage: Hashable, Sendable {
     case wanted(SnapshotPartWanted)
     case part(SnapshotPartFound)
+    /// Asks a replica to keep the later entries of its log. From cluster level 4.
+    case retain(GroupID, after: LogIndex)
 }
 
 package struct SnapshotPartWanted: Hashable, Sendable {
@@ -60,6 +62,10 @@ extension SnapshotMessage {
             writer.write(found.id)
             writer.writeLengthPrefixed(found.part)
             writer.write(found.isUrgent)
+        case .retain(let group, let index):
+            writer.write(UInt8(3))
+            writer.write(group.rawValue)
+            writer.write(index.rawValue)
         }
     }
 
@@ -82,6 +88,9 @@ extension SnapshotMessage {
                     id: try reader.read("id"),
                     part: Bytes(try reader.readLengthPrefixed("part")),
                     isUrgent: try reader.readBool("urgent")))
+        case 3:
+            self = .retain(
+                GroupID(try reader.read("group")), after: LogIndex(try reader.read("index")))
         default: throw .invalid(field: "snapshot.kind", offset: at)
         }
     }
@@ -90,6 +99,7 @@ extension SnapshotMessage {
         switch self {
         case .wanted(let wanted): 64 + wanted.place.count
         case .part(let found): 32 + found.part.count
+        case .retain: 32
         }
     }
 }

@@ -13,8 +13,10 @@ import Threading
 /// (`RaftGroup.truncationWanted`); where that is not far enough, the engine is flushed first.
 final class LogTrimmer: Sendable {
     /// A follower that lives and needs entries keeps them until the log is this many times as long as it
-    /// is to be. Then it gets a group snapshot.
+    /// is to be. Then it gets a group snapshot, and `LogRetention` keeps the entries after that.
     static let followersFactor = 4
+    /// Per interval. Appends wait while segments are deleted.
+    private static let truncatedBytesMax = 1 << 30
     private static let interval: UInt64 = 1_000_000_000
     /// Each flush makes a table: not more often, however fast a short log fills.
     private static let flushInterval: UInt64 = 2_000_000_000
@@ -31,6 +33,8 @@ final class LogTrimmer: Sendable {
     /// Segments with lower numbers are to go, however short the log is.
     private let firstKept = Atomic<UInt64>(0)
     private let stateGuard: StateGuard
+    private let requests: Mailbox<LogRetention.Request>
+    private let retainedBytesMax: @Sendable () -> Int
     private let fatal: @Sendable (String) -> Void
     /// Nothing is ever posted: it ends the thread.
     private let mailbox = Mailbox<Never>(capacity: 1)
@@ -39,7 +43,8 @@ final class LogTrimmer: Sendable {
     init(
         stores: KeyspaceRegistry, engine: any StorageEngine, log: ReplicatedLog,
         bytesKept: Int, consensus: Mailbox<NodeEvent>, metrics: NodeMetrics, logger: Logger,
-        stateGuard: StateGuard,
+        stateGuard: StateGuard, requests: Mailbox<LogRetention.Request> = Mailbox(capacity: 1),
+        retainedBytesMax: @escaping @Sendable () -> Int = { 0 },
         fatal: @escaping @Sendable (String) -> Void
     ) {
         self.stores = stores
@@ -50,6 +55,8 @@ final class LogTrimmer: Sendable {
         self.metrics = metrics
         self.logger = logger
         self.stateGuard = stateGuard
+        self.requests = requests
+        self.retainedBytesMax = retainedBytesMax
         self.fatal = fatal
     }
 
@@ -73,10 +80,11 @@ final class LogTrimmer: Sendable {
     /// The thread's body.
     func run() {
         var lastFlush: UInt64 = 0
+        var retention = LogRetention()
         var nothing: [Never] = []
         while mailbox.take(into: &nothing, until: monotonicNanoseconds() + Self.interval) {
             do throws(RecordStoreError) {
-                try trim(&lastFlush)
+                try trim(&lastFlush, retaining: review(&retention))
             } catch {
                 if stateGuard.takesOver(error, "failed to truncate the log") { continue }
                 fatal("failed to truncate the log: \(error)")
@@ -85,10 +93,41 @@ final class LogTrimmer: Sendable {
         }
     }
 
-    private func trim(_ lastFlush: inout UInt64) throws(RecordStoreError) {
+    /// - Returns: the entries after which other members need the log.
+    private func review(_ retention: inout LogRetention) -> [GroupID: LogIndex] {
+        let now = monotonicNanoseconds()
+        var received: [LogRetention.Request] = []
+        if requests.count > 0 { _ = requests.take(into: &received, until: now) }
+        for request in received where stores[request.group] != nil {
+            retention.received(request, at: now)
+        }
+        let (limits, refused) = retention.review(
+            at: now, firstIndex: { log.bounds(of: $0).first },
+            excess: { log.lastEntries(beforeNewest: max(bytesKept, retainedBytesMax())) })
+        for request in refused {
+            logger.warning(
+                "cannot keep the log for another member's group snapshot, which may have to start again: add disk space, raise the limit on open files, or reduce writes",
+                metadata: [
+                    "group": "\(request.group)", "receiver": "\(request.member)",
+                    "logBytes": "\(log.deviceBytes)",
+                ])
+        }
+        metrics.logRetainedGroups.set(limits.count)
+        return limits
+    }
+
+    private func trim(_ lastFlush: inout UInt64, retaining limits: [GroupID: LogIndex])
+        throws(RecordStoreError)
+    {
+        func removable(keeping bytes: Int) -> [GroupID: LogIndex] {
+            var last = log.lastEntries(
+                beforeNewest: max(bytes, log.deviceBytes - Self.truncatedBytesMax))
+            for (group, limit) in limits { last[group] = last[group].map { min($0, limit) } }
+            return last
+        }
         metrics.logBytes.set(log.deviceBytes)
         let hasDamage = hasDamage.load(ordering: .relaxed)
-        var spare = log.lastEntries(beforeNewest: hasDamage ? 0 : bytesKept)
+        var spare = hasDamage ? log.lastEntries(beforeNewest: 0) : removable(keeping: bytesKept)
         if !spare.isEmpty {
             stateGuard.logIsTooLong(for: spare.keys.sorted())
         } else if hasDamage {
@@ -99,8 +138,7 @@ final class LogTrimmer: Sendable {
         let adoptions = adoptions
         spare.merge(adoptions) { max($0, $1) }
         guard !spare.isEmpty else { return }
-        var surplus =
-            hasDamage ? spare : log.lastEntries(beforeNewest: bytesKept * Self.followersFactor)
+        var surplus = hasDamage ? spare : removable(keeping: bytesKept * Self.followersFactor)
         surplus.merge(adoptions) { max($0, $1) }
         var persisted = try persistedIndexes(spare)
         let now = monotonicNanoseconds()

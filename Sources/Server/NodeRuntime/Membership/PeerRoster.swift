@@ -83,6 +83,11 @@ final class PeerRoster: Sendable {
             ? placement(of: group)?.nodes(.serving) ?? [] : current.membership.voters.map(\.node)
     }
 
+    /// The voters, and for a placed group also the replicas that are joining or leaving.
+    func replicas(of group: GroupID) -> [NodeID] {
+        group.isPlaced ? placement(of: group)?.replicas.map(\.node) ?? [] : voters(of: group)
+    }
+
     /// Omits groups that have no placement.
     func placedVoters(of groups: [GroupID]) -> PlacedVoters {
         placements.withLock { known in

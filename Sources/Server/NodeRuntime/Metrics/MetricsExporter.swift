@@ -227,6 +227,10 @@ final class MetricsExporter: NodeComponent {
             "spine_log_size_in_bytes", "Bytes of the Raft log's segments on disk.", "gauge",
             metrics.logBytes.value)
         single(
+            "spine_log_retained_groups",
+            "Groups whose log is kept for another member's group snapshot.", "gauge",
+            metrics.logRetainedGroups.value)
+        single(
             "etcd_network_snapshot_send_inflights_total",
             "Group snapshots that are kept for other members.", "gauge",
             metrics.snapshotsKept.value)

@@ -69,6 +69,7 @@ final class NodeMetrics: Sendable {
     let rowsRemoved = Counter()
     /// Bytes of the log's segments.
     let logBytes = Gauge()
+    let logRetainedGroups = Gauge()
     // Group snapshots that this node gives to others.
     let snapshotsKept = Gauge()
     let snapshotsSent = Counter()

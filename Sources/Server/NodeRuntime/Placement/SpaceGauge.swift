@@ -1,5 +1,7 @@
 import MultiRaft
 import Primitives
+import ReplicatedLog
+import ResourceLimits
 import RocksDBEngine
 import Synchronization
 
@@ -8,6 +10,8 @@ import Synchronization
 final class SpaceGauge: NodeComponent {
     /// After a copy has run short, the member takes no replica for this long.
     private static let backOff: Duration = .seconds(60)
+    /// A `DescriptorPlan` without a limit on tables has at least so many descriptors for them.
+    private static let tableFilesMax = 65_536
 
     let context: NodeContext
     private let storage: NodeStorage
@@ -25,6 +29,17 @@ final class SpaceGauge: NodeComponent {
         configuration.spaceWatch.growthLeft(
             disks: storage.directory.reserves.map(\.disk),
             used: UInt64(storage.stateBytes + storage.engine.stagedBytes))
+    }
+
+    /// How long the log may grow for other members' copies.
+    var retainedLogBytesMax: Int {
+        let left = Int(clamping: storage.directory.logReserve.disk?.left ?? 0)
+        let tableFiles = configuration.processLimits.descriptors.tableFiles ?? Self.tableFilesMax
+        return LogRetention.bytesMax(
+            logBytes: storage.log.deviceBytes,
+            freeBytes: left - Int(clamping: configuration.spaceWatch.leftToClear),
+            spareFiles: tableFiles - storage.engine.tables.count,
+            segmentBytes: configuration.logSegmentBytes)
     }
 
     var isBackingOff: Bool { ranShortAt.withLock { $0.map { .now < $0 + Self.backOff } ?? false } }

@@ -39,6 +39,7 @@ final class SnapshotFetcher {
         var bytesLeftMin: UInt64
         /// Whether the disk and the quota have the space for a group's snapshot of so many bytes.
         var admitsSnapshot: @Sendable (GroupID, Int) -> Bool = { _, _ in true }
+        var needsLog: @Sendable (GroupID, RetentionRequester.Need) -> Void = { _, _ in }
         /// The node cannot go on.
         var fatal: @Sendable (String) -> Void
     }
@@ -95,6 +96,7 @@ final class SnapshotFetcher {
                 case .found(let found, let node): take(found, from: node)
                 case .forget(let group, let done):
                     (fetches[group], urgentUntil[group]) = (nil, nil)
+                    environment.needsLog(group, .nothing)
                     done()
                 }
             }
@@ -151,6 +153,7 @@ final class SnapshotFetcher {
             metadata: [
                 "group": "\(group)", "index": "\(fetch.metadata.index)", "source": "\(source)",
             ])
+        environment.needsLog(group, .fetching(fetch.metadata.index))
         askForNext(group, from: [])
     }
 
@@ -228,6 +231,7 @@ final class SnapshotFetcher {
     /// The snapshot could not be had: consensus asks for another.
     private func end(_ group: GroupID, _ why: String) {
         guard let fetch = fetches.removeValue(forKey: group) else { return }
+        environment.needsLog(group, .nothing)
         environment.metrics.snapshotReceiveFailures.add(1)
         environment.logger.warning(
             "failed to fetch a group snapshot; requesting another",
@@ -275,6 +279,8 @@ final class SnapshotFetcher {
                     newestStamp: store.newestTimestamp.microseconds &+ 1)))
         let now = monotonicNanoseconds()
         let took = now - fetch.begunAt
+        // A throttled replay lasts up to as long as the transfer.
+        environment.needsLog(group, .catchingUp(until: now + 2 * took))
         // Only now: what is applied behind the snapshot must be no news to consensus.
         environment.apply.postRegardless(
             .release(group, restsUntil: isUrgent(group) ? nil : now + took))

@@ -1,3 +1,7 @@
+import PeerProtocol
+import Primitives
+import RecordModel
+import RecordStore
 import ReplicatedLog
 import Threading
 
@@ -9,6 +13,7 @@ final class SnapshotManager: NodeComponent {
     private let storage: NodeStorage
     private let stateGuard: StateGuard
     private let gauge: SpaceGauge
+    private let logNeeds = Mailbox<(GroupID, RetentionRequester.Need)>(capacity: 1)
 
     init(_ context: NodeContext, storage: NodeStorage, stateGuard: StateGuard, gauge: SpaceGauge) {
         self.gauge = gauge
@@ -20,12 +25,13 @@ final class SnapshotManager: NodeComponent {
             stores: storage.stores, engine: storage.engine, log: storage.log,
             bytesKept: context.configuration.logBytesKept, consensus: context.mailboxes.consensus,
             metrics: context.metrics, logger: context.logger, stateGuard: stateGuard,
+            requests: context.mailboxes.retention, retainedBytesMax: { gauge.retainedLogBytesMax },
             fatal: context.fatal)
     }
 
     func start(
-        transport: PeerTransport, watchFeed: WatchFeed, remover: Remover, firstToken: UInt64,
-        in threads: ThreadGroup
+        transport: PeerTransport, watchFeed: WatchFeed, remover: Remover, roster: PeerRoster,
+        levels: LevelTracker, firstToken: UInt64, in threads: ThreadGroup
     ) {
         let source = SnapshotSource(
             stores: stores, mailbox: mailboxes.snapshotSource, consensus: mailboxes.consensus,
@@ -40,7 +46,16 @@ final class SnapshotManager: NodeComponent {
             bytesLeft: { [directory = storage.directory] in directory.reserve.disk?.left },
             bytesLeftMin: configuration.spaceWatch.leftMin,
             admitsSnapshot: { [gauge] in gauge.admitsSnapshot(of: $0, bytes: $1) },
-            fatal: context.fatal)
+            needsLog: { [logNeeds] in logNeeds.postRegardless(($0, $1)) }, fatal: context.fatal)
+        let requester = RetentionRequester(
+            mailbox: logNeeds, appliedIndex: { [stores] in stores[$0]?.appliedIndex },
+            send: { [id] group, index in
+                guard levels.durable >= .four else { return }
+                for node in roster.replicas(of: group) where node != id {
+                    transport.send(SnapshotMessage.retain(group, after: index), to: node)
+                }
+            })
+        threads.start("spine-retain") { requester.run() }
         threads.start("spine-snap-out") { source.run() }
         threads.start("spine-snap-in") {
             SnapshotFetcher(environment: fetcher, firstQuestion: firstToken).run()
@@ -52,6 +67,7 @@ final class SnapshotManager: NodeComponent {
     func close() {
         mailboxes.snapshotSource.close()
         mailboxes.snapshotFetcher.close()
+        logNeeds.close()
         trimmer.close()
         stager.close()
     }

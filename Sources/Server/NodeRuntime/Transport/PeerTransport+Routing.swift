@@ -21,6 +21,8 @@ extension PeerTransport {
             switch message {
             case .wanted(let wanted): _ = mailboxes.snapshotSource.post(.wanted(wanted, from: from))
             case .part(let part): _ = mailboxes.snapshotFetcher.post(.found(part, from: from))
+            case .retain(let group, let index):
+                _ = mailboxes.retention.post(.init(member: from, group: group, index: index))
             }
         } receiveIntegrity: { message, from in
             _ = mailboxes.digests.post(.heard(message, from: from))
