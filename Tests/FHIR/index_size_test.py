@@ -79,6 +79,24 @@ def test_costs_do_not_grow_with_the_population(clusters, base):
         assert ids(server.get("Device?lot=7")) == ["d"]
 
 
+@pytest.mark.full
+def test_the_progress_does_not_wait_for_a_count_of_all_records(clusters):
+    cluster = clusters.serving(nodes=1)
+    eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
+    server = serving(cluster, "fhir")
+    assert server.post("$reindex", {"resourceType": "Parameters"}).status == 202
+    reindexing.wait_complete(server, SECONDS)
+    # A request may count twice: on a read thread, and then on a scan thread.
+    before, size = reindexing.progress(server)["records"], 140_000
+    for first in range(0, size, 500):
+        assert server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": [
+            {"resource": {"resourceType": "Patient", "id": f"p{n}"}, "request": {"method": "PUT", "url": f"Patient/p{n}"}}
+            for n in range(first, first + 500)]}).status == 200
+    first, *_, last = (reindexing.progress(server) for _ in range(20))
+    assert (first["status"], first.get("counting")) == ("complete", True) and first["records"] < size
+    assert "counting" not in last and last["records"] == before + size
+
+
 REFUSED = """
     Patient?gender=male Patient?gender:not=female Patient?gender:missing=false Patient?_sort=gender Patient?_filter=gender+eq+male
     Patient?_filter=not(gender+pr+false) Patient?_id=a&gender=male ?_type=Patient,Practitioner&gender=male Observation?subject.name=ash

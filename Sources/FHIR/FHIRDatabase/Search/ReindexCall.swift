@@ -3,10 +3,13 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import Synchronization
 
 /// Reports on the index of a plain base or of one partition, and may first start a pass over all its records.
 struct ReindexCall: PartitionCall {
     static let kind = PartitionCallKind.reindex
+    /// Of about 1,024 records each, over all partitions. A replica remembers what it has counted.
+    private static let countingStepsMax = 64
 
     var restarts: Bool
 
@@ -24,6 +27,7 @@ struct ReindexCall: PartitionCall {
             }
             if let begin { _ = try await partition.submit(begin) }
         }
+        let steps = max(8, Self.countingStepsMax / partition.db.layout.all.count)
         return try await partition.withView { view in
             let reader = try view.reader
             let pending = try reader.unindexedKeys(prefix: [], oversized: false, limit: 1)
@@ -38,14 +42,30 @@ struct ReindexCall: PartitionCall {
                 view.definition?.visitedTypes?.map { .prefix(Bytes("\($0)/".utf8)) } ?? [
                     .everything
                 ]
-            let counts: [Int] = try ranges.map {
-                try reader.range(RangeRequest(range: $0, countOnly: true)).count
+            let counts = try ranges.map {
+                try Self.count($0, in: reader, stepsMax: level >= .four ? steps : .max)
             }
+            let visited = Int(view.indexState?.visited ?? 0)
+            let (counted, isPartial) = (
+                counts.map(\.records).reduce(0, +), counts.contains(where: \.isPartial)
+            )
             return IndexProgress(
                 isStarted: view.indexState != nil, isComplete: isComplete,
-                isSearchable: view.isIndexed, visited: Int(view.indexState?.visited ?? 0),
-                records: counts.reduce(0, +))
+                isSearchable: view.isIndexed, visited: visited,
+                records: isPartial ? max(counted, visited) : counted, isCounting: isPartial)
         }
+    }
+
+    private static func count(_ range: KeyRange, in reader: RecordReader, stepsMax: Int) throws
+        -> (records: Int, isPartial: Bool)
+    {
+        let steps = Atomic(0)
+        var limited = reader
+        limited.isAwaited = {
+            steps.add(1, ordering: .relaxed).newValue <= stepsMax && reader.isAwaited?() != false
+        }
+        let records = try limited.range(RangeRequest(range: range, countOnly: true)).count
+        return (records, steps.load(ordering: .relaxed) > stepsMax)
     }
 }
 
@@ -60,12 +80,14 @@ extension ReindexCall {
 extension IndexProgress {
     func write(to wire: inout ByteWriter) {
         wire.put(isStarted, isComplete, isSearchable, visited, records)
+        if isCounting { wire.put(true) }
     }
 
     init(from wire: inout ByteReader) throws {
         self.init(
             isStarted: try wire.take(), isComplete: try wire.take(), isSearchable: try wire.take(),
-            visited: try wire.take(), records: try wire.take())
+            visited: try wire.take(), records: try wire.take(),
+            isCounting: try wire.remaining > 0 && Bool(from: &wire))
     }
 }
 
@@ -77,6 +99,8 @@ package struct IndexProgress: WireValue {
     package var visited: Int
     /// Of the types that the current or last pass visits.
     package var records: Int
+    /// `records` may be too low. From cluster level 4.
+    package var isCounting: Bool
 }
 
 extension Database {

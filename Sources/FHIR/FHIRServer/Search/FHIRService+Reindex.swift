@@ -20,6 +20,9 @@ extension FHIRService {
             ["name": "visited", "valueDecimal": .number("\(visited)")],
             ["name": "records", "valueDecimal": .number("\(records)")],
         ]
+        if parts.contains(where: \.isCounting) {
+            progress.append(["name": "counting", "valueBoolean": .bool(true)])
+        }
         if parts.allSatisfy(\.isSearchable) {
             for fault in try await db.withView({ try $0.parameterFaults() }) {
                 progress.append(["name": "faulty-parameter", "valueString": .string(fault)])
