@@ -41,7 +41,7 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
     def of(path: str) -> Any:
         return figure(done, path)
 
-    loading = of("load.cpu") + of("prescriptions.cpu") if "prescriptions" in done else None
+    loading = of("load.cpu") + of("prescriptions.cpu") if {"load", "prescriptions"} <= done.keys() else None
     return [
         ("Bytes read per PDS read ÷ 64 KiB", "bytes", of("reads.table_bytes"), 65_536, "<=", 1),
         (f"Load rate in the last {patients // 10:,} ÷ the first", "a second", of("load.last_rate"), of("load.first_rate"), ">=", 0.6),

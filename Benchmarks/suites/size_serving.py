@@ -1,10 +1,13 @@
 """The phases of the size benchmark that send requests: prescriptions, reads, searches and the mix."""
 
 import math
+import mmap
 import os
 import pickle
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 from urllib.parse import quote, urlencode
 
 from lib.cluster import ClusterError
@@ -23,6 +26,8 @@ ROUNDS, WARM_UP_ROUNDS_MAX = 3, 6
 NATIONAL_PEAK = 3_500
 # What each search has besides `family`.
 SEARCHES = ("address-postalcode", "given")
+# From <sys/mman.h>; the module `mmap` lacks it.
+MAP_LOCKED = 0x2000
 
 
 def load_prescriptions(site: Site) -> Figures:
@@ -126,14 +131,29 @@ def serve_mix(site: Site, cache_bytes: int | None = None) -> Figures:
                for name, seconds in total.most_common() if name.startswith("thread ")]
     return per_request(total) | {
         "busiest_thread": threads[0][0], "busiest_thread_percent": threads[0][1], "threads_percent": threads[:8],
+        "state_bytes": site.state_bytes("loaded") / site.patients,
         "peak_in_flight": site.disk.take_peak(), "peak_mib": peak_mib(member.first.pid), **site.cache_figures(member, "loaded")}
+
+
+@contextmanager
+def in_page_cache(files: Sequence[Path], locked_bytes_max: int) -> Iterator[None]:
+    """Locks the files in memory if it may, because some kernels drop idle pages while memory is free."""
+    fits = sum(path.stat().st_size for path in files) <= locked_bytes_max
+    with ExitStack() as mappings:
+        for path in files:
+            with path.open("rb") as file:
+                while file.read(1 << 20):
+                    pass
+                # Beyond `ulimit -l`. The report says if the mix then reads from the device.
+                with suppress(BlockingIOError, PermissionError):
+                    if fits:
+                        mappings.enter_context(mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ))
+        yield
 
 
 def serve_mix_from_memory(site: Site) -> Figures:
     """No delay, a quarter of the machine's memory as the cache, and the tables in the page cache."""
     site.disk.delay(0)
-    for table in (site.folder / "loaded").rglob("*.sst"):
-        with table.open("rb") as file:
-            while file.read(1 << 20):
-                pass
-    return serve_mix(site, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 4)
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    with in_page_cache(list((site.folder / "loaded").rglob("*.sst")), memory // 2):
+        return serve_mix(site, memory // 4)

@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -12,7 +13,7 @@ import pytest
 from Clients.benchmarking import HAS_POSTGRESQL, folder_on_disk, run_suite
 from lib import processes
 from lib.cluster import ClusterError
-from suites import size, size_load, slow_disk
+from suites import size, size_cluster, size_load, size_serving, slow_disk
 from suites.results import Results
 
 
@@ -83,6 +84,17 @@ def test_only_the_member_whose_turn_it_is_runs(folder, monkeypatch):
         result = size_load.load_in_turns(size.Site(folder, *[None] * 7), Loader(None, "full"), 12_000)
     assert turns == [("fresh", 10_000, ["full"]), ("full", 10_000, ["fresh"]), ("fresh", 2_000, ["full"]), ("full", 2_000, ["fresh"])]
     assert result == (Counter(seconds=2 + 4), 12_000 / (1 + 3)) and signals["full"] == signal.SIGCONT
+
+
+@pytest.mark.parametrize(("limit", "locked_kib"), [(65_536, 64), (65_535, 0)])
+def test_tables_are_locked_in_memory_if_they_fit(folder, limit, locked_kib):
+    def locked():
+        return size_cluster.proc_field(os.getpid(), "status", "VmLck")
+
+    (folder / "1.sst").write_bytes(bytes(65_536))
+    with size_serving.in_page_cache([folder / "1.sst"], limit):
+        assert locked() == locked_kib
+    assert locked() == 0
 
 
 @pytest.mark.full
