@@ -115,7 +115,8 @@ struct Spined: AsyncParsableCommand {
         help:
             """
             Bytes of Raft log to keep for lagging members; a member that is further behind \
-            gets a snapshot. Up to four times as much is kept while a running member needs it.
+            gets a snapshot. Up to four times as much is kept while a running member needs it, \
+            and more while one fetches a snapshot.
             """
     )
     var logBytesKept = 512 << 20
