@@ -14,7 +14,7 @@ from lib import processes
 from suites import fhir, load, results, stores
 from suites.results import ROOT
 
-from . import files, pages
+from . import files, pages, separate_size
 from .run import (
     FINISHED,
     SUITES,
@@ -53,6 +53,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     source.add_argument("--resume", type=Path, metavar="FILE", help="run only the suites that these results lack")
     source.add_argument("--from", dest="source", type=Path, metavar="FILE", nargs="+",
                         help="measure nothing: publish these results; of a suite that several files have, the last file's")
+    source.add_argument("--size-from", type=Path, metavar="DIR",
+                        help="measure nothing: replace only the published `size`, by the undisturbed phases of `bench size --keep DIR`")
     parser.add_argument("--only", type=suite_names, metavar="SUITES", help=f"measure these, and write no pages: {','.join(SUITES)}")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="for `size`, whose finished phases in DIR are not repeated")
     parser.add_argument("--before", type=Path, metavar="DIR", help="for `national`: the programs of release 0.3.0")
@@ -70,20 +72,25 @@ def main(options: argparse.Namespace) -> None:
 
 def publish(options: argparse.Namespace) -> None:
     for name in ("quick", "only", *PASSED_ON.values()):
-        if options.source and getattr(options, name):
-            raise Refusal(f"--{name} has no effect with --from")
+        if (options.source or options.size_from) and getattr(options, name):
+            raise Refusal(f"--{name} has no effect with {'--from' if options.source else '--size-from'}")
     # The pages must be writable before hours are spent on their figures.
     pages.check_markers()
     if options.check:
         # The programs and etcd may not be there yet.
         refuse_draft(options, draft_reasons(tree_conditions(options) | {"is_debug": False, "etcd": "etcd 3.5."}))
         return
+    if options.bin is None and not options.source:
+        raise Refusal("the programs are needed: use Cluster/run, or give --bin DIR")
     processes.exit_on_signals()
-    sources = options.source or [measure(options)]
+    sources = [ROOT / pages.RESULTS] if options.size_from else options.source or [measure(options)]
     if options.only:
         print(f"To publish, give --from {sources[0]} and the other suites' files.")
         return
-    run = Run(assembled(sources))
+    parts = list(map(read_lines, sources))
+    if options.size_from:
+        parts.append(separate_size.lines(options.size_from, conditions(options)))
+    run = Run(assembled(parts))
     refuse_draft(options, run.draft_reasons())
     texts = pages.render(run)
     files.write_all({options.output / name: text for name, text in texts.items()})
@@ -92,9 +99,9 @@ def publish(options: argparse.Namespace) -> None:
         print(f"Marked as provisional, and left out of the README: other work used the machine during {', '.join(suites)}.")
 
 
-def assembled(sources: list[Path]) -> list[Line]:
+def assembled(parts: list[list[Line]]) -> list[Line]:
     lines: list[Line] = []
-    for later in map(read_lines, sources):
+    for later in parts:
         replaced = {line["suite"] for line in later}
         lines = [line for line in lines if line["suite"] not in replaced] + later
     return lines
@@ -122,8 +129,6 @@ def conditions(options: argparse.Namespace) -> Line:
 
 def measure(options: argparse.Namespace) -> Path:
     """Runs the suites that the results lack, and saves each one's lines once it has succeeded. Returns their file."""
-    if options.bin is None:
-        raise Refusal("measuring needs the programs: use Cluster/run, or give --bin DIR")
     file: Path = options.resume or options.results
     if not options.resume and file.exists():
         raise Refusal(f"{file} exists: continue that run with --resume, or publish it with --from")

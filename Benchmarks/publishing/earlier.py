@@ -1,4 +1,4 @@
-"""Keeps the pages true for the committed run, which has no `size` and used an earlier method.
+"""Keeps the pages true for the committed run, which used an earlier method.
 
 Once another run is published, delete this file, its uses and `{{earlier}}` in the template.
 """
@@ -7,12 +7,9 @@ from collections.abc import Sequence
 from typing import Any
 
 COMMIT = "ab7c00e2"
-NOT_MEASURED = "No run of `bench size` has been published."
-TEXTS = {
-    "size": NOT_MEASURED, "sizing": NOT_MEASURED,
-    "earlier": "**This run used an earlier method than the text describes.** Its national workload had all services in one base, no record\n"
-               "policy, about five people to a birth date, no reads before updates, and no PostgreSQL. Its puts ran for two rounds, which is too few to\n"
-               "average out compactions. A national request cost 18.7 times the CPU of etcd's put, and so missed that method's target of 1.5."}
+NOTE = ("**The run of ab7c00e2 used an earlier method than the text describes.** Its national workload had all services in one base, no record\n"
+        "policy, about five people to a birth date, no reads before updates, and no PostgreSQL. Its puts ran for two rounds, which is too few to\n"
+        "average out compactions. A national request cost 18.7 times the CPU of etcd's put, and so missed that method's target of 1.5.")
 
 
 def applies(lines: Sequence[dict[str, Any]]) -> bool:

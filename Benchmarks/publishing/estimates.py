@@ -45,7 +45,8 @@ def steepest_growth(small: Line, large: Line) -> tuple[float, float, float]:
 
 def size_nation(run: Run) -> Sizing:
     mix = run.one("size", "mix")
-    scale, state_gb = PATIENTS / mix["patients"], run.one("size", "prescriptions")["state_bytes"] * PATIENTS / 1e9
+    loaded = (run.of("size", "prescriptions") or [mix])[0]
+    scale, state_gb = PATIENTS / mix["patients"], loaded["state_bytes"] * PATIENTS / 1e9
     return Sizing(math.ceil(mix["cpu_us"] / 1e6 * NATIONAL_PEAK / CPU_UTILISATION), state_gb * mix["cache_percent"] / 100,
                   math.ceil(state_gb / DISK_UTILISATION), mix["table_reads"] * NATIONAL_PEAK,
                   run.one("size", "offline")["seconds"] * scale, run.one("size", "online")["seconds"] * scale)

@@ -15,7 +15,7 @@ from suites.spine_names import MISSPELLINGS
 
 from . import cpu_chart, earlier, estimates, readme
 from .markdown import Cell, Target, bold, escaped, number, table
-from .run import FINISHED, Line, Refusal, Run
+from .run import FINISHED, SUITES, Line, Refusal, Run
 
 OPERATIONS = {"load": "Load", "get": "Linearizable get", "get-serializable": "Serializable get", "native-get": "Pipelined get",
               "put": "Put", "native-put": "Pipelined put", "mixed": "Mixed", "range": "Range", "transaction": "Transaction",
@@ -38,8 +38,10 @@ class Ratio:
     target: Target | None = None
 
     def row(self) -> list[Cell]:
-        ratios, target = [ratio(*pair) for pair in self.pairs], self.target
         figures = [f"{' and '.join(map(number, side))} {self.unit}".strip() for side in zip(*self.pairs)]
+        if any(None in pair for pair in self.pairs):
+            return [self.title, *figures, "-", str(self.target or ""), bold("not measured")]
+        ratios, target = [ratio(*pair) for pair in self.pairs], self.target
         if target is None:
             return [self.title, *figures, " and ".join(map(number, ratios)), "", ""]
         return [self.title, *figures, " and ".join(map(target.marked, ratios)), str(target),
@@ -81,8 +83,8 @@ class Figures:
             "backups": self.backups(), "suites": self.suites(), "headlines": readme.headlines(self.run), "draft": self.draft(),
             "recovery-times": estimates.recovery_times(self.run.one("backups", "points"), self.restore,
                                                        [line for kind in size_report.RESTORES for line in self.run.of("size", kind)]),
-            "patients": number(self.large["patients"])}
-        texts |= earlier.TEXTS if earlier.applies(self.run.lines) else {"size": self.size(), "sizing": self.sizing_table(), "earlier": ""}
+            "patients": number(self.large["patients"]), "size": self.size(), "sizing": self.sizing_table(),
+            "earlier": earlier.NOTE if earlier.applies(self.run.lines) else ""}
         losses = [[case, peer, "; ".join(measures)] for (case, peer), measures in self.losses.items()]
         return texts | {"peers": table(["Case", "Peer", "Its figure against spined's"], losses, 3) if losses else "None in this run."}
 
@@ -114,13 +116,17 @@ class Figures:
         return " ".join(notes).strip()
 
     def machine(self) -> str:
-        line = self.run.lines[-1]
-        about = line["machine"]
-        return escaped(f"commit {line['commit']} on {line['time'][:10]}, with {line['etcd']}, on {about['cores']} cores "
-                       f"({about['processor']}), {about['memory_gib']} GiB and {about['file_system']}")
+        def origin(line: Line) -> str:
+            about = line["machine"]
+            return escaped(f"commit {line['commit']} on {line['time'][:10]}, on {about['cores']} cores "
+                           f"({about['processor']}), {about['memory_gib']} GiB and {about['file_system']}")
+
+        last = [line for line in self.run.lines if line["suite"] != "size"][-1]
+        separate = f".\nThe figures of `bench size` are from {origin(self.run.one('size', FINISHED))}"
+        return f"{origin(last)}, with {escaped(last['etcd'])}" + separate * self.run.has_separate_size
 
     def suites(self) -> str:
-        finished = {suite: self.run.one(suite, FINISHED) for suite in self.run.suites}
+        finished = {suite: self.run.one(suite, FINISHED) for suite in SUITES}
         return table(["Command", "Minutes", "Other work, cores"],
                      [[f"`{line['command']}`", line["seconds"] / 60, self.run.other_cores(suite)] for suite, line in finished.items()])
 
@@ -173,16 +179,19 @@ class Figures:
         return table(["Misspelling", "% of the searches", "Right patient first, %"], rows)
 
     def size(self) -> str:
-        done = {phase: self.run.one("size", phase) for phase in PHASES}
-        patients = done["load"]["patients"]
-        self.versus(f"First load of {patients:,} patients", "patients a second", done["first-load"]["rate"], done["postgresql"]["rate"],
-                    "PostgreSQL", is_rate=True)
+        omitted = self.run.one("size", FINISHED).get("omitted", {})
+        done = {phase: self.run.one("size", phase) for phase in PHASES if phase not in omitted}
+        patients = done["mix"]["patients"]
+        if "first-load" in done:
+            self.versus(f"First load of {patients:,} patients", "patients a second", done["first-load"]["rate"],
+                        figure(done, "postgresql.rate"), "PostgreSQL", is_rate=True)
         for kind in size_report.RESTORES:
             self.versus(f"{kind.capitalize()} restore of {patients:,} patients", "seconds", done[kind]["seconds"],
-                        done["pipeline"]["pipeline_restore"], "The pipeline")
+                        figure(done, "pipeline.pipeline_restore"), "The pipeline")
         ratios = [Ratio(title, unit, [(ours, baseline)], Target(limit, is_minimum=sign == ">="))
                   for title, unit, ours, baseline, sign, limit in size_report.comparisons(done, patients)]
-        return "\n\n".join([ratio_table(ratios), *size_report.caveats(done, patients),
+        gaps = ", ".join(f"`{escaped(phase)}` ({escaped(reason)})" for phase, reason in omitted.items())
+        return "\n\n".join([ratio_table(ratios), *[f"**These phases are left out:** {gaps}."] * bool(gaps), *size_report.caveats(done, patients),
                             table([f"With {patients:,} patients", "Figure"], size_report.rows(done))])
 
     def sizing_table(self) -> str:

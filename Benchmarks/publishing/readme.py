@@ -22,8 +22,9 @@ def size(run: Run) -> str:
             f"each table read, one member serves {number(mix['rate'])} requests\nof the national mix a second. An offline restore takes "
             f"{estimates.duration(run.one('size', 'offline')['seconds'])} until searches work.\n\n"
             f"**An estimate, not a measurement:** [scaled](docs/benchmarks.md#sizing) to 90 million patients at 3,500 requests a second, each of three members needs\n"
-            f"{nation.cores} cores, {number(nation.cache_gb)} GB of cache and {nation.disk_gb:,} GB of disk. The busiest thread would use "
-            f"{number(mix['busiest_thread_percent'])}% of a core, and the restore would take {estimates.duration(nation.offline_seconds)}.")
+            f"{nation.cores} cores, {number(nation.cache_gb)} GB of cache and {nation.disk_gb:,} GB of disk. On the measured machine, the restore would take "
+            f"{estimates.duration(nation.offline_seconds)},\nand the busiest thread would need {number(mix['busiest_thread_percent'])}% of a core. "
+            "Thread pools grow with the cores; that gain is not measured.")
 
 
 def fhir(run: Run) -> str:
@@ -37,9 +38,7 @@ def headlines(run: Run) -> str:
     paragraphs, notes = [], []
     for suite, (subject, paragraph) in {"national": ("the national workload", national), "size": ("a national cluster's size", size),
                                         "fhir": ("FHIR", fhir)}.items():
-        if suite not in run.suites:
-            notes.append(f"There is no figure here for {subject}: `bench {suite}` has not been published.")
-        elif suite in run.provisional_suites():
+        if suite in run.provisional_suites():
             notes.append(f"There is no figure here for {subject}: other work disturbed `bench {suite}`.")
         else:
             paragraphs.append(paragraph(run))

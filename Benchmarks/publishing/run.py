@@ -8,8 +8,6 @@ from typing import Any
 
 from suites.results import Results
 
-from . import earlier
-
 Line = dict[str, Any]
 
 HEAD_TO_HEAD = ("get:1,get:256,get-serializable:1,get-serializable:256,native-get:256,put:1,put:256,native-put:256,"
@@ -85,18 +83,19 @@ def missing_suites(lines: Sequence[Line]) -> list[str]:
 
 @dataclass
 class Run:
-    """Has every suite once, from one commit on one machine."""
+    """Has every suite once, from one commit on one machine. Only a `size` from `--size-from` may have others."""
 
     lines: list[Line]
 
     def __post_init__(self) -> None:
-        refuse_mixture(self.lines)
-        self.suites = [suite for suite in SUITES if suite != "size" or not earlier.applies(self.lines)]
-        if missing := [suite for suite in missing_suites(self.lines) if suite in self.suites]:
+        self.has_separate_size = any(line.get("is_separate") for line in self.of("size", FINISHED))
+        refuse_mixture(self.of("size"))
+        refuse_mixture([line for line in self.lines if line["suite"] != "size" or not self.has_separate_size])
+        if missing := missing_suites(self.lines):
             raise Refusal(f"the results lack {', '.join(missing)}: complete them with `bench publish --resume FILE`")
-        if repeated := [suite for suite in self.suites if len(self.of(suite, FINISHED)) > 1]:
+        if repeated := [suite for suite in SUITES if len(self.of(suite, FINISHED)) > 1]:
             raise Refusal(f"the results have more than one run of {', '.join(repeated)}")
-        for suite in self.suites:
+        for suite in SUITES:
             if (found := len(self.of(suite)) - 1) != (written := self.one(suite, FINISHED)["lines"]):
                 raise Refusal(f"the results have {found} lines of {suite}, but that suite wrote {written}")
 
@@ -111,11 +110,11 @@ class Run:
         raise Refusal(f"the results of {suite} lack the case \"{case}\"")
 
     def draft_reasons(self) -> list[str]:
-        return list(dict.fromkeys(reason for suite in self.suites for reason in draft_reasons(self.one(suite, FINISHED))))
+        return list(dict.fromkeys(reason for suite in SUITES for reason in draft_reasons(self.one(suite, FINISHED))))
 
     def other_cores(self, suite: str) -> float:
         """The most that other work used during one of the suite's measurements, or on average over the suite."""
         return float(max(line.get("cores_used_by_others", 0) for line in self.of(suite)))
 
     def provisional_suites(self) -> list[str]:
-        return [suite for suite in self.suites if self.other_cores(suite) > Results.OTHERS_MAX]
+        return [suite for suite in SUITES if self.other_cores(suite) > Results.OTHERS_MAX]

@@ -5,6 +5,7 @@ bench_publish.jsonl has the lines of a `publish --quick` on a busy machine. Its 
 
 import argparse
 import itertools
+import json
 import random
 import re
 import shutil
@@ -346,6 +347,44 @@ def test_suites_that_ran_separately_are_assembled(repository, fake_suites, lines
     change(lines, "size", "mix", busiest_thread="replaced")
     publish("--from", saved(repository, [line | {"programs": read_lines(again)[-1]["programs"]} for line in lines]), again)
     assert Run(read_lines(repository / pages.RESULTS)).of("size") == read_lines(again)
+
+
+@pytest.fixture
+def phases(fake_suites, lines):
+    """Of a `bench size` at another commit."""
+    own = {"commit": "def5678", "patients": 10_000_000, "programs": command.results.programs_digest(fake_suites), "command": "/a/path"}
+    return {line["case"]: line | own for line in Run(lines).of("size")[:-1]}
+
+
+def publish_size(folder, phases):
+    (folder / "run.json").write_text(json.dumps({"done": phases}))
+    publish("--size-from", folder, "--bin", folder, "--dir", folder / "data")
+
+
+def test_a_separate_size_names_its_commit_and_its_gaps(repository, fake_suites, lines, phases):
+    publish("--from", saved(repository, lines))
+    phases["load"].update(cores_used_by_others=0.21, last_rate=987_654)
+    phases["mix"].update(rate=123_456, state_bytes=1000)
+    phases["prescriptions"]["programs"] = "other"
+    del phases["first-load"]
+    publish_size(fake_suites, phases)
+    page, front, kept = ((repository / name).read_text() for name in ("docs/benchmarks.md", "README.md", pages.RESULTS))
+    assert all(text in own for own in (page, front) for text in ("commit abc1234", "`bench size` are from commit def5678", "123,456"))
+    assert "`load` (disturbed by other work), `prescriptions` (run with another build), `first-load` (not finished)." in page
+    assert "180 GB of disk" in front and "987,654" not in page and "/a/path" not in kept
+    assert [number for number, row in enumerate(rows(page, "size")) if row[-1] == "**not measured**"] == [1, 2, 4, 5, 8]
+    assert page_of(read_lines(repository / pages.RESULTS)) == page
+
+
+@pytest.mark.parametrize(("phase", "figures", "cause"), [
+    ("mix", {"cores_used_by_others": 0.21}, "mix was disturbed"), ("online", {"programs": "other"}, "another build"),
+    ("reads", {"commit": "abc1234"}, "mix commits"), ("postgresql", {"patients": 500}, "--quick"), ("mix", {"phase_seconds": None}, "damaged")])
+def test_an_unsound_separate_size_is_refused(repository, fake_suites, phases, phase, figures, cause):
+    before = contents(repository)
+    phases[phase].update(figures)
+    with pytest.raises(Refusal, match=cause):
+        publish_size(fake_suites, phases)
+    assert contents(repository) == before
 
 
 @pytest.mark.parametrize(("name", "text", "cause"), [
