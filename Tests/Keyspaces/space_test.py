@@ -78,6 +78,13 @@ def restart(site):
     site.wait_serving()
 
 
+def fill_unmeasured(site, keyspace, mebibytes):
+    """The replicas' size stays at 1 MiB, so a copy begins although it cannot fit. Without a table they would count their rows."""
+    fill(site, keyspace, 1)
+    restart(site)
+    return fill(site, keyspace, mebibytes - 1)
+
+
 def fill_to_alarm(site, keyspace):
     site.ok("keyspace", "create", keyspace)
     pieces = fill(site, keyspace, QUOTA // MIB + 2)
@@ -110,7 +117,7 @@ def test_splits_take_only_the_space_that_is_free(site):
         site.ok("keyspace", "create", "people", "--sharded", "--split-bytes", 0)
         site.ok("keyspace", "create", "ballast")
         fill(site, "ballast", 12)
-        pieces = fill(site, "people", 14)
+        pieces = fill_unmeasured(site, "people", 14)
         site.refuses("shard", "split", "people", "--shard", 1, saying="ran short of space")
         assert "ran short of space" in site.ok("shard", "list", "people")
         wait_reclaimed(site)
@@ -144,7 +151,7 @@ def test_moves_take_only_the_space_that_is_free(site):
     source = site.founders[0]
     with check("a member without the space gives up a move, and the keyspace keeps its replicas"):
         site.ok("keyspace", "create", "moved")
-        pieces = fill(site, "moved", 12)
+        pieces = fill_unmeasured(site, "moved", 12)
         site.flags[-1] = str(8 * MIB)
         target = site.add_storage(source.zone)
         site.flags[-1] = str(QUOTA)
