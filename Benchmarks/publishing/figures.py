@@ -36,10 +36,11 @@ class Ratio:
     unit: str
     pairs: list[tuple[float, float]]
     target: Target | None = None
+    may_lack_figures: bool = False
 
     def row(self) -> list[Cell]:
         figures = [f"{' and '.join(map(number, side))} {self.unit}".strip() for side in zip(*self.pairs)]
-        if any(None in pair for pair in self.pairs):
+        if self.may_lack_figures and any(None in pair for pair in self.pairs):
             return [self.title, *figures, "-", str(self.target or ""), bold("not measured")]
         ratios, target = [ratio(*pair) for pair in self.pairs], self.target
         if target is None:
@@ -188,7 +189,7 @@ class Figures:
         for kind in size_report.RESTORES:
             self.versus(f"{kind.capitalize()} restore of {patients:,} patients", "seconds", done[kind]["seconds"],
                         figure(done, "pipeline.pipeline_restore"), "The pipeline")
-        ratios = [Ratio(title, unit, [(ours, baseline)], Target(limit, is_minimum=sign == ">="))
+        ratios = [Ratio(title, unit, [(ours, baseline)], Target(limit, is_minimum=sign == ">="), may_lack_figures=bool(omitted))
                   for title, unit, ours, baseline, sign, limit in size_report.comparisons(done, patients)]
         gaps = ", ".join(f"`{escaped(phase)}` ({escaped(reason)})" for phase, reason in omitted.items())
         return "\n\n".join([ratio_table(ratios), *[f"**These phases are left out:** {gaps}."] * bool(gaps), *size_report.caveats(done, patients),

@@ -244,6 +244,7 @@ def test_a_draft_goes_only_to_another_directory(repository, lines, everywhere, c
     (lambda lines: change(lines, "fhir", "finished", programs="other"), "mix builds"),
     (lambda lines: change(lines, "fhir", "finished", is_quick=True), "mix quick and full"),
     (lambda lines: change(lines, "size", "mix", programs="other"), "mix builds"),
+    (lambda lines: Run(lines).one("size", "load").update(last_rate=None), "cannot be used"),
     (lambda lines: lines.pop(), "lack backups"),
     (lambda lines: lines.clear(), "lack national, head-to-head"),
     (lambda lines: lines.remove(next(line for line in lines if line["case"] == "range")), r"have \d+ lines of head-to-head, but"),
