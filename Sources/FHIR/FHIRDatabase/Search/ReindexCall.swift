@@ -49,10 +49,12 @@ struct ReindexCall: PartitionCall {
             let (counted, isPartial) = (
                 counts.map(\.records).reduce(0, +), counts.contains(where: \.isPartial)
             )
+            // Clients divide `visited` by `records`, so an unfinished pass must not read as 100%.
+            let least = visited + (view.indexState?.cursor == nil ? 0 : 1)
             return IndexProgress(
                 isStarted: view.indexState != nil, isComplete: isComplete,
                 isSearchable: view.isIndexed, visited: visited,
-                records: isPartial ? max(counted, visited) : counted, isCounting: isPartial)
+                records: isPartial ? max(counted, least) : counted, isCounting: isPartial)
         }
     }
 
