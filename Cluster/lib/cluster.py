@@ -7,8 +7,10 @@ import shutil
 import signal
 import socket
 import ssl
+import threading
 import time
 import urllib.request
+from collections import deque
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -17,6 +19,9 @@ from .certificates import Authority
 
 HOST = "127.0.0.1"
 SERVING_SECONDS = 90  # how long a cluster may take to elect a leader and answer on every node
+# Each node's first port. It looks free until its server starts, and while that is stopped.
+HANDED_OUT: deque[int] = deque(maxlen=400)
+HANDING_OUT = threading.Lock()
 
 
 class ClusterError(Exception):
@@ -259,11 +264,14 @@ def port_in_use(port):
 
 
 def free_base_port(nodes):
-    """A base port below the ephemeral range whose node ports are all free now."""
+    """A base port below the ephemeral range whose node ports are all free now, and were not handed out lately."""
     for _ in range(200):
         base = 12000 + secrets.randbelow(1800) * 10
-        if not any(port_in_use(base + 10 * i + k) for i in range(nodes) for k in range(3)):
-            return base
+        firsts = range(base, base + 10 * nodes, 10)
+        with HANDING_OUT:
+            if not any(first in HANDED_OUT or port_in_use(first + k) for first in firsts for k in range(3)):
+                HANDED_OUT.extend(firsts)
+                return base
     raise ClusterError("no free ports between 12000 and 30000")
 
 

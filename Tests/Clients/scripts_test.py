@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from Harness import ROOT
 from Harness.checks import check
+from lib.cluster import free_base_port
 
 CLUSTER = ROOT / "Cluster"
 
@@ -177,6 +178,12 @@ timing("slow, s", 3, "<", 3)
 timing("fast, s", 3, "<=", 3)""")
         assert result.returncode == 0 and result.stdout.count("not met") == 1, result
         assert [json.loads(line)["met"] for line in result.stderr.splitlines()] == [False, True], result
+
+
+def test_ports_are_not_handed_out_again_before_their_servers_start():
+    blocks = [base + 10 * i for nodes in (4, 1, 9, 1) * 26 for base in [free_base_port(nodes)] for i in range(nodes)]
+    assert len(set(blocks)) == len(blocks)
+    assert all(12000 <= free_base_port(9) < 30000 for _ in range(400)), "a long run does not use them up"
 
 
 def select(*words):

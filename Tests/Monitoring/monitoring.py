@@ -4,14 +4,13 @@ import json
 import os
 import re
 import shutil
-import socket
 import subprocess
 import urllib.parse
 
 import pytest
 from Harness import ROOT
 from lib import processes
-from lib.cluster import http_get
+from lib.cluster import free_base_port, http_get
 
 FILES = ROOT / "Cluster" / "monitoring"
 RUNBOOK = "docs/operations/alerts.md"
@@ -85,8 +84,7 @@ class Prometheus:
             job["scheme"] = "http"
             del job["tls_config"]
         (folder / "prometheus.yaml").write_text(json.dumps(configuration))
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            self.address = f"127.0.0.1:{probe.getsockname()[1]}"
+        self.address = f"127.0.0.1:{free_base_port(1)}"
         self.process = processes.start_owned(
             [program("prometheus"), f"--config.file={folder / 'prometheus.yaml'}",
              f"--storage.tsdb.path={folder / 'data'}", f"--web.listen-address={self.address}"], folder / "log")
