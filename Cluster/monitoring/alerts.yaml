@@ -241,6 +241,14 @@ groups:
           summary: "{{ $labels.cluster }}: member {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
           runbook_url: docs/operations/alerts.md#spinequotafilling
 
+      - alert: SpineSnapshotDoesNotFit
+        expr: spine_groups_awaiting_space{job="spined"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: member {{ $labels.instance }} lacks the disk space to catch up"
+          runbook_url: docs/operations/alerts.md#spinesnapshotdoesnotfit
+
       # A full member that every keyspace can do without is SpineMemberSick.
       - alert: SpineNoSpace
         expr: |

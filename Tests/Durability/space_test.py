@@ -4,15 +4,16 @@ comes back with the space. And what is compacted by itself gives space back."""
 import errno
 import json
 import os
-import subprocess
 import threading
 import time
 import urllib.error
 
 import grpc
 import pytest
+from Durability.disks import leave_free, outgrow_first_disk, small_disk, with_small_first_disk
+from Durability.nodes import metric
 from Harness.checks import check
-from lib import etcd, processes
+from lib import etcd, fhir, processes
 
 NO_SPACE = (grpc.StatusCode.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
 DEACTIVATE, NOSPACE = 2, 1
@@ -119,14 +120,35 @@ def health(cluster, query=""):
 @pytest.fixture
 def disk(folder):
     """A small file system."""
-    path = folder / "disk"
-    path.mkdir()
-    mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", path], capture_output=True, timeout=60)
-    if mounted.returncode != 0:
-        pytest.skip("a full disk: file systems cannot be mounted here; run as root")
-    yield path
-    subprocess.run(["umount", "-l", path], check=True, timeout=60)
+    with small_disk(folder / "disk", DISK) as path:
+        yield path
+
+
+@pytest.mark.full
+def test_a_snapshot_that_does_not_fit_raises_the_alarm_and_waits_for_space(disk, clusters):
+    cluster = with_small_first_disk(clusters, disk).serve()
+    ballast = outgrow_first_disk(cluster, disk)
+    small, other, third = cluster.nodes
+    with check("the alarm and doctor name the member, which forwards the group's requests"):
+        wait_alarm(cluster.client(other))
+        processes.wait_until("one paused replica", lambda: metric(small, "spine_groups_paused") == 1, 60)
+        failures = metric(small, "etcd_network_snapshot_receive_failures")
+        wait_taken(cluster.client(small))
+        assert len(cluster.client(small).get(b"large/63")["kvs"][0]["value"]) == MIB
+        assert "n1 cannot catch up, because a group snapshot does not fit" in cluster.run("doctor").stdout
+    with check("its other replicas carry on, so those groups survive another member's failure"):
+        cluster.stop([third])
+        assert fhir.Server(small.fhir).request("POST", "Patient", {"resourceType": "Patient"}).status == 201
+        cluster.serve([third])
+    with check("it does not fetch the snapshot over and over"):
+        assert metric(small, "etcd_network_snapshot_receive_failures") <= failures + 1
+        assert cluster.client(other).status()["errors"]
+    with check("with more space it catches up, and the alarm clears"):
+        ballast.unlink()
+        wait_alarm(cluster.client(other), False)
+        processes.wait_until("its return", lambda: metric(small, "spine_groups_paused") == 0, 60)
+        cluster.kill([other, third])
+        assert len(cluster.client(small).get(b"large/63", serializable=1)["kvs"][0]["value"]) == MIB
 
 
 @pytest.mark.full
@@ -139,8 +161,7 @@ def test_a_full_disk_of_one_member_stops_no_writes(disk, clusters):
     ballast = disk / "ballast"
     with check("a disk that another program fills raises the alarm, and the majority takes writes"):
         wait_reserve(disk)
-        with open(ballast, "wb") as file:
-            os.posix_fallocate(file.fileno(), 0, free_bytes(disk) - RESERVE // 8)
+        leave_free(disk, RESERVE // 8)
         wait_alarm(first)
         wait_alarm(second)
         wait_taken(first)

@@ -9,6 +9,7 @@ import subprocess
 import time
 
 from Durability import integrity_test
+from Durability.disks import outgrow_first_disk, small_disk, with_small_first_disk
 from Durability.stall_test import SYNCS, delayed
 from Harness import ROOT
 from Keyspaces.bank import Bank
@@ -93,6 +94,15 @@ def disks_and_clocks(on_call):
 
 def member_id(on_call, node):
     return on_call.prometheus.query(f'etcd_server_id{{instance="{node.endpoint}"}}')[0]["metric"]["server_id"]
+
+
+def small_member(on_call):
+    with (small_disk(on_call.folder / "disk", 300 << 20) as disk,
+          on_call.watching(with_small_first_disk(on_call.clusters, disk)) as cluster):
+        ballast = outgrow_first_disk(cluster, disk)
+        on_call.follow("SpineSnapshotDoesNotFit", r"[89]\d%")
+        ballast.unlink()
+        on_call.prometheus.wait_cleared("SpineSnapshotDoesNotFit")
 
 
 def corruption(on_call):

@@ -121,6 +121,7 @@ CASES = [
     Case("SpineDiskFilling", 14, 16, *ratio("spine_disk_free_bytes", "spine_disk_total_bytes", 100, 9, 11), ONE),
     Case("SpineDiskFilling", 70, 80, ["spine_disk_free_bytes 3900-3x90", "spine_disk_total_bytes 10000x90"],
          ["spine_disk_free_bytes 3900-2x90", "spine_disk_total_bytes 10000x90"], ONE),
+    critical("SpineSnapshotDoesNotFit", 0, 2, *flag("spine_groups_awaiting_space", 1, 0), ONE),
     Case("SpineQuotaFilling", 14, 16,
          *ratio("etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes", 100, 81, 79), ONE),
     critical("SpineNoSpace", 1, 2, [f"{NO_SPACE} _ _ 1x30"], [f"{CORRUPT} 1x30"], {"server_id": "a"}),

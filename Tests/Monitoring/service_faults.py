@@ -5,14 +5,13 @@ import http.server
 import json
 import os
 import socket
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import grpc
-import pytest
+from Durability.disks import small_disk
 from lib import etcd, fhir, processes
 from lib.backups import endpoints, make_identity, wait_archived
 from lib.secured import SecuredCluster
@@ -164,11 +163,7 @@ def has_metadata(node):
 
 
 def full_disk(on_call):
-    disk = on_call.folder / "disk"
-    disk.mkdir()
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300M", "tmpfs", disk], capture_output=True, check=False).returncode:
-        pytest.skip("SpineDiskFilling needs root, to mount a small file system")
-    try:
+    with small_disk(on_call.folder / "disk", 300 * MIB) as disk:
         cluster = on_call.clusters.new(nodes=1, data_root=lambda _: disk,
                                        flags=["--disk-reserve-bytes", str(16 * MIB), "--log-bytes-kept", str(8 * MIB)])
         with on_call.watching(cluster):
@@ -178,8 +173,6 @@ def full_disk(on_call):
             on_call.follow("SpineDiskFilling", r"9\d%")
             (disk / "other").unlink()
             on_call.prometheus.wait_cleared("SpineDiskFilling")
-    finally:
-        subprocess.run(["umount", disk], check=True)
 
 
 def slow_reads(on_call):

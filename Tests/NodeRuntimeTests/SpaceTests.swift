@@ -56,6 +56,25 @@ import Testing
         #expect(verdict(roomy, roomy, alarm: own(.disk)) == .clear)
     }
 
+    @Test func aSnapshotThatDoesNotFitRaisesAnAlarmThatHidesNoOther() {
+        func verdict(free: UInt64 = 9_999, used: UInt64 = 0, _ alarm: Alarm?) -> SpaceWatch.Verdict
+        {
+            watch.verdict(
+                disks: [DiskSpace(free: free, held: 1_000)], used: used, alarm: alarm,
+                awaitsSpace: true)
+        }
+        #expect(verdict(nil) == .raise(.snapshot))
+        #expect(verdict(own(.snapshot)) == .fine)
+        #expect(verdict(free: 0, own(.snapshot)) == .raise(.disk))
+        #expect(verdict(used: 501, own(.snapshot)) == .raise(.quota))
+        #expect(self.verdict(DiskSpace(free: 250, held: 1_000), alarm: own(.snapshot)) == .clear)
+        #expect(!own(.snapshot).stopsWrites)
+        for other in [own(.fullMember), own(.quota), own(.request)] {
+            #expect(AlarmChange.raise(other).applied(to: [own(.snapshot)]).0 == [other])
+            #expect(AlarmChange.raise(own(.snapshot)).applied(to: [other]).0 == [other])
+        }
+    }
+
     /// Only who raised them knows why.
     @Test func otherAlarmsStayUntilAnOperatorEndsThem() {
         let roomy = DiskSpace(free: 9_999, held: 1_000)

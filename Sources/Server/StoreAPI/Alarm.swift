@@ -27,6 +27,8 @@ package struct Alarm: Hashable, Sendable {
         case dispute = 4
         /// Replaces `disk` from cluster level 4. Only the groups that cannot do without the member refuse writes.
         case fullMember = 5
+        /// From cluster level 4: a group snapshot does not fit on the member's disk. Its other replicas carry on.
+        case snapshot = 6
     }
 
     /// 0: of no one member.
@@ -35,7 +37,9 @@ package struct Alarm: Hashable, Sendable {
     package var cause: Cause
 
     /// What a majority holds is safe to go on with.
-    package var stopsWrites: Bool { cause != .rebuild && cause != .fullMember }
+    package var stopsWrites: Bool {
+        cause != .rebuild && cause != .fullMember && cause != .snapshot
+    }
 
     package init(member: NodeID, kind: Kind, cause: Cause) {
         self.member = member

@@ -72,6 +72,14 @@ extension Examination {
                 }
                 if applied < index { behind.append("\(keyspace): \(Words.whole(index - applied))") }
             }
+            if let count = metrics.value("spine_groups_awaiting_space"), count > 0 {
+                report(
+                    .critical, member.name,
+                    "\(member.name) cannot catch up, because a group snapshot does not fit on its disk",
+                    action: "Grow its volume to hold a second copy of the group, or replace it.",
+                    .space, causedBy: [member.name])
+                continue
+            }
             // A sick member has a finding of its own, which names the cause.
             guard !behind.isEmpty, metrics.raised("spine_member_sick", by: "cause").isEmpty else {
                 continue

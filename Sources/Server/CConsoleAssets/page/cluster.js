@@ -14,6 +14,7 @@ const ALARM_CAUSES = {
   quota: "The data exceeds --quota-backend-bytes.",
   disk: "The disk is nearly full.",
   fullMember: "The disk is nearly full. Only keyspaces that cannot do without this member refuse writes.",
+  snapshot: "A replica cannot catch up, because its snapshot does not fit on the disk.",
   rebuild: "A damaged replica is being replaced by another member's.",
   dispute: "Members hold different data, and no majority agrees.",
   damage: "The member has found damage in its data.",

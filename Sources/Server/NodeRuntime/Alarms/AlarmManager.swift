@@ -132,12 +132,19 @@ final class AlarmManager: NodeComponent {
         guard let raised else { return }
         changed()
         for alarm in raised {
+            let effect =
+                switch alarm.cause {
+                case .request, .quota, .disk, .dispute:
+                    "writes are refused until it is cleared; see spinectl alarm list"
+                case .fullMember:
+                    "a member's disk is full; keyspaces that cannot do without it refuse writes"
+                case .snapshot:
+                    "a member cannot catch up, because a group snapshot does not fit on its disk"
+                case .rebuild:
+                    "a member's data is corrupt and is being replaced; the other members keep serving"
+                }
             logger.warning(
-                alarm.stopsWrites
-                    ? "alarm raised: writes are refused until it is cleared; see spinectl alarm list"
-                    : alarm.cause == .fullMember
-                        ? "alarm raised: a member's disk is full; keyspaces that cannot do without it refuse writes"
-                        : "alarm raised: a member's data is corrupt and is being replaced; the other members keep serving",
+                "alarm raised: \(effect)",
                 metadata: ["alarm": "\(alarm.kind.name)", "member": "\(alarm.member)"])
         }
     }
@@ -178,7 +185,7 @@ extension AlarmChange {
             else { return (alarms + [alarm], alarm) }
             // What an operator asks for stays until an operator ends it.
             var alarms = alarms
-            if alarm.cause == .request { alarms[place] = alarm }
+            if alarm.cause == .request || alarms[place].cause == .snapshot { alarms[place] = alarm }
             if alarm.cause == .fullMember, alarms[place].cause == .disk { alarms[place] = alarm }
             return (alarms, alarms[place])
         case .clear(let member, let kind, let cause):

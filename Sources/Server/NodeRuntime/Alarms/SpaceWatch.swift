@@ -58,10 +58,12 @@ struct SpaceWatch: Sendable {
     ///   - used: bytes of the state.
     ///   - alarm: this member's own, of the kind `noSpace`.
     ///   - hasErased: an erased replica has just given back its space.
-    func verdict(disks: [DiskSpace?], used: UInt64, alarm: Alarm?, hasErased: Bool = false)
-        -> Verdict
-    {
-        if let alarm {
+    ///   - awaitsSpace: a group snapshot does not fit. Every other cause takes precedence.
+    func verdict(
+        disks: [DiskSpace?], used: UInt64, alarm: Alarm?, hasErased: Bool = false,
+        awaitsSpace: Bool = false
+    ) -> Verdict {
+        if let alarm, alarm.cause != .snapshot {
             if alarm.cause == .quota, hasErased, quota == 0 || used <= quota { return .clear }
             // Otherwise data above the quota is an operator's to look at, as in etcd.
             guard alarm.cause == .disk || alarm.cause == .fullMember, disks.allSatisfy(hasRoomAgain)
@@ -70,7 +72,8 @@ struct SpaceWatch: Sendable {
         }
         for case let disk? in disks where disk.left < leftMin { return .raise(.disk) }
         if quota > 0, used > quota { return .raise(.quota) }
-        return .fine
+        if alarm == nil { return awaitsSpace ? .raise(.snapshot) : .fine }
+        return awaitsSpace ? .fine : .clear
     }
 
     /// More than is needed, so that the alarm does not come and go with each write; and the reserve is whole,
@@ -126,13 +129,15 @@ struct SpaceMonitor: NodeComponent {
             }
             let freed = reclaimer.freed
             let verdict = watch.verdict(
-                disks: disks, used: UInt64(storage.stateBytes), alarm: own, hasErased: freed != nil)
+                disks: disks, used: UInt64(storage.stateBytes), alarm: own, hasErased: freed != nil,
+                awaitsSpace: sickness.isEnabled && !context.conditions.awaitingSpace.isEmpty)
             sickness.measured(disks, verdict)
             switch verdict {
             case .fine where own?.cause == .disk && sickness.isEnabled:
                 // It was raised below cluster level 4.
                 await raise(.fullMember)
             case .fine: if let freed { reclaimer.acknowledge(freed) }
+            case .raise(.snapshot): await raise(.snapshot)
             case .raise(let found):
                 let cause = found == .disk && sickness.isEnabled ? .fullMember : found
                 let left = disks.map { $0.map { "\($0.free)+\($0.held)" } ?? "unknown" }

@@ -8,6 +8,7 @@ final class ConditionBoard: Sendable {
         var sickness: Sickness?
         var sick: [NodeID: Sickness] = [:]
         var isolation = Isolation()
+        var awaitingSpace: Set<GroupID> = []
     }
 
     private let state = Mutex(State())
@@ -17,6 +18,8 @@ final class ConditionBoard: Sendable {
     /// Those that count, this member included. A silent member keeps the sickness that it last reported.
     var sick: [NodeID: Sickness] { state.withLock { $0.sick } }
     var isolation: Isolation { state.withLock { $0.isolation } }
+    /// The groups whose snapshot does not fit on this member's disk. `SnapshotFetcher` posts them.
+    var awaitingSpace: Set<GroupID> { state.withLock { $0.awaitingSpace } }
 
     func isPaused(_ group: GroupID) -> Bool {
         state.withLock { $0.isolation.paused.contains(group) }
@@ -27,6 +30,8 @@ final class ConditionBoard: Sendable {
     }
 
     func post(sick: [NodeID: Sickness], own: Sickness?, isolation: Isolation) {
-        state.withLock { $0 = State(sickness: own, sick: sick, isolation: isolation) }
+        state.withLock { ($0.sickness, $0.sick, $0.isolation) = (own, sick, isolation) }
     }
+
+    func post(awaitingSpace: Set<GroupID>) { state.withLock { $0.awaitingSpace = awaitingSpace } }
 }

@@ -1,3 +1,4 @@
+import Consensus
 import Logging
 import MultiRaft
 import Primitives
@@ -90,7 +91,7 @@ final class SicknessMonitor: NodeComponent {
         let conditions = context.conditions
         guard
             !reported.isEmpty || conditions.sickness != nil || !conditions.sick.isEmpty
-                || !conditions.isolation.paused.isEmpty
+                || !conditions.isolation.paused.isEmpty || !conditions.awaitingSpace.isEmpty
         else { return }
         mailboxes.consensus.postRegardless(.tell { [self] in isolate(&$0) })
     }
@@ -120,8 +121,12 @@ final class SicknessMonitor: NodeComponent {
         let voters = membership.roster.current.membership.voters.map(\.node)
         let sick = Sickness.counted(reported, voters: voters)
         let down = uptime < Self.startPatience ? [] : Set(members).subtracting(membership.reachable)
-        let isolation = multi.isolate(
+        var isolation = multi.isolate(
             sick: sick, down: down, reserveBytes: findings.withLock { $0.reserveBytes })
+        if isEnabled {
+            isolation.paused.formUnion(
+                context.conditions.awaitingSpace.filter { board.status(of: $0)?.role != .leader })
+        }
         post(sick: sick, own: reported[id], isolation)
     }
 
@@ -152,8 +157,12 @@ final class SicknessMonitor: NodeComponent {
                 "Groups on this member that refuse writes because they depend on a full disk.",
                 isolation.withoutSpace.count),
             .gauge(
+                "spine_groups_awaiting_space",
+                "Replicas on this member that cannot catch up, because their snapshot does not fit on its disk.",
+                context.conditions.awaitingSpace.count),
+            .gauge(
                 "spine_groups_paused",
-                "Replicas on this member that serve no clients because its disk is or was sick.",
+                "Replicas on this member that serve no clients because its disk is or was sick, or too small.",
                 isolation.paused.count),
         ])
     }

@@ -40,6 +40,8 @@ final class SnapshotFetcher {
         /// Whether the disk and the quota have the space for a group's snapshot of so many bytes.
         var admitsSnapshot: @Sendable (GroupID, Int) -> Bool = { _, _ in true }
         var needsLog: @Sendable (GroupID, RetentionRequester.Need) -> Void = { _, _ in }
+        /// Takes all the groups that cannot catch up for lack of disk space.
+        var lacksSpace: @Sendable (Set<GroupID>) -> Void = { _ in }
         /// The node cannot go on.
         var fatal: @Sendable (String) -> Void
     }
@@ -74,6 +76,7 @@ final class SnapshotFetcher {
     private var fetches: [GroupID: Fetch] = [:]
     /// Nanoseconds of CLOCK_MONOTONIC.
     private var urgentUntil: [GroupID: UInt64] = [:]
+    private var shortages = SnapshotShortages()
     private var nextQuestion: UInt64
     private var pendingExit: (time: UInt64, reason: String)?
 
@@ -96,18 +99,33 @@ final class SnapshotFetcher {
                 case .found(let found, let node): take(found, from: node)
                 case .forget(let group, let done):
                     (fetches[group], urgentUntil[group]) = (nil, nil)
+                    shortages.remove(group)
                     environment.needsLog(group, .nothing)
                     done()
                 }
             }
             look(woke)
+            reviewShortages(at: woke)
             environment.metrics.snapshotsReceiving.set(fetches.count)
         }
     }
 
     private var nextLook: UInt64? {
         let retry = fetches.values.map { $0.askedAt + Self.retryPause }.min()
-        return [retry, pendingExit?.time].compactMap(\.self).min()
+        let review = shortages.groups.isEmpty ? nil : monotonicNanoseconds() + Self.retryPause
+        return [retry, review, pendingExit?.time].compactMap(\.self).min()
+    }
+
+    private func reviewShortages(at now: UInt64) {
+        defer { environment.lacksSpace(shortages.groups) }
+        guard !shortages.groups.isEmpty else { return }
+        let due = shortages.takeDue(at: now, bytesLeft: environment.bytesLeft() ?? 0) {
+            guard let store = environment.stores[$0] else { return true }
+            return store.trust != .distrusted && store.appliedIndex >= $1
+        }
+        for (group, snapshot) in due {
+            environment.consensus.postRegardless(.snapshotEnded(group, snapshot, .failed))
+        }
     }
 
     private func look(_ now: UInt64) {
@@ -200,8 +218,14 @@ final class SnapshotFetcher {
         } catch {
             return end(group, "a part cannot be read: \(error)")
         }
+        guard environment.admitsSnapshot(group, found.part.count) else {
+            return end(group, "the disk or the quota has too little free space for another replica")
+        }
+        if let why = lackOfSpace(for: found.part.count, of: group) {
+            // Group 0 is small, and holds the alarms.
+            return group == .system ? end(group, why) : waitForSpace(group, why)
+        }
         // The next part travels while this one is written.
-        if let why = lackOfSpace(for: found.part.count, of: group) { return end(group, why) }
         if !part.isLast { askForNext(group, from: part.next) }
         do throws(RecordStoreError) {
             try fetches[group]?.incoming.add(part)
@@ -217,9 +241,6 @@ final class SnapshotFetcher {
 
     /// A full disk would stop the node, and with it the groups that are well: this one waits instead.
     private func lackOfSpace(for bytes: Int, of group: GroupID) -> String? {
-        if !environment.admitsSnapshot(group, bytes) {
-            return "the disk or the quota has too little free space for another replica"
-        }
         // A full member learns from group 0 which replicas it may erase.
         let needed = environment.bytesLeftMin / (group == .system ? 2 : 1) + UInt64(bytes)
         guard let left = environment.bytesLeft(), left < needed else { return nil }
@@ -230,13 +251,31 @@ final class SnapshotFetcher {
 
     /// The snapshot could not be had: consensus asks for another.
     private func end(_ group: GroupID, _ why: String) {
-        guard let fetch = fetches.removeValue(forKey: group) else { return }
+        guard let fetch = discard(group, why, next: "requesting another") else { return }
+        environment.consensus.postRegardless(.snapshotEnded(group, fetch.metadata.id, .failed))
+    }
+
+    private func waitForSpace(_ group: GroupID, _ why: String) {
+        let before = environment.bytesLeft() ?? 0
+        // Only these outlive the statement, so that the staged files are deleted.
+        let failed = discard(group, why, next: "waiting for disk space").map {
+            ($0.metadata, $0.begunAt)
+        }
+        guard let (metadata, begunAt) = failed else { return }
+        shortages.add(
+            group, snapshot: metadata.id, index: metadata.index,
+            staged: max(before, environment.bytesLeft() ?? 0) - before,
+            attempt: begunAt..<monotonicNanoseconds())
+    }
+
+    private func discard(_ group: GroupID, _ why: String, next: String) -> Fetch? {
+        guard let fetch = fetches.removeValue(forKey: group) else { return nil }
         environment.needsLog(group, .nothing)
         environment.metrics.snapshotReceiveFailures.add(1)
         environment.logger.warning(
-            "failed to fetch a group snapshot; requesting another",
+            "failed to fetch a group snapshot; \(next)",
             metadata: ["group": "\(group)", "source": "\(fetch.source)", "why": "\(why)"])
-        environment.consensus.postRegardless(.snapshotEnded(group, fetch.metadata.id, .failed))
+        return fetch
     }
 
     // MARK: Installation
@@ -270,6 +309,7 @@ final class SnapshotFetcher {
             return installationFailed(group, error)
         }
         fetches[group] = nil
+        shortages.remove(group)
         environment.consensus.postRegardless(
             .snapshotEnded(group, fetch.metadata.id, .installed))
         environment.consensus.postRegardless(

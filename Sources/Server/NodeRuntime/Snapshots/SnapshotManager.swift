@@ -46,7 +46,9 @@ final class SnapshotManager: NodeComponent {
             bytesLeft: { [directory = storage.directory] in directory.reserve.disk?.left },
             bytesLeftMin: configuration.spaceWatch.leftMin,
             admitsSnapshot: { [gauge] in gauge.admitsSnapshot(of: $0, bytes: $1) },
-            needsLog: { [logNeeds] in logNeeds.postRegardless(($0, $1)) }, fatal: context.fatal)
+            needsLog: { [logNeeds] in logNeeds.postRegardless(($0, $1)) },
+            lacksSpace: { [conditions = context.conditions] in conditions.post(awaitingSpace: $0) },
+            fatal: context.fatal)
         let requester = RetentionRequester(
             mailbox: logNeeds, appliedIndex: { [stores] in stores[$0]?.appliedIndex },
             send: { [id] group, index in
