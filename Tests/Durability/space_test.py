@@ -292,3 +292,22 @@ def test_the_quota_stops_writes_until_an_operator_acts(limited):
         assert refusal(client.put, b"key", b"3") is None
         time.sleep(1)
         assert refusal(client.put, b"key", b"4") is None
+
+
+@pytest.mark.full
+def test_a_few_large_deletions_among_other_rows_free_the_quota(clusters):
+    cluster = clusters.serving(nodes=1)
+    client = cluster.client()
+    for number in range(200):
+        client.put(b"small/%d" % number, b"x")
+    for number in range(12):
+        client.put(b"filler/%d" % number, os.urandom(MIB))
+    cluster.stop()
+    cluster.flags += ["--quota-backend-bytes", str(8 * MIB)]
+    client = cluster.serve().connect(cluster.nodes[0])
+    wait_alarm(client)
+    revision = client.delete(b"filler/", range_end=b"filler0")["header"]["revision"]
+    client.delete(b"small/", range_end=b"small0")
+    client.call("Compact", {"revision": revision, "physical": 1}, 30)
+    processes.wait_until("space", lambda: client.status()["dbSize"] < 7 * MIB, 60)
+    assert client.get(b"small/", range_end=b"small0", revision=revision)["count"] == 200

@@ -103,6 +103,14 @@ struct NodeStorage: Sendable {
     /// Bytes of the state on disk and in memtables.
     var stateBytes: Int { Int(engine.diskBytes + engine.memtableBytes) }
 
+    /// Whether so many bytes of the disk stay free during one compaction.
+    func hasSpaceToCompact(tableBytes: UInt64 = 0, keeping free: UInt64) -> Bool {
+        // Above RocksDB's `max_compaction_bytes`, which bounds the neighbours that are compacted with a table.
+        let compactionBytesMax: UInt64 = 2 << 30
+        let needed = min(engine.diskBytes, tableBytes + compactionBytesMax)
+        return directory.reserve.disk?.left ?? .max >= free + needed
+    }
+
     /// Flushes the state, so that the next start replays nothing. No thread may be using it.
     func close(logger: Logger) {
         // What hinders it is told by whoever closes the engine.

@@ -10,8 +10,6 @@ import Threading
 final class TableRewriter: NodeComponent {
     private static let pauseMin: UInt64 = 100_000_000
     private static let pauseWhenBlocked: UInt64 = 10_000_000_000
-    /// Above RocksDB's `max_compaction_bytes`, which bounds the neighbours that are compacted with a table.
-    private static let compactionBytesMax: UInt64 = 2 << 30
 
     let context: NodeContext
     private let storage: NodeStorage
@@ -74,10 +72,8 @@ final class TableRewriter: NodeComponent {
 
     /// A rewrite must not be the cause of a NOSPACE alarm.
     private func hasSpace(for table: RocksDBEngine.UnpartitionedTable) -> Bool {
-        let needed = min(
-            storage.engine.diskBytes, UInt64(table.file.bytes) + Self.compactionBytesMax)
-        let left = storage.directory.reserve.disk?.left ?? .max
-        return left >= configuration.spaceWatch.leftToClear + needed
+        storage.hasSpaceToCompact(
+            tableBytes: UInt64(table.file.bytes), keeping: configuration.spaceWatch.leftToClear)
     }
 
     /// In Prometheus's text format.

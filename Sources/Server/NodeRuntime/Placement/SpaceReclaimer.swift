@@ -10,7 +10,7 @@ import Threading
 
 /// The thread that removes erased replicas from the disk: it compacts their key ranges, and has the log segments with
 /// their entries truncated (docs/operations/space.md). `DATA-DIR/erased` lists them until both are done, so a start
-/// continues. Both steps are harmless to a new replica of the same keyspace.
+/// continues. Both steps are harmless to a new replica of the same keyspace. It also runs `QuotaCompaction`.
 final class SpaceReclaimer: NodeComponent {
     static let fileName = "erased"
     private static let interval: UInt64 = 500_000_000
@@ -83,6 +83,7 @@ final class SpaceReclaimer: NodeComponent {
     func run() {
         var nothing: [Never] = []
         var pause = Self.interval
+        var overQuota = QuotaCompaction(context, storage: storage)
         while mailbox.take(into: &nothing, until: monotonicNanoseconds() + pause) {
             pause = Self.interval
             do {
@@ -90,12 +91,14 @@ final class SpaceReclaimer: NodeComponent {
                 try releaseLog()
                 try compactNext()
                 try forgetFinished()
+                try overQuota.runIfDue()
             } catch let error as LogError {
                 return context.fatal("the log cannot be written: \(error)")
             } catch {
                 guard !mailbox.hasClosed else { return }
                 pause = Self.pauseAfterFailure
-                let what = "failed to free the disk space of an erased replica"
+                let what =
+                    "failed to free the disk space of an erased replica or of deleted records"
                 if stateGuard.takesOver(error, what) { continue }
                 logger.warning("\(what); retrying", metadata: ["error": "\(error)"])
             }
