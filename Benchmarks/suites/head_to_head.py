@@ -169,6 +169,8 @@ def compare(options, results, pair, cases, keys):
         # For every read etcd 3.4 copies a buffer as large as the most that was ever written between
         # two commits, until it is restarted. After a load that would cost it several times as much.
         store.restart()
+        # A restart can begin a compaction, which would slow the other store's first round.
+        store.cpu_at_rest()
     for name, clients in cases:
         print(f"{name}, {clients} clients", flush=True)
         timing = timing_of(options, keys)

@@ -61,6 +61,7 @@ class Cluster(stores.Store):
         self.cpu_at_rest()
         # As in `head-to-head`.
         self.restart()
+        self.cpu_at_rest()
         if self.is_secured:
             self.users = auth.Users(self.cluster, self.binaries)
             self.users.add_role("all", auth.READWRITE, b"")

@@ -9,6 +9,7 @@ import struct
 import subprocess
 import sys
 import zlib
+from unittest import mock
 from xml.etree import ElementTree
 
 import pytest
@@ -16,7 +17,7 @@ from Clients.benchmarking import folder_on_disk
 from Harness import ROOT
 from Harness.checks import check
 from lib import etcd, flames
-from suites import load, records
+from suites import head_to_head, load, records
 from suites.head_to_head import told
 from suites.histogram import Histogram, cell_of, value_of
 
@@ -99,6 +100,15 @@ def test_growth_compares_each_kind_of_read():
     bars = records.growth(latencies, [100, 200, 300])
     assert [(ratio, sign, limit) for _, ratio, sign, limit in bars] == [(3, "<=", 2)] * len(records.READS)
     assert all(ratio is None for _, ratio, _, _ in records.growth(latencies, [100])), "held against itself"
+
+
+def test_restarted_stores_rest_before_either_is_measured(monkeypatch):
+    monkeypatch.setattr(head_to_head, "load_keys", lambda *_: {"clients": 1})
+    monkeypatch.setattr(head_to_head, "told", dict)
+    monkeypatch.setattr(head_to_head, "merged", list)
+    pair = [mock.Mock(), mock.Mock()]
+    head_to_head.compare(None, mock.Mock(), pair, [], 1)
+    assert [store.mock_calls[-2:] for store in pair] == [[mock.call.restart(), mock.call.cpu_at_rest()]] * 2
 
 
 def test_option_without_effect_is_refused():
