@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from lib import processes
-from suites import fhir, load, results, stores
+from suites import fhir, load, national, results, stores
 from suites.results import ROOT
 
 from . import files, pages, separate_size
@@ -58,6 +58,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--only", type=suite_names, metavar="SUITES", help=f"measure these, and write no pages: {','.join(SUITES)}")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="for `size`, whose finished phases in DIR are not repeated")
     parser.add_argument("--before", type=Path, metavar="DIR", help="for `national`: the programs of release 0.3.0")
+    parser.add_argument("--rate", type=national.positive, help=f"for `national`, if {national.PLAN.rate} requests a second overload the machine")
     parser.add_argument("--quick", action="store_true", help="tiny sizes, to try the command; needs --output")
     parser.add_argument("--output", type=Path, default=ROOT, metavar="DIR",
                         help="write a draft there instead of into the repository; allows --quick, a dirty tree or a debug build")
@@ -71,7 +72,7 @@ def main(options: argparse.Namespace) -> None:
 
 
 def publish(options: argparse.Namespace) -> None:
-    for name in ("quick", "only", *PASSED_ON.values()):
+    for name in ("quick", "only", "rate", *PASSED_ON.values()):
         if (options.source or options.size_from) and getattr(options, name):
             raise Refusal(f"--{name} has no effect with {'--from' if options.source else '--size-from'}")
     # The pages must be writable before hours are spent on their figures.
@@ -111,6 +112,10 @@ def passed_on(options: argparse.Namespace, *suites: str) -> list[str]:
     return [f"--{name}={getattr(options, name)}" for suite, name in PASSED_ON.items() if suite in suites and getattr(options, name)]
 
 
+def rate_words(options: argparse.Namespace) -> list[str]:
+    return ["--rate", f"{options.rate:g}"] if options.rate else []
+
+
 def refuse_draft(options: argparse.Namespace, reasons: list[str]) -> None:
     if reasons and options.output.resolve() == ROOT:
         raise Refusal(f"refusing to publish, because {'; '.join(reasons)}. To write a draft elsewhere, give --output DIR")
@@ -139,7 +144,7 @@ def measure(options: argparse.Namespace) -> Path:
     options.output.mkdir(parents=True, exist_ok=True)
     files.write_all({file: encoded(lines)})
     resume = shlex.join(["Cluster/run", "bench", "publish", "--resume", str(file), "--dir", str(options.dir),
-                         *passed_on(options, *SUITES), *(["--only", ",".join(options.only)] if options.only else []),
+                         *passed_on(options, *SUITES), *rate_words(options), *(["--only", ",".join(options.only)] if options.only else []),
                          *["--quick"] * options.quick, *["--output", str(options.output)] * (options.output != ROOT)])
     print(f"The results go to {file}. If the run stops, continue it with: {resume}", flush=True)
     wanted = [suite for suite in missing_suites(lines) if suite in (options.only or SUITES)]
@@ -157,7 +162,7 @@ def measure(options: argparse.Namespace) -> Path:
 
 def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]:
     """Its lines, which it writes to `part`, or none if it fails. A process of its own keeps suites from affecting each other."""
-    words = [suite, *SUITES[suite][options.quick].split()]
+    words = [suite, *SUITES[suite][options.quick].split(), *(rate_words(options) if suite == "national" else [])]
     shown = ["Cluster/run", "bench", *words]
     print(f"\n== {shlex.join(shown)}", flush=True)
     os.sync()

@@ -133,13 +133,14 @@ class Figures:
 
     def targets(self) -> list[Ratio]:
         small, large, base = self.small, self.large, self.bases[-1]
+        overload = "" if small["holds"] and large["holds"] else " (**unreliable:** the machine was overloaded)"
         return [
-            *(Ratio(f"CPU of a national request, everything on ÷ PostgreSQL's storage work, both at {large['rate']:,g} a second",
+            *(Ratio(f"CPU of a national request, everything on ÷ PostgreSQL's storage work, both at {large['rate']:,g} a second{overload}",
                     "µs", [(large["cpu_us"], peer["cpu_us"])], Target(1.5)) for peer in self.run.of("national", "postgresql")),
             *(Ratio(f"Highest national rate that holds ÷ that of {escaped(before['version'])}", "a second",
                     [(large["highest"]["rate"] or 0, before["rate"])], Target(2.5, is_minimum=True)) for before in self.run.of("national", "before")),
-            Ratio(f"CPU of a [national request](#the-national-workload) with {large['patients']:,} patients ÷ with {small['patients']:,}", "µs",
-                  [(large["cpu_us"], small["cpu_us"])], Target(1.2)),
+            Ratio(f"CPU of a [national request](#the-national-workload) with {large['patients']:,} patients ÷ with {small['patients']:,}{overload}",
+                  "µs", [(large["cpu_us"], small["cpu_us"])], Target(1.2)),
             Ratio("CPU of a [put](#puts-and-gets) ÷ etcd's, 256 clients, random keys", "µs",
                   [self.pair("put", 256, "server_cpu_us")], Target(0.35)),
             Ratio("The same with [authentication](#security) on both, and spined's auditing and encryption", "µs",
@@ -164,7 +165,7 @@ class Figures:
                 self.versus("The national mix, of which the peer does the storage work", measure, self.large[name], peer[name], "PostgreSQL")
         notes = [f"- With {own['patients']:,} patients, the rate's limit was {escaped(own['highest']['limit'])}."
                  for own in sizes if "highest" in own]
-        notes += [f"- **The fixed rate did not hold** with {own['patients']:,} patients." for own in sizes if not own["holds"]]
+        notes += [f"- **The fixed rate did not hold** with {own['patients']:,} patients. {readme.OVERLOADED}" for own in sizes if not own["holds"]]
         return "\n".join([table([f"At {self.large['rate']:,g} requests a second", *(f"{own['patients']:,} patients" for own in sizes)],
                                 [[title, *(figure(own, path) for own in sizes)] for title, path in NATIONAL_ROWS.items()]), "", *notes])
 

@@ -4,11 +4,15 @@ from . import estimates
 from .markdown import number
 from .run import Run
 
+OVERLOADED = "Queueing raises these latencies, and batching lowers the CPU per request."
+
 
 def national(run: Run) -> str:
     large = run.of("national", " patients")[-1]
     highest = large["highest"]
     held = f"The highest rate that holds in a run of ten seconds is {highest['rate']:,.0f} a second." if highest["rate"] else "**No rate held.**"
+    if not large["holds"]:
+        held = f"**That rate overloaded the machine.** {OVERLOADED}\n{held}"
     return ("The [national workload](docs/benchmarks.md#the-national-workload) mixes PDS, prescriptions, summaries, pointers and clinical FHIR for\n"
             f"{large['patients']:,} patients, on three zones with TLS, JWTs, the record policy, auditing of reads, encryption at rest and the archive.\n"
             f"At {large['rate']:,g} requests a second, a request costs **{number(large['cpu_us'] / 1000)} ms of CPU** over all three "

@@ -195,6 +195,14 @@ def test_a_run_in_which_no_rate_holds_says_so(lines):
     assert "No rate held" in texts["README.md"] and "The fixed rate did not hold" in texts["docs/benchmarks.md"]
 
 
+@pytest.mark.parametrize("holds", [True, False])
+def test_figures_from_an_overloaded_machine_are_marked(lines, holds):
+    change(lines, "national", "300 patients", holds=True)
+    change(lines, "national", "3000 patients", holds=holds)
+    texts = [readme.headlines(Run(lines)), *(row[0] for row in rows(page_of(lines), "targets")[:2])]
+    assert ["overloaded" in text for text in texts] == [not holds] * 3
+
+
 def test_publishing_keeps_the_docs_whole(repository, lines):
     before = contents(repository)
     change_case(lines, "put", 256, "spined", server_cpu_us=111)
@@ -337,6 +345,13 @@ def test_a_run_resumes_after_a_failed_suite(repository, fake_suites):
     publish("--resume", file, *words)
     assert (fake_suites / "started").read_text().split() == [*SUITES, "security"]
     assert "commit abc1234" in (repository / "docs/benchmarks.md").read_text()
+
+
+def test_a_lower_rate_goes_to_national_and_survives_a_failure(fake_suites):
+    (fake_suites / "security.fails").touch()
+    with pytest.raises(Refusal, match="--resume .* --rate 150"):
+        publish("--rate", 150, "--results", fake_suites / "results", "--bin", fake_suites, "--dir", fake_suites / "data")
+    assert {line["suite"] for line in read_lines(fake_suites / "results") if "--rate 150" in line["command"]} == {"national"}
 
 
 def test_suites_that_ran_separately_are_assembled(repository, fake_suites, lines):
