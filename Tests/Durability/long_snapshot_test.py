@@ -74,6 +74,8 @@ def test_one_snapshot_is_enough_despite_writes_a_pause_and_a_new_leader(clusters
 def test_the_log_is_not_kept_for_a_dead_receiver(clusters, tmp_path):
     transfer = Transfer(clusters, tmp_path)
     transfer.write(3 * KEPT)
+    # Once a second, a member updates the gauge and truncates what it may.
+    time.sleep(3)
     assert all(metric(node, "spine_log_size_in_bytes") > KEPT for node in transfer.others)
     transfer.cluster.kill([transfer.receiver])
     transfer.disk.delay(0)
