@@ -75,6 +75,8 @@ def publish(options: argparse.Namespace) -> None:
     for name in ("quick", "only", "rate", *PASSED_ON.values()):
         if (options.source or options.size_from) and getattr(options, name):
             raise Refusal(f"--{name} has no effect with {'--from' if options.source else '--size-from'}")
+    if options.rate and "national" not in (options.only or SUITES):
+        raise Refusal("--rate has no effect unless --only includes national")
     # The pages must be writable before hours are spent on their figures.
     pages.check_markers()
     if options.check:

@@ -354,6 +354,11 @@ def test_a_lower_rate_goes_to_national_and_survives_a_failure(fake_suites):
     assert {line["suite"] for line in read_lines(fake_suites / "results") if "--rate 150" in line["command"]} == {"national"}
 
 
+def test_a_rate_without_national_is_refused(fake_suites):
+    with pytest.raises(Refusal, match="--rate has no effect"):
+        publish("--rate", 150, "--only", "fhir", "--results", fake_suites / "results", "--bin", fake_suites, "--dir", fake_suites / "data")
+
+
 def test_suites_that_ran_separately_are_assembled(repository, fake_suites, lines):
     before, again = contents(repository), fake_suites / "again"
     publish("--only", "size", "--results", again, "--bin", fake_suites, "--dir", fake_suites / "data")
