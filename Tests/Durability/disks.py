@@ -11,14 +11,14 @@ from lib import processes
 
 
 @contextmanager
-def small_disk(path, size):
+def small_disk(path, size, may_stay_busy=True):
     path.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", path], capture_output=True, timeout=60, check=False).returncode:
         pytest.skip("a full disk: file systems cannot be mounted here; run as root")
     try:
         yield path
     finally:
-        subprocess.run(["umount", "-l", path], check=True, timeout=60)
+        subprocess.run(["umount", *["-l"] * may_stay_busy, path], check=True, timeout=60)
 
 
 def leave_free(disk, size):

@@ -163,7 +163,7 @@ def has_metadata(node):
 
 
 def full_disk(on_call):
-    with small_disk(on_call.folder / "disk", 300 * MIB) as disk:
+    with small_disk(on_call.folder / "disk", 300 * MIB, may_stay_busy=False) as disk:
         cluster = on_call.clusters.new(nodes=1, data_root=lambda _: disk,
                                        flags=["--disk-reserve-bytes", str(16 * MIB), "--log-bytes-kept", str(8 * MIB)])
         with on_call.watching(cluster):
