@@ -64,6 +64,7 @@ def load_in_turns(site: Site, loader: Loader, count: int) -> tuple[Counter[str],
         with fresh.paused():
             used += loader.load(min(left, TURN_PATIENTS))
     fresh.member.kill()
+    print(f"  in turns: the last tenth at {count / used['seconds']:,.0f} a second, and the first at {count / fresh_seconds:,.0f}", flush=True)
     return used, count / fresh_seconds
 
 
