@@ -295,7 +295,8 @@ def test_the_quota_stops_writes_until_an_operator_acts(limited):
 
 
 @pytest.mark.full
-def test_a_few_large_deletions_among_other_rows_free_the_quota(clusters):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_few_large_deletions_among_other_rows_free_the_quota(clusters, restarts):
     cluster = clusters.serving(nodes=1)
     client = cluster.client()
     for number in range(200):
@@ -306,8 +307,13 @@ def test_a_few_large_deletions_among_other_rows_free_the_quota(clusters):
     cluster.flags += ["--quota-backend-bytes", str(8 * MIB)]
     client = cluster.serve().connect(cluster.nodes[0])
     wait_alarm(client)
+    if not restarts:
+        processes.wait_until("the compaction after the start", lambda: "compacted the state" in cluster.nodes[0].log_tail(100), 60)
     revision = client.delete(b"filler/", range_end=b"filler0")["header"]["revision"]
     client.delete(b"small/", range_end=b"small0")
     client.call("Compact", {"revision": revision, "physical": 1}, 30)
+    if restarts:
+        cluster.stop()
+        client = cluster.serve().connect(cluster.nodes[0])
     processes.wait_until("space", lambda: client.status()["dbSize"] < 7 * MIB, 60)
     assert client.get(b"small/", range_end=b"small0", revision=revision)["count"] == 200

@@ -11,7 +11,9 @@ struct QuotaCompaction: NodeComponent {
 
     let context: NodeContext
     private let storage: NodeStorage
-    private var rowsRemoved = 0
+    /// nil at first, because rows may have been removed before the start.
+    private var rowsRemoved: Int?
+    private var lacksSpace = false
     private var pending: (sequence: UInt64, dueAt: UInt64)?
 
     init(_ context: NodeContext, storage: NodeStorage) {
@@ -28,11 +30,23 @@ struct QuotaCompaction: NodeComponent {
         }
         if quota == 0 || storage.stateBytes <= quota { pending = nil }
         guard let (sequence, dueAt) = pending, now >= dueAt, !engine.isCompacting,
-            !engine.hasView(before: sequence),
-            storage.hasSpaceToCompact(keeping: configuration.spaceWatch.leftToClear)
+            !engine.hasView(before: sequence)
         else { return }
-        logger.notice("compacting the state, which is still above the quota after deletions")
+        let hasWarned = lacksSpace
+        lacksSpace = !storage.hasSpaceToCompact(keeping: configuration.spaceWatch.leftToClear)
+        guard !lacksSpace else {
+            if !hasWarned {
+                logger.warning(
+                    "the state is above the quota, and the disk is too full to compact it; add 2 GiB"
+                )
+            }
+            return
+        }
+        logger.notice("compacting the state, which is above the quota")
         try engine.compactRange(KeySpan(lower: [0x00], upper: [0xFF]))
         pending = nil
+        logger.notice(
+            "compacted the state",
+            metadata: ["bytes": "\(storage.stateBytes)", "quota": "\(quota)"])
     }
 }
