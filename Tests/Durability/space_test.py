@@ -297,6 +297,16 @@ def test_the_quota_stops_writes_until_an_operator_acts(limited):
 @pytest.mark.full
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_few_large_deletions_among_other_rows_free_the_quota(clusters, restarts):
+    def start():
+        """With the alarm, the member never passes the health check that `serve` waits for."""
+        starts = logged("] serving")
+        cluster.start()
+        processes.wait_until("the start", lambda: logged("] serving") > starts, 60)
+        return cluster.connect(cluster.nodes[0])
+
+    def logged(text):
+        return cluster.nodes[0].log_tail(1000).count(text)
+
     cluster = clusters.serving(nodes=1)
     client = cluster.client()
     for number in range(200):
@@ -305,15 +315,21 @@ def test_a_few_large_deletions_among_other_rows_free_the_quota(clusters, restart
         client.put(b"filler/%d" % number, os.urandom(MIB))
     cluster.stop()
     cluster.flags += ["--quota-backend-bytes", str(8 * MIB)]
-    client = cluster.serve().connect(cluster.nodes[0])
+    client = start()
     wait_alarm(client)
     if not restarts:
-        processes.wait_until("the compaction after the start", lambda: "compacted the state" in cluster.nodes[0].log_tail(100), 60)
+        processes.wait_until("the compaction after the start", lambda: logged("compacted the state"), 60)
+    state = cluster.nodes[0].data / "state"
+    tables = set(state.glob("*.sst"))
     revision = client.delete(b"filler/", range_end=b"filler0")["header"]["revision"]
     client.delete(b"small/", range_end=b"small0")
     client.call("Compact", {"revision": revision, "physical": 1}, 30)
+    compactions = logged("compacted the state")
     if restarts:
-        cluster.stop()
-        client = cluster.serve().connect(cluster.nodes[0])
+        processes.wait_until("the flush of the deletions", lambda: set(state.glob("*.sst")) - tables, 60)
+        time.sleep(1)
+        cluster.kill()
+        client = start()
+    processes.wait_until("the compaction", lambda: logged("compacted the state") > compactions, 60)
     processes.wait_until("space", lambda: client.status()["dbSize"] < 7 * MIB, 60)
     assert client.get(b"small/", range_end=b"small0", revision=revision)["count"] == 200
