@@ -2,6 +2,7 @@
 // which the test changes while the server runs:
 //
 //   'f'  statvfs reports no free space. Writes still succeed, as they do on the server's reserve
+//   'l'  statvfs reports 256 KiB, the least that raises no alarm with a reserve of 1 MiB
 //   'h'  fsync and fdatasync wait
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -27,6 +28,7 @@ __attribute__((constructor)) static void start(void) {
 int statvfs(const char *path, struct statvfs *status) {
     int result = real_statvfs(path, status);
     if (result == 0 && *state == 'f') status->f_bavail = status->f_bfree = 0;
+    if (result == 0 && *state == 'l') status->f_bavail = status->f_bfree = (256 << 10) / status->f_frsize;
     return result;
 }
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from lib.cluster import LocalCluster, Node
 
-FULL, HUNG, WELL = b"f", b"h", b"-"
+FULL, LOW, HUNG, WELL = b"f", b"l", b"h", b"-"
 
 
 class SickDisks:

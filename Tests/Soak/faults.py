@@ -9,11 +9,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
-from Durability.sickdisk import FULL, HUNG, readiness
+from Durability.sickdisk import FULL, HUNG, LOW, readiness
 from lib import processes
 from lib.cluster import Node
 
 from .model import now
+from .timing import POLL_SECONDS
 from .waiting import Failure, eventually, require
 from .world import World
 
@@ -97,6 +98,32 @@ def _sicken(world: World, node: Node, state: bytes, saying: str, chance: Random)
 
 def damage_table(world: World, chance: Random) -> None:
     """The member must find the damage, exit, and rebuild its state from the others at its next start."""
+    node = chance.choice(world.deployment.nodes)
+    with _outage(world, [node]):
+        world.deployment.stop([node])
+        _start_damaged(world, node, chance)
+
+
+def rebuild_without_space(world: World, chance: Random) -> None:
+    """No keyspace's snapshot fits. The member must wait with an alarm, and catch up by itself once there is space."""
+    def is_waiting() -> None:
+        require(bool(world.nonzero_metrics(node, "spine_groups_awaiting_space")), "no group is waiting")
+        require("NOSPACE" in (alarms := str(world.ctl("alarm", "list"))), alarms)
+
+    node = chance.choice(world.deployment.voters)
+    world.await_well()
+    with _outage(world, [node]):
+        world.deployment.stop([node])
+        with world.deployment.sick_disks.making(node, LOW):
+            if _start_damaged(world, node, chance):
+                eventually(f"the alarm of {node.name}", is_waiting, pause=POLL_SECONDS)
+            world.await_writes()
+            world.await_archive(now())
+    world.await_well()
+
+
+def _start_damaged(world: World, node: Node, chance: Random) -> bool:
+    """Returns whether the member is rebuilding its state."""
     def rebuilds() -> int:
         return (node.folder / "log").read_text(errors="replace").count(SET_ASIDE)
 
@@ -108,16 +135,13 @@ def damage_table(world: World, chance: Random) -> None:
         # The table may go unread with an erased or replaced replica.
         require(rebuilds() > before or not table.exists(), "it has not set its state aside")
 
-    deployment = world.deployment
-    node = chance.choice(deployment.nodes)
-    with _outage(world, [node]):
-        deployment.stop([node])
-        before = rebuilds()
-        table = max((node.data / "state").glob("*.sst"), key=lambda path: path.stat().st_size)
-        _flip_bit(table, chance)
-        with deployment.scrubbing():
-            deployment.boot([node])
-        eventually(f"the detection of the damage to {table}", is_rebuilding)
+    deployment, before = world.deployment, rebuilds()
+    table = max((node.data / "state").glob("*.sst"), key=lambda path: path.stat().st_size)
+    _flip_bit(table, chance)
+    with deployment.scrubbing():
+        deployment.boot([node])
+    eventually(f"the detection of the damage to {table}", is_rebuilding)
+    return rebuilds() > before
 
 
 def _flip_bit(table: Path, chance: Random) -> None:
@@ -154,4 +178,4 @@ def _exchange(first: Path, second: Path) -> None:
 
 
 FAULTS: list[Callable[[World, Random], None]] = [
-    kill, pause, power_loss, lose_zone, damage_table, absent_repository, full_disk, hung_disk]
+    kill, pause, power_loss, lose_zone, damage_table, absent_repository, full_disk, hung_disk, rebuild_without_space]

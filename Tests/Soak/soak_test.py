@@ -35,6 +35,11 @@ def test_a_full_and_a_hung_disk(binaries):
 
 
 @pytest.mark.full
+def test_a_rebuild_without_space(binaries):
+    soak(binaries, "--steps", "2", "--restores", "1", "--only", "rebuild_without_space")
+
+
+@pytest.mark.full
 def test_a_fresh_seed(binaries):
     soak(binaries, "--seconds", "180")
 

@@ -206,14 +206,17 @@ class World:
 
         eventually(f"the archive through {format_time(moment)}", attempt, pause=POLL_SECONDS)
 
+    def nonzero_metrics(self, node: Node, pattern: str) -> list[str]:
+        try:
+            metrics = self.deployment.get(f"{node.client}/metrics", COMMAND_SECONDS).decode()
+        except OSError as error:
+            raise Unavailable(str(error)) from None
+        return re.findall(rf"^{pattern} [1-9].*", metrics, re.MULTILINE)
+
     def await_well(self) -> None:
         """Several faults in a row can look like a crash loop."""
         def is_well(node: Node) -> None:
-            try:
-                metrics = self.deployment.get(f"{node.client}/metrics", COMMAND_SECONDS).decode()
-            except OSError as error:
-                raise Unavailable(str(error)) from None
-            signs = re.findall(r"^spine_(?:member_sick\S+|groups_paused) [1-9].*", metrics, re.MULTILINE)
+            signs = self.nonzero_metrics(node, r"spine_(?:member_sick\S+|groups_paused)")
             require(not signs, signs)
 
         for node in self.deployment.nodes:
