@@ -65,6 +65,31 @@ import Testing
         #expect(try write(mebibytes: 2) == 0)
     }
 
+    /// The files of level 0 that start a compaction, slow writes and stop them.
+    private func level0Limits() throws -> [Int?] {
+        let state = directory.path + "/state/"
+        let names = try FileManager.default.contentsOfDirectory(atPath: state)
+        let newest = try #require(names.filter { $0.hasPrefix("OPTIONS-") }.max())
+        let lines = try String(contentsOfFile: state + newest, encoding: .utf8)
+            .split(whereSeparator: \.isWhitespace)
+        return ["file_num_compaction", "slowdown_writes", "stop_writes"].map { name in
+            let key = "level0_\(name)_trigger="
+            return lines.first { $0.hasPrefix(key) }.flatMap { Int($0.dropFirst(key.count)) }
+        }
+    }
+
+    @Test func level0IsCompactedLaterOnlyDuringABacklog() throws {
+        defer { gate.isOpen.store(true, ordering: .relaxed) }
+        _ = try write(mebibytes: 30)
+        #expect(try level0Limits() == [1_000, 1_032, 1_048])
+        _ = try write(mebibytes: 6)
+        #expect(try level0Limits() == [1_012, 1_044, 1_060])
+        gate.isOpen.store(true, ordering: .relaxed)
+        try engine.compactRange(KeySpan(lower: [0], upper: [9]))
+        _ = try write(mebibytes: 3)
+        #expect(try level0Limits() == [1_000, 1_032, 1_048])
+    }
+
     @Test func ingestedFilesHardlySlowWrites() throws {
         defer { gate.isOpen.store(true, ordering: .relaxed) }
         _ = try write(mebibytes: 1)

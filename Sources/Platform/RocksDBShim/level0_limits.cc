@@ -28,7 +28,7 @@ void Level0Limits::wait(bool is_ingestion) const {
             memtables > 0 && int(memtables) + 1 >= options_.max_write_buffer_number;
         // An ingestion gets no allowance, or a series of them could grow level 0 without bound.
         const int limit = options_.level0_slowdown_writes_trigger
-            + (is_ingestion ? -ingested_files_ordinary : allowance_.load());
+            + (is_ingestion ? -ingested_files_ordinary : allowance_ + deferral_);
         if (!is_flushing_behind && files() + 1 < limit) return;
         std::this_thread::sleep_for(std::chrono::milliseconds(5));
     }
@@ -47,17 +47,27 @@ Status Level0Limits::resume() {
 }
 
 void Level0Limits::review() {
-    if (allowance_ == 0) return;
+    if (allowance_ + deferral_ == 0) return;
     std::unique_lock<std::mutex> lock(mutex_, std::try_to_lock);
     if (!lock) return;
     // The next write tries again after a failure.
-    const int count = files();
-    if (count <= ingested_files_ordinary) {
+    const int count = files(), slowdown = options_.level0_slowdown_writes_trigger;
+    if (allowance_ > 0 && count <= ingested_files_ordinary) {
         (void)allow(0);
-    } else if (count < options_.level0_slowdown_writes_trigger + allowance_ && is_write_stalled(*db_.db)) {
+    } else if (count >= slowdown && count < slowdown + allowance_ + deferral_ && is_write_stalled(*db_.db)) {
         // Before 9.11, a compaction that ends can bring back the limits that it started with.
         (void)allow(allowance_);
     }
+}
+
+void Level0Limits::defer_compaction(bool is_deferred) {
+    const int wanted = is_deferred ? deferred_files : 0;
+    if (deferral_ == wanted) return;
+    std::unique_lock<std::mutex> lock(mutex_, std::try_to_lock);
+    if (!lock) return;
+    const int before = deferral_.exchange(wanted);
+    // The next write tries again after a failure.
+    if (!allow(allowance_).ok()) deferral_ = before;
 }
 
 int Level0Limits::files() const {
@@ -82,9 +92,12 @@ Status Level0Limits::allow(int files) {
     if (!status.ok()) return status;
     status = db_.db->SetOptions({
         {"disable_auto_compactions", is_paused_ ? "true" : "false"},
+        {"level0_file_num_compaction_trigger",
+         std::to_string(options_.level0_file_num_compaction_trigger + deferral_)},
         {"level0_slowdown_writes_trigger",
-         std::to_string(options_.level0_slowdown_writes_trigger + files)},
-        {"level0_stop_writes_trigger", std::to_string(options_.level0_stop_writes_trigger + files)},
+         std::to_string(options_.level0_slowdown_writes_trigger + deferral_ + files)},
+        {"level0_stop_writes_trigger",
+         std::to_string(options_.level0_stop_writes_trigger + deferral_ + files)},
     });
     if (status.ok()) allowance_ = files;
     return status;

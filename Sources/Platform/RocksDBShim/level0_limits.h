@@ -32,7 +32,14 @@ class Level0Limits {
     /// Lowers the limits again once level 0 is short. Cheap enough for each write.
     void review();
 
+    /// Raises the number of files that start a compaction, and the limits with it. RocksDB ranks level 0 by its files
+    /// over that number. With a backlog it would always pick level 0, and rewrite a next level that only grows.
+    void defer_compaction(bool is_deferred);
+
    private:
+    /// Below `ingested_files_ordinary`, so that level 0 is compacted before an ingestion has to wait.
+    static constexpr int deferred_files = 12;
+
     void wait(bool is_ingestion) const;
     int files() const;
     int allowance_needed() const;
@@ -45,4 +52,5 @@ class Level0Limits {
     std::mutex mutex_;
     bool is_paused_ = false;
     std::atomic<int> allowance_{0};
+    std::atomic<int> deferral_{0};
 };

@@ -203,8 +203,9 @@ rocksdb_shim_status rocksdb_shim_write(rocksdb_shim_db *db, rocksdb_shim_batch *
     count_nothing();
     rocksdb::WriteOptions options;
     options.disableWAL = true;
-    db->level0->review();
     db->pacer->wait_before_write(batch->batch.GetDataSize());
+    db->level0->defer_compaction(db->pacer->is_behind());
+    db->level0->review();
     const auto lock = db->writes.share();
     return make_status(db->db->Write(options, &batch->batch));
 }

@@ -44,10 +44,11 @@ WritePacer::Seconds WritePacer::delay(size_t bytes) {
     return Seconds(std::min(1.0, bytes * excess_ * excess_ / reference_bytes_per_second));
 }
 
-double WritePacer::measure_excess() const {
+double WritePacer::measure_excess() {
     // Cheaper than listing the files, and zero if RocksDB has nothing to compact.
     uint64_t pending = 0;
     db_.db->GetIntProperty(rocksdb::DB::Properties::kEstimatePendingCompactionBytes, &pending);
+    if (pending <= allowed_bytes_min_ / 4) is_behind_ = false;
     if (pending <= allowed_bytes_min_) return 0;
 
     rocksdb::ColumnFamilyMetaData tree;
@@ -55,6 +56,7 @@ double WritePacer::measure_excess() const {
     // At rest, the other levels hold up to a ninth as much as the last.
     const uint64_t last = tree.levels.back().size;
     const uint64_t backlog = tree.size - last, allowed = allowed_bytes_min_ + last / 2;
+    if (backlog > allowed_bytes_min_) is_behind_ = true;
     if (backlog <= allowed) return 0;
     // Only what writes have added counts, so that a large ingestion does not slow them.
     return double(std::min(backlog - allowed, written_bytes_)) / allowed;

@@ -3,6 +3,7 @@
 
 #include "rocksdb_shim.h"
 
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <mutex>
@@ -16,13 +17,16 @@ class WritePacer {
     /// Sleeps in proportion to `bytes`, for a second at most, and counts that time as a write stall.
     void wait_before_write(size_t bytes);
 
+    /// As of the latest write. It begins before writes are slowed, and lasts until the backlog is nearly gone.
+    bool is_behind() const { return is_behind_; }
+
    private:
     using Clock = std::chrono::steady_clock;
     using Seconds = std::chrono::duration<double>;
 
     Seconds delay(size_t bytes);
-    /// The bytes beyond the allowed backlog, as a multiple of it.
-    double measure_excess() const;
+    /// The bytes beyond the allowed backlog, as a multiple of it. Also updates `is_behind_`.
+    double measure_excess();
 
     rocksdb_shim_db &db_;
     /// The backlog that even an empty database may have.
@@ -31,6 +35,7 @@ class WritePacer {
     Clock::time_point next_measurement_;
     uint64_t unmeasured_bytes_ = 0;
     double excess_ = 0;
+    std::atomic<bool> is_behind_{false};
     /// Since there was last no excess.
     uint64_t written_bytes_ = 0;
 };
