@@ -4,11 +4,14 @@
 //   'f'  statvfs reports no free space. Writes still succeed, as they do on the server's reserve
 //   'l'  statvfs reports 256 KiB, the least that raises no alarm with a reserve of 1 MiB
 //   'h'  fsync and fdatasync wait
+//   'c'  they wait only in RocksDB's compaction threads
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -32,8 +35,13 @@ int statvfs(const char *path, struct statvfs *status) {
     return result;
 }
 
+static int is_compaction(void) {
+    char name[16];
+    return prctl(PR_GET_NAME, name) == 0 && strstr(name, "rocksdb:low");
+}
+
 static int synced(long call, int file) {
-    while (*state == 'h') usleep(20000);
+    while (*state == 'h' || (*state == 'c' && is_compaction())) usleep(20000);
     return (int)syscall(call, file);
 }
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from lib.cluster import LocalCluster, Node
 
-FULL, LOW, HUNG, WELL = b"f", b"l", b"h", b"-"
+FULL, LOW, HUNG, NOT_COMPACTING, WELL = b"f", b"l", b"h", b"c", b"-"
 
 
 class SickDisks:

@@ -12,7 +12,9 @@ import grpc
 import pytest
 from Durability.disks import leave_free, outgrow_first_disk, small_disk, with_small_first_disk
 from Durability.nodes import metric
+from Durability.sickdisk import FULL, SickDisks
 from Harness.checks import check
+from Harness.cluster import log
 from lib import etcd, fhir, processes
 
 NO_SPACE = (grpc.StatusCode.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
@@ -333,3 +335,21 @@ def test_a_few_large_deletions_among_other_rows_free_the_quota(clusters, restart
     processes.wait_until("the compaction", lambda: logged("compacted the state") > compactions, 60)
     processes.wait_until("space", lambda: client.status()["dbSize"] < 7 * MIB, 60)
     assert client.get(b"small/", range_end=b"small0", revision=revision)["count"] == 200
+
+
+@pytest.mark.full
+def test_a_state_above_its_quota_is_compacted_only_with_free_space(clusters, folder):
+    disks, warning = SickDisks(folder), "the disk is too full to compact it"
+    cluster = clusters.serving(nodes=1, wrap=disks.wrap)
+    node = cluster.nodes[0]
+    for number in range(12):
+        cluster.client().put(b"filler/%d" % number, os.urandom(MIB))
+    cluster.stop()
+    cluster.flags += ["--quota-backend-bytes", str(8 * MIB)]
+    with disks.making(node, FULL):
+        cluster.start()
+        processes.wait_until("the warning", lambda: warning in log(node), 60)
+        time.sleep(3)
+        assert "compacting the state" not in log(node)
+    processes.wait_until("the compaction", lambda: "compacted the state" in log(node), 60)
+    assert log(node).count(warning) == 1

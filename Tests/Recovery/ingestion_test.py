@@ -6,12 +6,14 @@ import os
 import random
 import re
 import subprocess
-from contextlib import closing, suppress
+import threading
+from contextlib import ExitStack, closing, suppress
 from typing import NamedTuple
 
 import grpc
 import pytest
 from Durability import space_test
+from Durability.sickdisk import NOT_COMPACTING, SickDisks
 from Harness.calls import PATIENCE, eventually, http
 from Harness.checks import check
 from Harness.cluster import log
@@ -176,6 +178,47 @@ def test_a_hung_member_does_not_stop_it(site, backup):
     target.kill(target.nodes[2:])
     target.serve(target.nodes[2:])
     assert records_soon(target, "copy", 2) == backup.records
+
+
+def level0_trigger(node):
+    # RocksDB removes all but the last two of these files.
+    options = max(path for path in node.data.rglob("OPTIONS-*") if not path.suffix)
+    return int(re.search(r"level0_file_num_compaction_trigger=(\d+)", options.read_text())[1])
+
+
+@pytest.mark.full
+def test_a_failover_and_a_restore_during_a_compaction_backlog(site, backup, folder):
+    def write_until_triggers_are(files):
+        def write():
+            key, value = b"%d" % chance.randrange(10), chance.randbytes(500_000)
+            connection.put(key, value, PATIENCE)
+            written[key] = value
+            return {level0_trigger(node) for node in target.nodes} == {files}
+
+        with closing(target.connect(target.leader("busy"), "busy")) as connection:
+            processes.wait_until(f"a trigger of {files} files", write, 120, pause=0.1)
+
+    disks, chance, written = SickDisks(folder), random.Random(1), {}
+    target = new_cluster(site, wrap=disks.wrap, flags=["--memtable-bytes", 2 << 20])
+    target.ok(*backup.restore)
+    target.ok("keyspace", "create", "busy")
+    with ExitStack() as backlog:
+        for node in target.nodes:
+            backlog.enter_context(disks.making(node, NOT_COMPACTING))
+        write_until_triggers_are(16)
+        with check("a killed leader finds its backlog again, and all members answer"):
+            target.kill([leader := target.leader("busy")])
+            target.serve([leader])
+            write_until_triggers_are(16)
+            backup.assert_in(target)
+        with paused_at(site, target, (CALL, 1), [*backup.restore, "--keyspace", "fhir", "--as", "fhir-copy"]) as resume:
+            # The ingestion waits for room in level 0.
+            threading.Timer(3, backlog.close).start()
+            assert "a replica is left out" not in resume()
+    write_until_triggers_are(4)
+    for index, node in enumerate(target.nodes):
+        assert searches(node, "-copy") == backup.searches
+        assert {key: record["value"] for key, record in records_soon(target, "busy", index).items()} == written
 
 
 @pytest.mark.full
