@@ -96,6 +96,7 @@ def test_parallel_groups_keep_every_write_in_order_through_crashes(clusters, see
     for name in names:
         cluster.ok("keyspace", "create", name)
     acknowledged, is_over = {(name, node.name): [] for name in names for node in cluster.nodes}, threading.Event()
+    last_errors = {}
 
     def write(name, node):
         client, head = cluster.connect(node, name), node.name.encode()
@@ -106,13 +107,19 @@ def test_parallel_groups_keep_every_write_in_order_through_crashes(clusters, see
                                     [put(head, b""), put(b"%s/%06d" % (head, version), bytes(8000))])
                 if result["succeeded"]:
                     acknowledged[name, node.name].append((version, result["header"]["revision"]))
-            except grpc.RpcError:
+            except grpc.RpcError as error:
+                last_errors[name, node.name] = error.details()
                 is_over.wait(0.2)
 
     def progress():
         running = [node.name for node in cluster.nodes if node.running()]
         wanted = {writer: len(done) + 15 for writer, done in acknowledged.items() if writer[1] in running}
-        eventually("more writes", lambda: all(len(acknowledged[writer]) >= count for writer, count in wanted.items()))
+        try:
+            eventually("more writes", lambda: all(len(acknowledged[writer]) >= count for writer, count in wanted.items()))
+        finally:
+            for writer, count in wanted.items():
+                if (missing := count - len(acknowledged[writer])) > 0:
+                    print(f"{writer} lacks {missing} writes; its last error: {last_errors.get(writer)}")
 
     with ThreadPoolExecutor(len(acknowledged)) as pool:
         writers = [pool.submit(write, name, node) for name in names for node in cluster.nodes]
