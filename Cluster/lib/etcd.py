@@ -7,6 +7,7 @@ or zero reads as zero, as in proto3.
 
 import contextlib
 import ctypes
+import os
 import struct
 
 import grpc
@@ -15,6 +16,10 @@ import grpc
 # in a file that is usually missing, so that connection fails with ENOENT. This makes it look now. Other builds lack the symbol.
 with contextlib.suppress(AttributeError):
     ctypes.CDLL(grpc._cython.cygrpc.__file__)._ZN4absl7debian313base_internal19NominalCPUFrequencyEv()
+
+# While every call fails at once, only grpcio's backup poller advances a connection attempt. At its default of 5 seconds,
+# each attempt would reach `Client`'s limit first, so no client would reconnect after an outage of all members.
+os.environ.setdefault("GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS", "200")
 
 # message -> {field number: (name, type)}; "*" before a type means repeated.
 MESSAGES = {
