@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from Durability.sickdisk import readiness
 from Harness.calls import eventually
 from Harness.checks import check
 from Keyspaces.support import assert_no_errors_logged, placements
@@ -102,15 +103,20 @@ def test_a_lower_count_does_not_keep_a_replica_that_has_just_stopped(site):
 
 
 @pytest.mark.full
-def test_a_member_without_a_replica_knows_that_a_change_has_lost_its_majority(clusters):
+@pytest.mark.parametrize("has_elected", [True, False])
+def test_a_member_without_a_replica_knows_that_a_change_has_lost_its_majority(clusters, has_elected):
     def shards():
         return site.json("keyspace", "describe", "stuck", at=observer)["shards"]
 
     site = clusters.serving(nodes=1)
+    if not has_elected:
+        site.flags = [*site.flags, "--election-timeout", 50_000]
     observer, (kept, *lost) = site.nodes[0], [site.add_storage(zone) for zone in ("z1", "z2", "z3")]
     site.wait_serving()
     eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
-    site.ok("keyspace", "create", "stuck", "--sharded", *(f"--split-at={key}" for key in "bcdefghijkl"))
+    site.ok("keyspace", "create", "stuck", "--sharded", *(f"--split-at={key}" for key in "bcdefghijkl"), at=observer)
+    for key in "abcdefghijkl" if has_elected else "":
+        site.ok("put", key, "kept", "--keyspace", "stuck")
     for node in lost:
         processes.suspend(node.pid)
     try:
@@ -121,6 +127,10 @@ def test_a_member_without_a_replica_knows_that_a_change_has_lost_its_majority(cl
         site.kill(lost)
     names = {shard["name"] for shard in shards()}
     eventually("the answer", lambda: set(site.json("zones", at=observer)["safety"]["unavailable"]) == names, pause=0.5)
+    assert {shard["status"] for shard in shards()} == {"unavailable"}
+    with check("a member that restarts does not wait for the leaders of those shards"):
+        site.restart(kept)
+        eventually("readiness", lambda: readiness(site, kept, "replicas") == "ok")
 
 
 @pytest.mark.full

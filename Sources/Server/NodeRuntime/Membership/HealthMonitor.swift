@@ -43,6 +43,13 @@ final class HealthMonitor: NodeComponent {
     /// Of this member's groups that are changing theirs.
     var voters: [VotersInForce] { voterReports.withLock { $0[id] ?? [] } }
 
+    /// The newest report that one of these members has of the group.
+    func voters(of group: GroupID, reportedBy nodes: [NodeID]) -> VotersInForce? {
+        let reports = voterReports.withLock { $0 }
+        return nodes.compactMap { reports[$0]?.first { $0.group == group } }
+            .max { $0.index < $1.index }
+    }
+
     /// It has an open connection to this member and, unless it runs release 0.1.0, has probed it lately.
     func isReachable(_ node: NodeID) -> Bool { node == id || levels.offer(of: node) != nil }
 
@@ -113,12 +120,19 @@ final class HealthMonitor: NodeComponent {
         let groups =
             placed + (roster.current.membership.isChangingVoters ? KeyspaceID.all.map(\.group) : [])
         guard !groups.isEmpty else { return received(voters: [], from: id) }
+        let founded = Set(placed.filter(isFounder))
         let found = await mailboxes.withGroups { multi in
-            // A new replica has no configuration from its group yet.
-            groups.filter { multi.outline(of: $0)?.lastIndex != .zero }
+            // With an empty log a replica counts the founders, which is out of date for one that joins later.
+            groups.filter { founded.contains($0) || multi.outline(of: $0)?.lastIndex != .zero }
                 .compactMap { multi.view(of: $0).map(VotersInForce.init) }
         }
         received(voters: found ?? [], from: id)
+    }
+
+    private func isFounder(of group: GroupID) -> Bool {
+        guard let placement = roster.placement(of: group), let own = placement.replica(on: id)
+        else { return false }
+        return placement.founders.contains { $0.replica == own.id }
     }
 
     /// While these stay the same and no timer runs, an observation would find nothing new.

@@ -32,7 +32,27 @@ extension PlacementManager {
         guard let placement = membership.roster.placement(of: keyspace.group), !placement.isDeleted,
             placement.name == keyspace.name
         else { return nil }
-        return KeyspaceAvailability(placement) { isRunning($0, in: placement.group) }
+        return stalledChange(of: placement)
+            ?? KeyspaceAvailability(placement) { isRunning($0, in: placement.group) }
+    }
+
+    /// The voters in force, if a replica that joins or leaves has failed and left them without a majority.
+    private func stalledChange(of placement: Placement) -> KeyspaceAvailability? {
+        guard placement.isChangingVoters else { return nil }
+        let running = placement.replicas.map(\.node).filter { isRunning($0, in: placement.group) }
+        guard !placement.nodes(.joining, .leaving).allSatisfy(running.contains),
+            let inForce = membership.monitor.voters(of: placement.group, reportedBy: running)
+        else { return nil }
+        // A report with a voter that the record has dropped is out of date.
+        let known = placement.nodes(.joining, .serving, .leaving)
+        guard (inForce.incoming + inForce.outgoing).allSatisfy(known.contains) else { return nil }
+        return [inForce.incoming, inForce.outgoing].filter { !$0.isEmpty }.map { voters in
+            var stage = placement
+            for replica in placement.replicas {
+                stage.set(voters.contains(replica.node) ? .serving : .retired, of: replica.id)
+            }
+            return KeyspaceAvailability(stage, isRunning: running.contains)
+        }.first { !$0.hasMajority }
     }
 
     /// Adds the health and safety of all groups, and the replicas of the drained members.

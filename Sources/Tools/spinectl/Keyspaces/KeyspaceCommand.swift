@@ -219,7 +219,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
         var partName: String { KeyspaceID(name: name)?.isFHIR == true ? "partition" : "shard" }
 
-        init(_ state: Spine_V1_KeyspaceState) {
+        /// - Parameter stalled: the groups whose voters in force have no majority.
+        init(_ state: Spine_V1_KeyspaceState, stalled: Set<String> = []) {
             (name, builtIn, replicasWanted) = (
                 printable(state.name), state.builtIn, state.replicasWanted
             )
@@ -235,7 +236,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
             status =
                 if state.deleting {
                     "deleting"
-                } else if !safety.isAvailable {
+                } else if !safety.isAvailable || stalled.contains(state.name) {
                     "unavailable"
                 } else if state.restoring {
                     "restoring"
@@ -247,7 +248,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                         ? "moving" : "ready"
                 }
             guard !state.shards.isEmpty else { return }
-            let parts = state.shards.map(Row.init)
+            let parts = state.shards.map { Row($0, stalled: stalled) }
             shards = parts
             status =
                 ["deleting", "unavailable", "restoring", "degraded", "moving"].first(
@@ -269,7 +270,27 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 throw refusal(
                     "the server has only the built-in keyspaces; see spinectl upgrade status")
             }
-            return states.map(Row.init)
+            let stalled = await stalledChanges(among: states, client)
+            return states.map { Row($0, stalled: stalled) }
+        }
+
+        /// The list does not say whether a failed replica that joins or leaves has a vote.
+        private static func stalledChanges(
+            among states: [Spine_V1_KeyspaceState], _ client: SpineClient
+        ) async -> Set<String> {
+            let suspects = states.liveGroups.filter { group in
+                group.replicas.contains {
+                    [.joining, .leaving].contains($0.state) && !$0.voter.health.mayVote
+                }
+            }
+            guard !suspects.isEmpty else { return [] }
+            do {
+                let groups = try await client.memberStates()?.groupFacts ?? []
+                return Set(groups.filter { $0.safety.spareVoters < 0 }.map(\.name))
+            } catch {
+                complain("warning: a moving keyspace may have no majority: \(error.message)")
+                return []
+            }
         }
 
         func print(_ output: OutputOptions) throws {
