@@ -3,6 +3,7 @@
 import json
 import re
 import ssl
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Any, ClassVar
@@ -139,14 +140,18 @@ class NationalCluster(SecuredCluster):
 
         Since the log had `audit_entries`, so many `requests` were sent, among them a PDS read of `read_number`.
         """
-        findings = {"three zones": self._zones(), "TLS": self._tls(), "JWTs": self._tokens(),
-                    "auditing of reads": self._auditing(requests, audit_entries, read_number),
-                    "encryption at rest": self._encryption(), "the archive": self._archive(),
-                    "the record policy": self.policy(), "a base for each service": self._bases()}
-        for name, (is_on, evidence) in findings.items():
+        # In order: the later checks log in, which fails without authentication.
+        checks: dict[str, Callable[[], tuple[bool, str]]] = {
+            "three zones": self._zones, "TLS": self._tls, "JWTs": self._tokens,
+            "auditing of reads": lambda: self._auditing(requests, audit_entries, read_number),
+            "encryption at rest": self._encryption, "the archive": self._archive,
+            "the record policy": self.policy, "a base for each service": self._bases}
+        evidence = {}
+        for name, check in checks.items():
+            is_on, evidence[name] = check()
             if not is_on:
-                raise ClusterError(f"the benchmark needs {name}, but found: {evidence}")
-        return {name: evidence for name, (_, evidence) in findings.items()}
+                raise ClusterError(f"the benchmark needs {name}, but found: {evidence[name]}")
+        return evidence
 
     def policy(self) -> tuple[bool, str]:
         members = sum(self.metrics("spine_auth_record_policy_enforced"))

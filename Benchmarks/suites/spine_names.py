@@ -116,3 +116,8 @@ def misspelled(kind: str, family: str, given: str, chance: random.Random) -> tup
     if first is None or second is None:
         return None
     return (second, first) if is_transposed else (first, second)
+
+
+def initials(*names: str) -> set[str]:
+    """The first Latin letter of each word, without its accent, as a Soundex code has it."""
+    return set(re.findall(r"([a-z])[^ -]*", unicodedata.normalize("NFKD", " ".join(names).lower())))

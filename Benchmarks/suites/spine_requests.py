@@ -159,9 +159,15 @@ class Workload:
         while names is None:
             person = self.anyone()
             names = spine_names.misspelled(kind, self.people.family(person), self.people.given(person), self.chance)
+        initials = spine_names.initials(*names)
+
+        def may_match(patient: Json) -> bool:
+            """Thousands share the birth date. A match also has the Soundex code of one of the names."""
+            name = patient["name"][0]
+            is_alike = not initials.isdisjoint(spine_names.initials(name["family"], name["given"][0]))
+            return is_alike and patient["birthDate"] == self.people.birth(person)
 
         def is_right(bundle: Json) -> bool:
-            births = [entry["resource"]["birthDate"] for entry in bundle.get("entry", [])]
-            return births == [self.people.birth(person)] * int(bundle["total"])
+            return [may_match(entry["resource"]) for entry in bundle.get("entry", [])] == [True] * int(bundle["total"])
 
         return self.query(person, {"family": names[0], "given": names[1], "_fuzzy-match": "true"}, is_right)

@@ -88,6 +88,11 @@ def test_wrong_response_fails_the_run(people):
     assert not accepts(search, bundle(*namesakes[:-1]))
     assert not accepts(search, bundle(*namesakes, SIZE - 1))
     assert not accepts(workload.detailed_search(0), bundle())
+    fuzzy = workload.fuzzy_search("transposed")
+    result = bundle(fuzzy.person)
+    assert accepts(fuzzy, result)
+    result["entry"][0]["resource"]["name"] = [{"family": "Xu", "given": ["Xin"]}]
+    assert not accepts(fuzzy, result)
     for parameter in size_serving.SEARCHES:
         search = size_serving.search(people, 0, parameter)
         assert [accepts(search, bundle(*persons) | {"link": []}) for persons in ([0], [], [0, 1])] == [True, False, False]
