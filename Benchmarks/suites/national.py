@@ -33,6 +33,7 @@ class Plan:
     rounds: int
     kind_rounds: int
     """Of each kind of request alone."""
+    idle_rounds: int
     examined: slice
     """The sizes that have the phases after the steady one."""
     steps_max: int
@@ -47,9 +48,9 @@ class Plan:
     fault: float
 
 
-PLAN = Plan((15_000, 150_000), 300, rounds=2, kind_rounds=3, examined=slice(0, 2), steps_max=10, fuzzy_hundreds=40,
+PLAN = Plan((15_000, 150_000), 300, rounds=2, kind_rounds=3, idle_rounds=5, examined=slice(0, 2), steps_max=10, fuzzy_hundreds=40,
             steady=3 * ARCHIVE_SECONDS, lead_in=ARCHIVE_SECONDS, kind=1, step=5, fault=7)
-QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, kind_rounds=1, examined=slice(1, 2), steps_max=4, fuzzy_hundreds=1,
+QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, kind_rounds=1, idle_rounds=1, examined=slice(1, 2), steps_max=4, fuzzy_hundreds=1,
                   steady=ARCHIVE_SECONDS, lead_in=1, kind=0.3, step=2, fault=3)
 
 
@@ -126,7 +127,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
         say("Verifying the protections")
         for subject, own, (sent, entries) in zip(subjects, figures, audited):
             own["protections"] = subject.cluster.verify_protections(subject.sent - sent, entries, subject.last_read)
-        for subject, own, idle in zip(subjects, figures, idle_cores(subjects)):
+        for subject, own, idle in zip(subjects, figures, idle_cores(subjects, plan.idle_rounds)):
             own |= summary(subject.steady) | {"idle_cores": idle}
         figures[-1]["fuzzy"] = subjects[-1].measure_fuzzy_searches(plan.fuzzy_hundreds)
         examined = list(zip(subjects, figures))[plan.examined]
@@ -214,8 +215,13 @@ def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figur
         ours.cluster.serve()
 
 
-def idle_cores(subjects: list[Subject]) -> list[float]:
-    """Heartbeats, timers and an empty archive segment."""
+def idle_cores(subjects: list[Subject], rounds: int) -> list[float]:
+    """Heartbeats, timers and an empty archive segment. The median, because a background job in one round would
+    otherwise be subtracted from every kind of request."""
+    return [statistics.median(cores) for cores in zip(*(idle_round(subjects) for _ in range(rounds)))]
+
+
+def idle_round(subjects: list[Subject]) -> list[float]:
     for each in subjects:
         each.cluster.cpu_at_rest()
     before = [each.cluster.cpu() for each in subjects]

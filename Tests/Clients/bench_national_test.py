@@ -139,6 +139,12 @@ def test_a_compaction_is_not_the_cost_of_a_kind(monkeypatch):
     assert {kind: round(figures["cpu_us"]) for kind, figures in kinds.items()} == dict.fromkeys(MIX, 2000) | {"SCR read": 3000}
 
 
+def test_a_background_job_is_not_idle_work(monkeypatch):
+    rounds = iter([[0.33, 0.08], [0.2, 0.07], [0.07, 0.08], [0.06, 0.09], [0.07, 0.5]])
+    monkeypatch.setattr(national, "idle_round", lambda _: next(rounds))
+    assert national.idle_cores([], national.PLAN.idle_rounds) == [0.07, 0.08]
+
+
 def test_the_limit_is_named():
     def limit(generator, late, machine):
         return national_phases.limit_of({"generator_cores": generator, "generator_late_p99_ms": late,
