@@ -13,7 +13,7 @@ from suites.results import ratio
 from suites.size import PHASES
 from suites.spine_names import MISSPELLINGS
 
-from . import cpu_chart, earlier, estimates, readme
+from . import cpu_chart, estimates, readme
 from .markdown import Cell, Target, bold, escaped, number, table
 from .run import FINISHED, SUITES, Line, Refusal, Run
 
@@ -84,8 +84,7 @@ class Figures:
             "backups": self.backups(), "suites": self.suites(), "headlines": readme.headlines(self.run), "draft": self.draft(),
             "recovery-times": estimates.recovery_times(self.run.one("backups", "points"), self.restore,
                                                        [line for kind in size_report.RESTORES for line in self.run.of("size", kind)]),
-            "patients": number(self.large["patients"]), "size": self.size(), "sizing": self.sizing_table(),
-            "earlier": earlier.NOTE if earlier.applies(self.run.lines) else ""}
+            "patients": number(self.large["patients"]), "size": self.size(), "sizing": self.sizing_table()}
         losses = [[case, peer, "; ".join(measures)] for (case, peer), measures in self.losses.items()]
         return texts | {"peers": table(["Case", "Peer", "Its figure against spined's"], losses, 3) if losses else "None in this run."}
 
