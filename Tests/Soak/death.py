@@ -14,7 +14,9 @@ def lose_member(world: World, chance: Random) -> None:
         return {name for name, group in _groups(world).items() if dead.name in _holders(group)}
 
     def holds_some() -> set[str]:
-        require(names := held(), f"{dead.name} has no replica")
+        # A replica that is joining or being moved away is dropped at the death, not rebuilt.
+        names = {name for name, group in _groups(world).items() if dead.name in _holders(group) and _is_settled(group)}
+        require(names, f"{dead.name} has no settled replica")
         return names
 
     def is_rebuilt() -> None:
@@ -50,6 +52,10 @@ def _groups(world: World) -> dict[str, Any]:
 
 def _holders(group: Any) -> set[str]:
     return {replica["name"] for replica in group["replicas"] if replica["state"] != "retired"}
+
+
+def _is_settled(group: Any) -> bool:
+    return [replica["state"] for replica in group["replicas"] if replica["state"] != "retired"] == ["serving"] * 3
 
 
 def _set_replicas(world: World, name: str, count: int) -> None:
