@@ -26,6 +26,7 @@ import Testing
         var asked = 0
         for command in 0..<400 {
             pending.beginCommand()
+            if command % 50 == 0 { pending.reserveCapacity(command * command / 20) }
             model.before = model.rows
             for _ in 0..<Int.random(in: 0..<20, using: &generator) {
                 let key = Self.keys[Int.random(in: 0..<Self.keys.count, using: &generator)]

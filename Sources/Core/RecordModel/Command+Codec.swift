@@ -6,7 +6,9 @@ extension Command {
     package static let formatVersion: UInt8 = 1
 
     package func encode() -> Bytes {
-        var writer = ByteWriter(reserving: 64)
+        var contentBytes = actor?.utf8.count ?? 0
+        if case .operation(let operation) = body { contentBytes += operation.contentBytes }
+        var writer = ByteWriter(reserving: 64 + contentBytes)
         writer.write(Self.formatVersion)
         writer.write(id.node.rawValue)
         writer.writeVarint(id.incarnation)

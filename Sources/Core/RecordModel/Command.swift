@@ -17,6 +17,7 @@ package struct ProposalID: Hashable, Sendable {
 /// What a log entry asks the state machine to do. Encoded by `Command.encode` into the entry's
 /// payload (docs/formats/command.md).
 package struct Command: Hashable, Sendable {
+    /// Cases with large payloads are indirect, because every command is copied at the size of the largest.
     package enum Body: Hashable, Sendable {
         case operation(Operation)
         /// Raises the floor that etcd's API shows; removes nothing by itself.
@@ -26,33 +27,33 @@ package struct Command: Hashable, Sendable {
         ///
         /// - Parameter historyFloor: below it versions may be missing; nil where that follows from the
         ///   keyspace's initial retention and `compactRevision`.
-        case restoreBegin(
+        indirect case restoreBegin(
             restoreID: String, revision: Revision, compactRevision: Revision,
             historyFloor: Revision? = nil)
         /// Rows in key order, versions of a key from the oldest on; `rows` as `VersionRow.encode`
         /// wrote them, one after another.
         case restoreRows(restoreID: String, sequence: UInt64, rows: Bytes)
         /// Compares count and digest of what was taken in with what the archive says.
-        case restoreFinish(restoreID: String, rowCount: UInt64, digest: LogicalDigest)
+        indirect case restoreFinish(restoreID: String, rowCount: UInt64, digest: LogicalDigest)
         /// Lets the keyspace serve. Only after a finish that matched.
         case restoreActivate(restoreID: String)
-        case lease(LeaseCommand)
+        indirect case lease(LeaseCommand)
         /// With a token it is done once, however often it is proposed.
         case write(RecordBatch, SessionToken?)
         /// What group 0 says of the cluster's alarms.
         case alarms(ShardAlarms)
-        case retention(RetentionCommand)
+        indirect case retention(RetentionCommand)
         /// Only at cluster level 2 and above.
-        case restore(RestoreCommand)
+        indirect case restore(RestoreCommand)
         /// Only at cluster level 2 and above.
-        case derived(DerivedCommand)
+        indirect case derived(DerivedCommand)
         /// Erases every version of a key, whatever the retention and the holds, and leaves an expunge marker
         /// (docs/formats/record-tables.md, "Expunge"). Only at cluster level 2 and above.
         case expunge(key: Bytes)
         /// Only at cluster level 2 and above.
-        case transfer(TransferCommand)
+        indirect case transfer(TransferCommand)
         /// Only at cluster level 4 and above.
-        case transaction(TransactionCommand)
+        indirect case transaction(TransactionCommand)
     }
 
     package var id: ProposalID

@@ -7,7 +7,8 @@ extension Operation {
         case .deleteRange(let request): request.range.contentBytes
         case .txn(let txn):
             txn.compares.reduce(0) { $0 + $1.contentBytes }
-                + (txn.success + txn.failure).reduce(0) { $0 + $1.contentBytes }
+                + txn.success.reduce(0) { $0 + $1.contentBytes }
+                + txn.failure.reduce(0) { $0 + $1.contentBytes }
         }
     }
 }

@@ -81,22 +81,20 @@ package struct RecordVersion: Hashable, Sendable {
     package var kind: Kind
     /// Who wrote the version; nil if the command had no actor.
     package var actor: String?
+    package var transaction: TransactionMark?
     /// The version is an *expunge marker*: a deletion that has erased the key's earlier versions.
     package var isExpunge: Bool
-    package var transaction: TransactionMark?
+}
 
+extension RecordVersion {
     package init(
         key: Bytes, modRevision: Revision, subRevision: UInt32, timestamp: HybridTimestamp,
         kind: Kind, actor: String? = nil, isExpunge: Bool = false,
         transaction: TransactionMark? = nil
     ) {
-        self.key = key
-        self.modRevision = modRevision
-        self.subRevision = subRevision
-        self.timestamp = timestamp
-        self.kind = kind
-        self.actor = actor
-        self.isExpunge = isExpunge
-        self.transaction = transaction
+        // The memberwise initializer moves its arguments. Assigning the fields here would copy them all.
+        self.init(
+            key: key, modRevision: modRevision, subRevision: subRevision, timestamp: timestamp,
+            kind: kind, actor: actor, transaction: transaction, isExpunge: isExpunge)
     }
 }

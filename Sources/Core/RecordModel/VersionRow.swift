@@ -192,6 +192,7 @@ extension ByteReader {
     mutating func readTerms() throws(DecodingFailure) -> [IndexTerm] {
         // A term takes two bytes at least.
         let count = try readCount("terms", elementBytesMin: 2)
+        guard count > 0 else { return [] }
         var terms: [IndexTerm] = []
         terms.reserveCapacity(count)
         for _ in 0..<count { terms.append(try readTerm()) }

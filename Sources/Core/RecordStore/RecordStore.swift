@@ -148,7 +148,8 @@ package final class RecordStore: Sendable {
         var applied: [AppliedEntry] = []
         var rest = entries[...]
         while !rest.isEmpty {
-            applied += try applySome(rest)
+            let batch = try applySome(rest)
+            if applied.isEmpty { applied = batch } else { applied += batch }
             rest = rest.drop { $0.index <= appliedIndex }
         }
         return applied
@@ -189,6 +190,8 @@ package final class RecordStore: Sendable {
             counter: KeyCounter(keyCounts, epoch: epoch, view, at: before.appliedIndex),
             state: before, startRevision: startRevision, limits: limits,
             preparedCache: preparedCache, capturing: capturing)
+        // A put writes up to three rows, and one more for each term.
+        writer.pending.reserveCapacity(3 * fresh.count)
         var applied: [AppliedEntry] = []
         applied.reserveCapacity(fresh.count)
         var marks: [DigestMark] = []
@@ -299,13 +302,12 @@ extension AppliedState {
     static func load(
         from view: any ReadView, _ layout: KeyLayout
     ) throws(RecordStoreError) -> AppliedState {
-        let raw = try storage { () throws(StorageError) in
-            try view.value(for: KeyLayout.applied(layout.group))
-        }
+        let row = KeyLayout.applied(layout.group)
+        let raw = try storage { () throws(StorageError) in try view.value(for: row) }
         guard let raw else {
             return AppliedState(keyspace: layout.keyspace, restore: layout.firstRestoreState)
         }
-        let state = try AppliedState(decoding: raw, group: layout.group)
+        let state = try AppliedState(decoding: raw, under: row)
         guard state.keyspace == layout.keyspace else {
             throw .keyspaceMismatch(
                 group: layout.group, stored: state.keyspace, asked: layout.keyspace)

@@ -120,6 +120,8 @@ package struct WriteBatch: Sendable {
 
     package var isEmpty: Bool { operations.isEmpty }
 
+    package mutating func reserveCapacity(_ count: Int) { operations.reserveCapacity(count) }
+
     package mutating func put(_ key: Bytes, _ value: Bytes) {
         operations.append(.put(key: key, value: value))
     }

@@ -46,12 +46,11 @@ struct RangeCollector {
         return request.sortsByKeyUpwards ? records.count < kept : true
     }
 
-    mutating func add(_ record: Record) {
+    mutating func add(_ record: consuming Record) {
         guard request.admits(record) else { return }
-        var record = record
         if request.keysOnly, request.sortTarget != .value { record.value = [] }
-        records.append(record)
         bytes += record.answerBytes
+        records.append(record)
         if records.count >= gatheredMax { shrink() }
         if bytes > room {
             shrink()
@@ -89,8 +88,8 @@ struct RangeCollector {
 
 extension RangeRequest {
     fileprivate var filters: Bool {
-        [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision]
-            .contains { RangeRequest.bound($0) != nil }
+        Self.bound(minModRevision) != nil || Self.bound(maxModRevision) != nil
+            || Self.bound(minCreateRevision) != nil || Self.bound(maxCreateRevision) != nil
     }
 
     fileprivate var sortsByKeyUpwards: Bool { sortTarget == .key && sortOrder != .descend }

@@ -37,12 +37,7 @@ struct ShardView {
 
     /// The live version of a key.
     func newest(_ key: Bytes) throws(RecordStoreError) -> StoredRow? {
-        let row = layout.current(key)
-        guard let raw = try tables.value(for: row) else { return nil }
-        let version = try StoredVersion.decode(raw, key: key, in: .current)
-        return StoredRow(
-            key: row, raw: raw, subRevision: version.subRevision, record: try live(version),
-            actor: version.actor, transaction: version.transaction)
+        try StoredRow.newest(key, in: tables, layout)
     }
 
     /// The record as a read at the revision sees it.
@@ -78,10 +73,10 @@ struct ShardView {
     }
 
     private func decodePut(_ raw: Bytes, key: Bytes) throws(RecordStoreError) -> Record {
-        try live(try StoredVersion.decode(raw, key: key, in: .current))
+        try Self.live(try StoredVersion.decode(raw, key: key, in: .current))
     }
 
-    private func live(_ version: RecordVersion) throws(RecordStoreError) -> Record {
+    fileprivate static func live(_ version: RecordVersion) throws(RecordStoreError) -> Record {
         guard case .put(let record) = version.kind else {
             throw .inconsistent("table current contains a deletion marker")
         }
@@ -129,7 +124,8 @@ struct ShardView {
         _ collector: inout RangeCollector, in range: KeyRange
     ) throws(RecordStoreError) -> Int {
         if range.end == .single {
-            guard let record = try newest(range.lower)?.record else { return 0 }
+            guard let raw = try tables.value(for: layout.current(range.lower)) else { return 0 }
+            let record = try decodePut(raw, key: range.lower)
             if collector.wants(seen: 0) { collector.add(record) }
             return 1
         }
@@ -255,4 +251,16 @@ struct StoredRow {
     var record: Record
     var actor: String?
     var transaction: TransactionMark?
+
+    static func newest(_ key: Bytes, in tables: TableView, _ layout: KeyLayout)
+        throws(RecordStoreError) -> StoredRow?
+    {
+        let row = layout.current(key)
+        guard let raw = try tables.value(for: row) else { return nil }
+        let version = try StoredVersion.decode(raw, key: key, in: .current)
+        return StoredRow(
+            key: row, raw: raw, subRevision: version.subRevision,
+            record: try ShardView.live(version), actor: version.actor,
+            transaction: version.transaction)
+    }
 }

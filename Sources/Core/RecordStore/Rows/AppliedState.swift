@@ -50,10 +50,14 @@ struct AppliedState: Hashable, Sendable {
     }
 
     /// Reads and writes are refused with it while a restore has begun and not been activated, or a transfer is loading.
-    var refusal: CommandRefusal? {
-        if transfer.phase == .loading { return .closed }
-        guard let restore, restore.progress.phase != .active else { return nil }
-        return .restoring(restoreID: restore.progress.restoreID)
+    var refusal: CommandRefusal? { Self.refusal(transfer.phase, restore?.progress) }
+
+    static func refusal(_ transfer: TransferState.Phase, _ restore: RestoreProgress?)
+        -> CommandRefusal?
+    {
+        if transfer == .loading { return .closed }
+        guard let restore, restore.phase != .active else { return nil }
+        return .restoring(restoreID: restore.restoreID)
     }
 }
 
@@ -142,15 +146,19 @@ extension AppliedState {
     }
 
     init(decoding raw: Bytes, group: GroupID) throws(RecordStoreError) {
+        try self.init(decoding: raw, under: KeyLayout.applied(group))
+    }
+
+    init(decoding raw: Bytes, under row: Bytes) throws(RecordStoreError) {
         do {
-            try self.init(raw, group)
+            try self.init(raw, row)
         } catch {
             throw .corruptRow(table: "applied", error)
         }
     }
 
-    private init(_ raw: Bytes, _ group: GroupID) throws(DecodingFailure) {
-        var reader = try ByteReader(sealed: raw, under: KeyLayout.applied(group))
+    private init(_ raw: Bytes, _ row: Bytes) throws(DecodingFailure) {
+        var reader = try ByteReader(sealed: raw, under: row)
         let version = try reader.read(UInt8.self, "version")
         guard (Self.oldestFormatVersion...Self.formatVersion).contains(version) else {
             throw .unsupportedVersion(UInt64(version))

@@ -53,14 +53,19 @@ struct KeyLayout: Hashable, Sendable {
         var key: Bytes = []
         key.reserveCapacity(Self.prefixBytes + extra)
         key.append(table.rawValue)
-        for shift in stride(from: UInt32(24), through: 0, by: -8) {
-            key.append(UInt8(truncatingIfNeeded: owner >> shift))
-        }
+        for byte in 0..<4 { key.append(UInt8(truncatingIfNeeded: owner >> (24 - 8 * byte))) }
         return key
     }
 
     static func appendBigEndian<T: FixedWidthInteger>(_ value: T, to key: inout Bytes) {
         withUnsafeBytes(of: value.bigEndian) { key.append(contentsOf: $0) }
+    }
+
+    private static func append(_ revision: Revision, _ subRevision: UInt32, to key: inout Bytes) {
+        let both = UInt128(UInt64(bitPattern: revision.rawValue)) << 32 | UInt128(subRevision)
+        withUnsafeBytes(of: both.bigEndian) {
+            key.append(contentsOf: UnsafeRawBufferPointer(rebasing: $0[4...]))
+        }
     }
 
     // MARK: Applied
@@ -140,8 +145,17 @@ struct KeyLayout: Hashable, Sendable {
     func history(_ key: Bytes, _ revision: Revision, _ subRevision: UInt32) -> Bytes {
         var raw = prefix(.history, keyspace.rawValue, reserving: key.count + 20)
         OrderedBytes.append(key, to: &raw)
-        Self.appendBigEndian(revision.rawValue, to: &raw)
-        Self.appendBigEndian(subRevision, to: &raw)
+        Self.append(revision, subRevision, to: &raw)
+        return raw
+    }
+
+    /// The same for a live version, whose key is encoded already.
+    func history(replacing live: StoredRow) -> Bytes {
+        var raw: Bytes = []
+        raw.reserveCapacity(live.key.count + 12)
+        raw += live.key
+        raw[0] = Table.history.rawValue
+        Self.append(live.record.modRevision, live.subRevision, to: &raw)
         return raw
     }
 
@@ -180,8 +194,7 @@ struct KeyLayout: Hashable, Sendable {
 
     func revisions(_ revision: Revision, _ subRevision: UInt32) -> Bytes {
         var raw = prefix(.revisions, segment, reserving: 12)
-        Self.appendBigEndian(revision.rawValue, to: &raw)
-        Self.appendBigEndian(subRevision, to: &raw)
+        Self.append(revision, subRevision, to: &raw)
         return raw
     }
 

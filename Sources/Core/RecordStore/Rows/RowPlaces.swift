@@ -33,7 +33,7 @@ struct RowPlaces {
 
     /// - Parameter place: of a key that has none yet.
     mutating func add(_ place: Int, _ hash: UInt32) {
-        if 2 * (taken + 1) > slots.count { grow() }
+        reserveCapacity(taken + 1)
         precondition(place < Int(UInt32.max), "row \(place) of one batch")
         insert(UInt64(hash) << 32 | UInt64(place + 1))
         taken += 1
@@ -46,9 +46,15 @@ struct RowPlaces {
         slots[position] = slot
     }
 
-    private mutating func grow() {
+    mutating func reserveCapacity(_ count: Int) {
+        if 2 * count > slots.count { grow(for: count) }
+    }
+
+    private mutating func grow(for count: Int) {
         let before = slots
-        slots = Array(repeating: 0, count: max(32, 4 * before.count))
+        var size = max(32, 4 * before.count)
+        while size < 2 * count { size *= 2 }
+        slots = Array(repeating: 0, count: size)
         for slot in before where slot != 0 { insert(slot) }
     }
 }

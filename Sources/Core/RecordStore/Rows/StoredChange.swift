@@ -80,8 +80,9 @@ extension KeyLayout {
     func change(_ version: RecordVersion, over previous: VersionPosition?) -> (
         row: Bytes, value: Bytes
     ) {
+        let isDeletion = if case .deletion = version.kind { true } else { false }
         let change = StoredChange(
-            isDeletion: version.kind == .deletion, previousRevision: previous?.revision ?? .none,
+            isDeletion: isDeletion, previousRevision: previous?.revision ?? .none,
             previousSubRevision: previous?.subRevision ?? 0, key: version.key)
         let row = revisions(version.modRevision, version.subRevision)
         return (row, change.encode(under: row))

@@ -12,7 +12,7 @@ extension ShardWriter {
     func write(
         _ batch: RecordBatch, _ token: SessionToken?, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> BatchAnswer {
-        if let refusal = state.refusal ?? batch.validate() ?? token?.validate() {
+        if let refusal = refusal ?? batch.validate() ?? token?.validate() {
             throw .refused(refusal)
         }
         guard let token else {

@@ -36,11 +36,7 @@ extension ShardWriter {
     /// - Parameter previous: the live version before, nil where there is none.
     func install(_ version: RecordVersion, over previous: StoredRow?) {
         let key = version.key
-        if let previous {
-            pending.put(
-                layout.history(key, previous.record.modRevision, previous.subRevision),
-                previous.raw)
-        }
+        if let previous { pending.put(layout.history(replacing: previous), previous.raw) }
         let stored = StoredVersion.encode(version)
         let row = previous?.key ?? layout.current(key)
         var terms: [IndexTerm] = []

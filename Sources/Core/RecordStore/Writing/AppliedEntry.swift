@@ -10,17 +10,6 @@ package struct AppliedEntry: Hashable, Sendable {
     /// nil where the entry was no command.
     package var outcome: CommandOutcome?
     /// What it did to leases, in order.
-    package var leaseChanges: [LeaseChange]
-    package var auditEvents: [AuditEvent]
-
-    package init(
-        index: LogIndex, proposalID: ProposalID?, outcome: CommandOutcome?,
-        leaseChanges: [LeaseChange] = [], auditEvents: [AuditEvent] = []
-    ) {
-        self.index = index
-        self.proposalID = proposalID
-        self.outcome = outcome
-        self.leaseChanges = leaseChanges
-        self.auditEvents = auditEvents
-    }
+    package var leaseChanges: [LeaseChange] = []
+    package var auditEvents: [AuditEvent] = []
 }

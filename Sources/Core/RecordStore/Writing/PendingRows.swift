@@ -21,6 +21,11 @@ struct PendingRows {
 
     var count: Int { entries.count }
 
+    mutating func reserveCapacity(_ count: Int) {
+        entries.reserveCapacity(count)
+        places.reserveCapacity(count)
+    }
+
     func row(_ key: Bytes) -> Row {
         guard let place = place(of: key, places.hash(key)) else { return .absent }
         return entries[place].row

@@ -36,6 +36,8 @@ final class PendingWrites {
 
     func row(_ key: Bytes) -> Row { rows.row(key) }
 
+    func reserveCapacity(_ count: Int) { rows.reserveCapacity(count) }
+
     func put(_ key: Bytes, _ value: Bytes) {
         bytesWritten += key.count + value.count
         set(key, .value(value))
@@ -116,6 +118,8 @@ final class PendingWrites {
 
     /// Everything pending, in the order of keys: an engine finds a place soonest near the one before.
     func write(into batch: inout WriteBatch) {
+        // The applied row and the key counts follow.
+        batch.reserveCapacity(wiped.count + rows.count + 2)
         for range in wiped { batch.deleteRange(from: range.lower, to: range.upper) }
         let entries = rows.entries
         for place in rows.sortedPlaces() {

@@ -161,7 +161,7 @@ final class ShardWriter {
         }
         switch body {
         case .operation(let operation):
-            if let refusal = state.refusal { throw .refused(refusal) }
+            if let refusal { throw .refused(refusal) }
             if let refusal = operation.validate() { throw .refused(refusal) }
             return .operation(try perform(operation, at: timestamp))
         case .compact(let revision):
@@ -205,7 +205,7 @@ final class ShardWriter {
     private func compact(
         through revision: Revision, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) {
-        if let refusal = state.refusal { throw .refused(refusal) }
+        if let refusal { throw .refused(refusal) }
         if revision <= state.compactRevision {
             throw .refused(.compacted(floor: state.compactRevision))
         }
@@ -228,7 +228,18 @@ final class ShardWriter {
             layout: layout, tables: tables, counter: counter,
             revision: changeCount == 0 ? state.revision : nextRevision,
             compactRevision: state.compactRevision, historyFloor: state.historyFloor,
-            skippedRevisions: state.gaps(startRevision: startRevision))
+            skippedRevisions: gaps)
+    }
+
+    // These two read single fields, because calling a method of `state` copies all of it.
+
+    var refusal: CommandRefusal? {
+        AppliedState.refusal(state.transfer.phase, state.restore?.progress)
+    }
+
+    private var gaps: SkippedRevisions {
+        state.revision == .initial
+            ? state.gaps(startRevision: startRevision) : state.skippedRevisions
     }
 
     /// The revision of the next change.
@@ -237,7 +248,7 @@ final class ShardWriter {
     }
 
     func advanceRevision() {
-        state.skippedRevisions = state.gaps(startRevision: startRevision)
+        if state.revision == .initial { state.skippedRevisions = gaps }
         state.revision = nextRevision
     }
 
@@ -329,14 +340,19 @@ final class ShardWriter {
     private func put(
         _ request: PutRequest, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> Record? {
-        let previous = try reading { () throws(RecordStoreError) in
-            try shard.newest(request.key)
+        // Not through `reading`, which would copy the row.
+        let previous: StoredRow?
+        do {
+            previous = try StoredRow.newest(request.key, in: tables, layout)
+        } catch {
+            throw .store(error)
         }
-        if previous == nil, request.ignoresValue || request.ignoresLease {
+        if request.ignoresValue || request.ignoresLease, case nil = previous {
             throw .refused(.keyNotFound)
         }
         let revision = nextRevision
-        let lease = request.ignoresLease ? previous?.record.lease ?? 0 : request.lease
+        let previousLease = previous?.record.lease ?? 0
+        let lease = request.ignoresLease ? previousLease : request.lease
         let record = Record(
             key: request.key,
             value: request.ignoresValue ? previous?.record.value ?? [] : request.value,
@@ -347,11 +363,10 @@ final class ShardWriter {
             contentType: request.ignoresValue ? previous?.record.contentType ?? [] : [],
             checksum: request.checksum)
         try change(request.key, to: .put(record), at: timestamp, over: previous)
-        moveKey(
-            request.key, from: previous?.record.lease ?? 0, to: lease, names: request.lease != 0)
-        guard request.wantsPrevious, let previous else { return nil }
-        try answerRoom.take(previous.record)
-        return previous.record
+        moveKey(request.key, from: previousLease, to: lease, names: request.lease != 0)
+        guard request.wantsPrevious, let replaced = previous?.record else { return nil }
+        try answerRoom.take(replaced)
+        return replaced
     }
 
     func delete(
@@ -418,8 +433,7 @@ final class ShardWriter {
         _ key: Bytes, to kind: RecordVersion.Kind, at timestamp: HybridTimestamp,
         over previous: StoredRow?
     ) throws(RecordReadFailure) {
-        var new: Record?
-        if case .put(let record) = kind { new = record }
+        let new: Record? = if case .put(let record) = kind { record } else { nil }
         changeRoom -= Self.changeBytes(key, previous?.record, new)
         guard changeRoom >= 0 else { throw changeTooLarge }
         var mark: TransactionMark?
@@ -436,13 +450,11 @@ final class ShardWriter {
                 key: key, modRevision: nextRevision, subRevision: changeCount,
                 timestamp: timestamp, kind: kind, actor: actor, transaction: mark),
             over: previous)
+        let position = new.map { _ in
+            VersionPosition(revision: nextRevision, subRevision: changeCount)
+        }
         try reading { () throws(RecordStoreError) in
-            try updateDerivedIndex(
-                key,
-                new: new == nil
-                    ? nil
-                    : VersionPosition(revision: nextRevision, subRevision: changeCount),
-                at: timestamp, over: previous)
+            try updateDerivedIndex(key, new: position, at: timestamp, over: previous)
         }
         changeCount += 1
     }
