@@ -3,15 +3,15 @@
 from collections.abc import Sequence
 
 from . import prescriptions, services
+from .clinical import NUMBER
 from .cluster import Node
-from .lookups import NUMBER
 from .prescriptions import CLAIM, DISPENSE, PRESCRIBE, RELEASE, Prescription
 
 PRACTICE, PHARMACY, RIVAL = "Y99999", "FA123", "FB456"
 
 
 class Dispensing:
-    """Three prescriptions of the patient whom `Lookups` stores."""
+    """Three prescriptions of the demo's patient."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.client = services.Client(nodes)
@@ -20,33 +20,31 @@ class Dispensing:
         self.expected = {self.earlier.id: services.CLAIMED, self.new.id: services.CLAIMED,
                          self.held.id: services.WITH_DISPENSER}
 
-    def begin(self) -> str:
+    def begin(self) -> None:
         self._order_and_release(self.earlier)
-        return f"pharmacy {PHARMACY} holds prescription {self.earlier.id}"
 
-    def work_without(self, lost: Node) -> str:
-        """Each request goes to the lost node first, as from a client that has not noticed."""
+    def refuse_rival_without(self, lost: Node) -> None:
+        """From now on, each request goes to the lost node first, as from a client that has not noticed."""
         self.client.nodes = [lost, *(node for node in self.client.nodes if node is not lost)]
         self._refuse_rival(self.client, self.earlier)
+
+    def work(self) -> None:
         self._order_and_release(self.new)
         self._order_and_release(self.held)
         for each in (self.earlier, self.new):
             self._dispense_and_claim(self.client, each)
         self.client.check_statuses(NUMBER, self.expected)
-        return (f"2 prescriptions ordered, 2 dispensed and claimed, and a second pharmacy refused while zone {lost.zone} "
-                "was down")
 
     def check(self, nodes: Sequence[Node]) -> None:
         for node in nodes:
             services.Client([node]).check_statuses(NUMBER, self.expected)
 
-    def continue_in(self, restored: Sequence[Node]) -> str:
+    def continue_in(self, restored: Sequence[Node]) -> None:
         self.check(restored)
         client = services.Client(restored)
         self._refuse_rival(client, self.held)
         self._dispense_and_claim(client, self.held)
         client.check_statuses(NUMBER, self.expected | {self.held.id: services.CLAIMED})
-        return f"the restored cluster tracks all {len(self.expected)} prescriptions, and only its holder dispenses the open one"
 
     def _order_and_release(self, prescription: Prescription) -> None:
         self.client.ok("POST", PRESCRIBE, prescription.order())

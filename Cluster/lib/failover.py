@@ -1,27 +1,32 @@
 """kill -9 of the leader under writes: what stood still, and that nothing acknowledged is lost."""
 
-import json
 import threading
 import time
+from collections.abc import Sequence
+from contextlib import closing
+from itertools import pairwise
+from typing import Self
 
 import grpc
 
-from . import etcd, fhir
-from .loading import Wrong
+from . import etcd, fhir, processes
+from .cluster import LocalCluster, Node
+from .loading import Expected, Wrong
 
 WRITERS = 4  # of each kind
-BEFORE_SECONDS = 2
-AFTER_SECONDS = 3
-STANDSTILL_MAX_SECONDS = 30
+WRITES = 20  # that each writer must have acknowledged before the kill, and again after it
+PAUSE_SECONDS = 0.02  # between a writer's requests
+WRITES_SECONDS_MAX = 60
 CALL_SECONDS = 2
 
 
 class Writer(threading.Thread):
     """Writes keys of its own, each once; after an error it goes on with the next node."""
 
-    def __init__(self, name, nodes, stop):
+    def __init__(self, name, nodes, stop, pause_seconds=0):
         super().__init__(daemon=True)
         self.name_, self.nodes, self.stop = name, nodes, stop
+        self.pause_seconds = pause_seconds
         self.times, self.acknowledged, self.unknown = [], [], 0
 
     def run(self):
@@ -32,6 +37,7 @@ class Writer(threading.Thread):
                 if self.write(self.nodes[turn % len(self.nodes)], number):
                     self.times.append(time.monotonic())
                     self.acknowledged.append(number)
+                    self.stop.wait(self.pause_seconds)
                     continue
             except (grpc.RpcError, OSError):
                 self.disconnect()
@@ -102,68 +108,78 @@ class PatientWriter(Writer):
         return lost
 
     def expected(self):
-        return {f"Patient/{self.patient(n)['id']}": json.dumps(self.patient(n)).encode()
-                for n in self.acknowledged}
+        return {f"Patient/{patient['id']}": patient for patient in map(self.patient, self.acknowledged)}
 
 
-def standstill(writers, killed):
-    """The longest time around the kill in which no write of these was acknowledged, in seconds."""
-    times = sorted(t for writer in writers for t in writer.times)
-    gaps = [(b - a, b) for a, b in zip(times, times[1:]) if b >= killed]
-    return max(gaps)[0] if gaps else None
+def common_leader(nodes: Sequence[Node]) -> Node:
+    """Makes one node lead the keyspaces `default` and `fhir`, so that its loss interrupts both APIs."""
+    def leader_of(keyspace: str | None) -> Node:
+        return processes.wait_until("a leader", lambda: etcd.leader_of(nodes, keyspace=keyspace), WRITES_SECONDS_MAX)
+
+    leader, other = leader_of("fhir"), leader_of(None)
+    if other is not leader:
+        with closing(etcd.Client(leader.endpoint)) as target, closing(etcd.Client(other.endpoint)) as source:
+            source.call("MoveLeader", {"targetID": target.status()["header"]["member_id"]}, WRITES_SECONDS_MAX)
+    return leader
 
 
-def kill_leader(cluster, say, while_down):
-    """Kills the leader of the default keyspace while writing, restarts it and reads everything.
+class Load:
+    """Writes through the etcd API and FHIR during a `with` block."""
 
-    `while_down` is called with the killed node before it restarts.
-    Returns figures, and the resources that now have to be there.
-    """
-    leader = etcd.leader_of(cluster.nodes)
-    if leader is None:
-        raise Wrong("no node reports being the leader")
-    stop = threading.Event()
-    keys = [KeyWriter(f"k{i}", cluster.nodes[i % 3:] + cluster.nodes[:i % 3], stop)
-            for i in range(WRITERS)]
-    patients = [PatientWriter(f"p{i}", cluster.nodes[i % 3:] + cluster.nodes[:i % 3], stop)
-                for i in range(WRITERS)]
-    for writer in keys + patients:
-        writer.start()
-    time.sleep(BEFORE_SECONDS)
-    killed = time.monotonic()
-    cluster.kill([leader])
-    say(f"  {leader.name}, the leader, was killed with kill -9")
-    deadline = killed + STANDSTILL_MAX_SECONDS
-    resumed = None
-    while resumed is None or time.monotonic() < resumed + AFTER_SECONDS:
-        if time.monotonic() > deadline:
-            break
-        time.sleep(0.05)
-        if resumed is None and all(any(t > killed + 0.2 for w in kind for t in list(w.times))
-                                   for kind in (keys, patients)):
-            resumed = time.monotonic()
-    stop.set()
-    for writer in keys + patients:
-        writer.join(3 * CALL_SECONDS)
-    if resumed is None:
-        raise Wrong(f"writes had not resumed {STANDSTILL_MAX_SECONDS} s after the leader was killed")
-    while_down(leader)
-    cluster.start([leader])
-    cluster.wait_serving()
-    lost = []
-    for turn, writer in enumerate(keys + patients):
-        lost += writer.lost(cluster.nodes[turn % len(cluster.nodes)])
-    # The node that was killed has caught up too.
-    lost += keys[0].lost(leader)
-    count = sum(len(writer.acknowledged) for writer in keys + patients)
-    if lost:
-        raise Wrong(f"{len(lost)} of {count} acknowledged writes are lost: {', '.join(lost[:5])}")
-    figures = {
-        "acknowledged": count,
-        "unknown": sum(writer.unknown for writer in keys + patients),
-        "keys_ms": round(standstill(keys, killed) * 1000),
-        "fhir_ms": round(standstill(patients, killed) * 1000)}
-    expected = {}
-    for writer in patients:
-        expected |= writer.expected()
-    return figures, expected
+    def __init__(self, nodes: list[Node]) -> None:
+        self.nodes = nodes
+        self.stop = threading.Event()
+        self.killed_at = 0.0
+        orders = [nodes[i % len(nodes):] + nodes[:i % len(nodes)] for i in range(WRITERS)]
+        self.keys = [KeyWriter(f"k{i}", order, self.stop, PAUSE_SECONDS) for i, order in enumerate(orders)]
+        self.patients = [PatientWriter(f"p{i}", order, self.stop, PAUSE_SECONDS) for i, order in enumerate(orders)]
+        self.writers = self.keys + self.patients
+
+    def __enter__(self) -> Self:
+        for writer in self.writers:
+            writer.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop.set()
+        processes.join_all(self.writers, 3 * CALL_SECONDS)
+
+    @property
+    def acknowledged(self) -> int:
+        return sum(len(writer.acknowledged) for writer in self.writers)
+
+    @property
+    def unknown(self) -> int:
+        return sum(writer.unknown for writer in self.writers)
+
+    def kill_leader(self, cluster: LocalCluster) -> Node:
+        """Returns the killed node, when every writer has resumed."""
+        common_leader(self.nodes)
+        self._wait_for_writes("writes before the leader is killed")
+        leader = common_leader(self.nodes)  # On a busy machine, there may have been an election meanwhile.
+        self.killed_at = time.monotonic()
+        cluster.kill([leader])
+        self._wait_for_writes("writes after the leader was killed")
+        return leader
+
+    def _wait_for_writes(self, what: str) -> None:
+        goals = {writer: len(writer.acknowledged) + WRITES for writer in self.writers}
+        processes.wait_until(what, lambda: all(len(writer.acknowledged) >= goal for writer, goal in goals.items()),
+                             WRITES_SECONDS_MAX)
+
+    def pauses(self) -> tuple[float, float]:
+        """For the etcd API and for FHIR, the longest time without an acknowledged write since the kill, in seconds."""
+        def longest(writers: Sequence[Writer]) -> float:
+            times = sorted(at for writer in writers for at in writer.times)
+            return max(later - earlier for earlier, later in pairwise(times) if later >= self.killed_at)
+
+        return longest(self.keys), longest(self.patients)
+
+    def check(self, restarted: Node) -> Expected:
+        """Reads every acknowledged write, and some again at the restarted node. Returns the new FHIR resources."""
+        lost = {key for turn, writer in enumerate(self.writers)
+                for key in writer.lost(self.nodes[turn % len(self.nodes)])}
+        lost.update(self.keys[0].lost(restarted), self.patients[0].lost(restarted))
+        if lost:
+            raise Wrong(f"{len(lost)} acknowledged writes are lost: {', '.join(sorted(lost)[:5])}")
+        return {path: patient for writer in self.patients for path, patient in writer.expected().items()}

@@ -3,72 +3,82 @@
 import json
 import threading
 import uuid
-from typing import Any
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Self
 
-from . import fhir
-from .cluster import LocalCluster
-from .loading import Wrong, describe
+from . import fhir, processes, services
+from .clinical import BORN, FAMILY, GIVEN, NUMBER, PATH
+from .cluster import Node
+from .loading import JSON, Wrong, describe
 
-NUMBER = "9990000026"
-PATIENT = {"resourceType": "Patient", "id": NUMBER, "gender": "female", "birthDate": "1984-01-31",
-           "name": [{"use": "usual", "family": "Smith", "given": ["Ada"]}]}
-SEARCH = "Patient?family=Smythe&given=Ada&birthdate=eq1984-01-31&_fuzzy-match=true"
+PDS = "/personal-demographics/FHIR/R4"
+SEARCH = f"Patient?family=Smythe&given={GIVEN}&birthdate=eq{BORN}&_fuzzy-match=true"
 CALL_SECONDS = 2
+PAUSE_SECONDS = 0.2
+OUTAGE_SECONDS_MAX = 30
+
+
+def trace(client: services.Client) -> None:
+    """Finds the patient by a misspelt name, and reads her record."""
+    _check(*(client.ok("GET", f"{PDS}/{path}") for path in (SEARCH, PATH)))
+
+
+def _check(search: JSON, patient: JSON) -> None:
+    found = [entry["resource"]["id"] for entry in search.get("entry", [])]
+    names = [(name.get("given"), name.get("family")) for name in patient.get("name", [])]
+    if found != [NUMBER] or patient.get("birthDate") != BORN or names != [([GIVEN], FAMILY)]:
+        raise Wrong(f"PDS should find only {NUMBER}, but returned {search} and {patient}")
 
 
 class Lookups(threading.Thread):
-    """Traces one patient by a misspelt name and reads the record, at each node in turn."""
+    """Traces the patient at each node in turn during a `with` block. A wrong response fails the block."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, nodes: Sequence[Node]) -> None:
         super().__init__(daemon=True)
-        self.nodes = cluster.nodes
+        self.nodes = nodes
         self.done = threading.Event()
-        self.wrong: list[str] = []
-        self.zones_down: list[str] = []  # one entry for each lookup that succeeded while a zone was down
+        self.wrong: Wrong | None = None
+        self.found_without_zone = 0
 
-    def store_patient(self) -> dict[str, bytes]:
-        """Returns the resource that now has to be there."""
-        server = fhir.Server(self.nodes[0].fhir)
-        response = server.put(f"Patient/{NUMBER}", PATIENT)
-        server.close()
-        if response.status not in (200, 201):
-            raise Wrong(f"PUT Patient/{NUMBER}: {describe(response)}")
-        return {f"Patient/{NUMBER}": json.dumps(PATIENT).encode()}
+    def __enter__(self) -> Self:
+        self.start()
+        return self
 
-    def run(self) -> None:
-        while not self.done.wait(0.05):
-            for node in self.nodes:
-                down = [each for each in self.nodes if not each.running()]
-                if self.look_up(node.fhir.removesuffix("/fhir")):
-                    self.zones_down += [each.zone for each in down if not each.running()]
-
-    def look_up(self, origin: str) -> bool:
-        """False if the node is down or has no leader, in which case a client tries the next."""
-        server = fhir.Server(f"{origin}/personal-demographics/FHIR/R4", timeout=CALL_SECONDS)
-        bodies: list[dict[str, Any]] = []
-        try:
-            for path in (SEARCH, f"Patient/{NUMBER}"):
-                response = server.get(path, **{"X-Request-ID": str(uuid.uuid4())})
-                if response.status != 200:
-                    if response.status not in (408, 503):
-                        self.wrong.append(f"GET {path}: {describe(response)}")
-                    return False
-                bodies.append(json.loads(response.body))
-        except OSError:
-            return False
-        finally:
-            server.close()
-        found = [entry["resource"]["id"] for entry in bodies[0].get("entry", [])]
-        if found != [NUMBER] or bodies[1].get("birthDate") != PATIENT["birthDate"]:
-            self.wrong.append(f"PDS returned {bodies}")
-        return not self.wrong
-
-    def finish(self) -> str:
-        """Stops, and returns the figure to print."""
+    def __exit__(self, *_: object) -> None:
         self.done.set()
         self.join()
         if self.wrong:
-            raise Wrong(self.wrong[0])
-        if not self.zones_down:
-            raise Wrong("no PDS lookup succeeded while the zone was down")
-        return f"{len(self.zones_down)} PDS lookups found the right patient while zone {self.zones_down[0]} was down"
+            raise self.wrong
+
+    def wait_for_lookups_without_zone(self) -> int:
+        return int(processes.wait_until(
+            "a PDS lookup while the zone is down", lambda: self.found_without_zone, OUTAGE_SECONDS_MAX))
+
+    def run(self) -> None:
+        try:
+            while not self.done.wait(PAUSE_SECONDS):
+                for node in self.nodes:
+                    is_zone_down = any(each.pid is None for each in self.nodes)
+                    if self._look_up(node) and is_zone_down:
+                        self.found_without_zone += 1
+        except Wrong as error:
+            self.wrong = error
+
+    @staticmethod
+    def _look_up(node: Node) -> bool:
+        """False if the node is down or has no leader, in which case a client tries the next."""
+        bodies = []
+        with closing(fhir.Server(services.origin(node) + PDS, CALL_SECONDS)) as server:
+            for path in (SEARCH, PATH):
+                try:
+                    response = server.get(path, **{"X-Request-ID": str(uuid.uuid4())})
+                except OSError:
+                    return False
+                if response.status in (408, 503):
+                    return False
+                if response.status != 200:
+                    raise Wrong(f"GET {path}: {describe(response)}")
+                bodies.append(json.loads(response.body))
+        _check(*bodies)
+        return True

@@ -4,6 +4,7 @@ import json
 import random
 import re
 import uuid
+from typing import Any
 
 FAMILIES = ["Smith", "Jones", "Patel", "O'Neill", "Fåhræus", "Núñez", "Lloyd-Jones", "Ng", "Šimek"]
 GIVENS = ["Amelia", "Oliver", "Zoë", "Mohammed", "Siân", "Anaïs", "Jürgen", "Priya", "Kwame"]
@@ -19,6 +20,22 @@ def nhs_number(chance):
             return "".join(map(str, digits)) + str(check % 11)
 
 
+def weight(patient: str, date: str, kilograms: str, practice: str | None = None) -> dict[str, Any]:
+    """An Observation for `transaction`, which writes the number exactly as it is given here."""
+    return {
+        "resourceType": "Observation", "status": "final",
+        "code": {"coding": [{"system": "http://loinc.org", "code": "29463-7", "display": "Body weight"}]},
+        "subject": {"reference": patient}, **({"performer": [{"reference": practice}]} if practice else {}),
+        "effectiveDateTime": date,
+        "valueQuantity": {"value": f"@number {kilograms}@", "unit": "kg",
+                          "system": "http://unitsofmeasure.org", "code": "kg"}}
+
+
+def transaction(entries: list[dict[str, Any]]) -> bytes:
+    text = json.dumps({"resourceType": "Bundle", "type": "transaction", "entry": entries}, ensure_ascii=False)
+    return re.sub(r'"@number ([^@]*)@"', r"\1", text).encode()
+
+
 def bundle(seed):
     """A transaction as JSON text: a patient, an organisation and observations, which refer to each
     other by urn:uuid. Decimals are written in ways that a binary float would not keep."""
@@ -26,9 +43,6 @@ def bundle(seed):
 
     def urn():
         return f"urn:uuid:{uuid.UUID(int=chance.getrandbits(128), version=4)}"
-
-    def exact(text):
-        return f"@number {text}@"
 
     patient, practice = urn(), urn()
     number = nhs_number(chance)
@@ -52,17 +66,8 @@ def bundle(seed):
     for _ in range(chance.randrange(1, 5)):
         value = chance.choice(["{0}.0", "{0}.50", "{0}.125000", "{0}", "{0}.3e1",
                                "0.{0}000000000000000001"]).format(chance.randrange(1, 250))
-        entries.append((urn(), {
-            "resourceType": "Observation", "status": "final",
-            "code": {"coding": [{"system": "http://loinc.org", "code": "29463-7",
-                                 "display": "Body weight"}]},
-            "subject": {"reference": patient}, "performer": [{"reference": practice}],
-            "effectiveDateTime": f"{chance.randrange(2000, 2026)}-03-07T09:30:00+01:00",
-            "valueQuantity": {"value": exact(value), "unit": "kg",
-                              "system": "http://unitsofmeasure.org", "code": "kg"}}))
-    text = json.dumps({
-        "resourceType": "Bundle", "type": "transaction",
-        "entry": [{"fullUrl": url, "resource": resource,
-                   "request": {"method": "POST", "url": resource["resourceType"]}}
-                  for url, resource in entries]}, ensure_ascii=False)
-    return re.sub(r'"@number ([^@]*)@"', r"\1", text).encode()
+        url, date = urn(), f"{chance.randrange(2000, 2026)}-03-07T09:30:00+01:00"
+        entries.append((url, weight(patient, date, value, practice)))
+    return transaction([{"fullUrl": url, "resource": resource,
+                         "request": {"method": "POST", "url": resource["resourceType"]}}
+                        for url, resource in entries])

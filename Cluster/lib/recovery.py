@@ -1,18 +1,24 @@
 """Comparing two clusters record by record, after a recovery point went from one to the other."""
 
 import subprocess
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from contextlib import closing
+from itertools import zip_longest
 
 from . import etcd, fhir
-from .loading import DEPTH, Connections, Wrong, describe, each
+from .cluster import Node
+from .loading import JSON, Wrong, describe, parsed
 
+HISTORY_PAGE = 1000
 SPINECTL_SECONDS = 600
 KEYSPACES = (None, "fhir")  # None is `default`, which plain etcd clients see
 
 
-def spinectl(program, *words, expect_success=True):
+def spinectl(program, *words):
     result = subprocess.run([str(program), *map(str, words)], capture_output=True, text=True,
                             timeout=SPINECTL_SECONDS, stdin=subprocess.DEVNULL)
-    if (result.returncode == 0) != expect_success:
+    if result.returncode != 0:
         raise Wrong(f"spinectl {' '.join(map(str, words))} ended with {result.returncode}: "
                     f"{(result.stderr or result.stdout).strip()[-400:]}")
     return (result.stdout + result.stderr).strip()
@@ -45,54 +51,47 @@ def compare_keyspaces(left, right, connect=lambda node, keyspace: etcd.Client(no
     return count
 
 
-def compare_histories(left, right, places, say):
-    """The whole history of each resource: versions, deletions, contents, times. Returns the number
-    of versions compared."""
-    before, after = Connections(left), Connections(right)
-
-    def versions(connections, turn, place):
-        server = connections.server(turn)
-        path, entries = f"{place}/_history", []
-        while path:
-            answer = server.get(path)
-            if answer.status != 200:
-                raise Wrong(f"GET {path}: {describe(answer)}")
-            bundle = fhir.parse(answer.body)
-            for entry in bundle.get("entry", []):
-                entry.pop("fullUrl", None)  # holds the address of the server
+def history(node: Node, path: str) -> Iterator[JSON]:
+    """The entries of all pages of a history, without the parts that hold the server's address."""
+    with closing(fhir.Server(node.fhir)) as server:
+        following: str | None = f"{path}?_count={HISTORY_PAGE}"
+        while following:
+            page = parsed(f"GET {following}", server.get(following))
+            for entry in page.get("entry", []):
+                entry["fullUrl"] = entry["fullUrl"].removeprefix(f"{node.fhir}/")
                 entry.get("response", {}).pop("location", None)
-                entries.append(entry)
-            path = next((link["url"].split("/fhir/", 1)[1] for link in bundle.get("link", [])
-                         if link["relation"] == "next"), None)
-        if not entries:
-            raise Wrong(f"{place} has no history")
-        return entries
-
-    def compare(turn, place):
-        first, second = versions(before, turn, place), versions(after, turn, place)
-        wrong = fhir.difference(first, second)
-        if wrong:
-            raise Wrong(f"{place} was restored changed: {wrong}")
-        return len(first)
-
-    return sum(each(places, compare, DEPTH * 3, say, every=2000))
+                yield entry
+            following = next((link["url"].removeprefix(f"{node.fhir}/") for link in page.get("link", [])
+                              if link["relation"] == "next"), None)
 
 
-def compare_versions(left, right, places):
-    """vread of each version of some resources, on both sides; returns their number."""
-    count = 0
-    for place in places:
-        servers = fhir.Server(left[0].fhir), fhir.Server(right[-1].fhir)
-        history = fhir.parse(servers[0].get(f"{place}/_history").body)
-        for entry in history["entry"]:
-            if "resource" not in entry:
-                continue  # a deletion
-            version = entry["resource"]["meta"]["versionId"]
-            bodies = [s.get(f"{place}/_history/{version}") for s in servers]
-            if bodies[0].status != 200 or bodies[0].body != bodies[1].body:
-                raise Wrong(f"{place} version {version} was restored changed: "
-                            f"{describe(bodies[0])} became {describe(bodies[1])}")
-            count += 1
-        for server in servers:
-            server.close()
-    return count
+def compare_histories(left: Node, right: Node, written: Mapping[str, int]) -> int:
+    """Compares every version and deletion in the base, with contents and times, and returns their number.
+
+    `written` has the number of versions that the history must hold, by "Type/id".
+    """
+    found: Counter[str] = Counter()
+    for first, second in zip_longest(history(left, "_history"), history(right, "_history")):
+        if difference := fhir.difference(first, second):
+            raise Wrong(f"{(first or second)['fullUrl']} was restored changed: {difference}")
+        found[first["fullUrl"]] += 1
+    for path, count in written.items():
+        if found[path] != count:
+            raise Wrong(f"the history has {found[path]} versions of {path}, instead of {count}")
+    return found.total()
+
+
+def compare_versions(left: Node, right: Node, written: Mapping[str, int]) -> None:
+    """Compares the instance history of some resources, and a vread of each version. `written` is as above."""
+    with closing(fhir.Server(left.fhir)) as source, closing(fhir.Server(right.fhir)) as restored:
+        for path, count in written.items():
+            entries, copies = (list(history(node, f"{path}/_history")) for node in (left, right))
+            if len(entries) != count:
+                raise Wrong(f"{path} has {len(entries)} versions, instead of {count}")
+            if difference := fhir.difference(entries, copies):
+                raise Wrong(f"{path} was restored changed: {difference}")
+            for version in (entry["resource"]["meta"]["versionId"] for entry in entries if "resource" in entry):
+                first, second = (server.get(f"{path}/_history/{version}") for server in (source, restored))
+                if first.status != 200 or first.body != second.body:
+                    raise Wrong(f"{path} version {version} was restored changed: "
+                                f"{describe(first)} became {describe(second)}")
