@@ -12,7 +12,6 @@ from urllib.parse import quote
 
 from .backups import endpoints, make_signing_key
 from .cluster import LocalCluster, Node
-from .processes import wait_until
 from .spinectl import Spinectl
 
 # Only a cluster that verifies signatures needs the package cryptography.
@@ -118,7 +117,6 @@ class SecuredCluster(LocalCluster):
         authority, lists = Authority.create(self.secrets / "eps"), (self.secrets / "eps" / "revoked.pem").resolve()
         authority.issue()
         write_secret(lists, authority.revocation_list().decode())
-        wait_until("cluster level 4", lambda: root.json("upgrade", "status", *self.connection)["level"] >= 4, 120, pause=0.2)
         for setting in (("eps-authorities", authority.certificate), ("eps-revocation-lists", quote(str(lists))), ("eps-refuse", "signer")):
             root.ok("settings", "set", *setting, *self.connection)
 

@@ -58,12 +58,12 @@ def wait_for_line(server, log, text):
 
 
 @contextmanager
-def serving(command, log, **variables):
-    """A server that has opened its listeners. Unless the block kills it, it must end with 0."""
+def serving(command, log, until="serving", **variables):
+    """A server that has opened its listeners, or has logged `until`. Unless the block kills it, it must end with 0."""
     log.unlink(missing_ok=True)
     server = processes.start_owned(command, log, env=environment(**variables))
     try:
-        wait_for_line(server, log, "serving")
+        wait_for_line(server, log, until)
         yield server
         is_killed = server.returncode == -signal.SIGKILL
     finally:

@@ -5,7 +5,6 @@ import os
 
 import pytest
 from Clients.example_support import PACKAGE, can_hide_rocksdb, ok, run, staged, swift, without_rocksdb
-from Clients.fhir_client_support import wait_for_level_three
 from Harness import ROOT
 from Harness.checks import check
 
@@ -61,7 +60,6 @@ def build_without_rocksdb(name, folder, hidden):
 @pytest.mark.parametrize("program", ["prescriptions"], indirect=True)
 def test_prescriptions_builds_and_runs_without_rocksdb(clusters, hidden, program):
     cluster = clusters.serving(nodes=1)
-    wait_for_level_three(cluster.json)
     command = [*hidden, program, cluster.nodes[0].fhir]
     ordered = ok(*command, "order", "Y99999", "9990000018").strip()
     assert ok(*command, "dispense", "FA001", ordered) == f"{ordered} dispensed: Amoxicillin 250mg capsules\n"

@@ -136,7 +136,6 @@ def test_signatures(clusters, connect, folder):
     client, root = connect(cluster.nodes[0].fhir), signing.Authority.create(folder)
     middle = signing.Authority.create(folder, "middle", root)
     doctor = middle.issue()
-    eventually("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     cluster.ok("settings", "set", "eps-authorities", root.certificate)
     text, files = "".join(path.read_text() for path in (middle.certificate, doctor.key, doctor.certificate)), folder / "all.pem"
     files.write_text(text)

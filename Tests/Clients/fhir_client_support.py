@@ -7,19 +7,12 @@ import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from Harness.calls import eventually
-
 
 def program(binaries, folder, name):
     """`clientguide` is several programs, by the name that it is started under."""
     if not (folder / name).exists():
         (folder / name).symlink_to(binaries / "clientguide")
     return folder / name
-
-
-def wait_for_level_three(json_of):
-    """EPS needs it. `json_of` runs spinectl."""
-    eventually("cluster level 3", lambda: json_of("upgrade", "status")["level"] >= 3)
 
 
 class Failure(Exception):

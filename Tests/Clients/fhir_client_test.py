@@ -7,7 +7,7 @@ import subprocess
 import uuid
 
 import pytest
-from Clients.fhir_client_support import Driver, Proxy, closed_port, program, wait_for_level_three
+from Clients.fhir_client_support import Driver, Proxy, closed_port, program
 from Harness.checks import check
 from Harness.cluster import LONG_BASES
 from lib import prescriptions, processes, signing
@@ -26,7 +26,6 @@ serials = itertools.count(1)
 @pytest.fixture(scope="module", params=LONG_BASES)
 def node(module_clusters, request):
     cluster = harness.start(module_clusters)
-    wait_for_level_three(cluster.json)
     return cluster.use_base(request.param).nodes[0]
 
 
@@ -344,7 +343,6 @@ def test_a_secured_cluster_that_loses_its_leader(clusters, connect, binaries, fo
     for role in ROLES:
         root.ok("role", "add", role, *cluster.connection)
     cluster.enable_access_control({"service": ["records", *ROLES]}, limits=False, two_person=False)
-    wait_for_level_three(lambda *words: root.json(*words, *cluster.connection))
     urls, credentials = [each.fhir for each in cluster.nodes], cluster.credentials_file("service")
     login = {"ca": ca, "credentials": credentials, "login": cluster.endpoints}
     client = connect(*urls, **login)
@@ -355,7 +353,6 @@ def test_a_secured_cluster_that_loses_its_leader(clusters, connect, binaries, fo
         processes.wait_until("the index", lambda: server.get("Patient?name=x").status == 200, 60)
         authority = signing.Authority.create(folder / "signing")
         doctor = authority.issue()
-        processes.wait_until("cluster level 4", lambda: root.json("upgrade", "status", *cluster.connection)["level"] >= 4, 60)
         root.ok("settings", "set", "eps-authorities", authority.certificate, *cluster.connection)
         guide = subprocess.run([program(binaries, folder, "fhirguide"), ",".join(urls), ",".join(cluster.endpoints), ca, credentials,
                                 doctor.key, doctor.certificate],

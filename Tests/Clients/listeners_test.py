@@ -5,7 +5,7 @@ import stat
 import subprocess
 
 import pytest
-from Clients.daemon_support import addresses, as_flags, curl, refusal, run, serving
+from Clients.daemon_support import addresses, as_flags, curl, refusal, run, serving, wait_for_line
 from Harness.checks import check
 from lib.cluster import HOST, free_base_port
 
@@ -47,7 +47,8 @@ def test_each_listener_takes_several_urls(binaries, folder):
              members, f"--listen-metrics-urls={','.join(metrics)}", f"--listen-fhir-urls={','.join(fhir)}"]
     second = [binaries / "spined", "--name=b", f"--data-dir={folder / 'b'}", members, *as_flags(other)]
     with (check("each listener takes several URLs, as a list or separated by commas"),
-          serving(first, folder / "a.log"), serving(second, folder / "b.log")):
+          serving(first, folder / "a.log", until="once a majority") as server, serving(second, folder / "b.log")):
+        wait_for_line(server, folder / "a.log", "serving")
         run(binaries / "spinectl", "put", "--timeout=60", "--endpoints", other["listen-client-urls"], "k", "shared")
         for i in range(2):
             assert "shared" in run(binaries / "spinectl", "get", "--endpoints", client[i], "k")

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 from Clients.example_support import run
-from Clients.fhir_client_support import program, wait_for_level_three
+from Clients.fhir_client_support import program
 from Harness import ROOT
 from Harness.checks import sized
 from lib import etcd, prescriptions, processes
@@ -39,7 +39,6 @@ class Service:
 @pytest.fixture(scope="module")
 def service(binaries, module_clusters, module_folder):
     cluster = harness.start(module_clusters, nodes=3)
-    wait_for_level_three(cluster.json)
     return Service(program(binaries, module_folder, "prescriptions"), cluster)
 
 

@@ -51,9 +51,10 @@ def test_first_member_is_ready_without_a_quorum(clusters, folder, kind):
         cluster = clusters.new(wrap=manager.wrap)
         first = cluster.nodes[0]
         cluster.start([first])
+        assert "Waiting for a majority" in manager.until("READY")[-1]["STATUS"]
+        cluster.wrap = lambda _: []
+        cluster.start(cluster.nodes[1:])
         ready = manager.until("READY")[-1]
-        if "Serving" not in ready["STATUS"]:  # a slow machine
-            ready = manager.until("READY")[-1]
         assert ready["READY"] == "1" and "(n1)" in ready["STATUS"], ready
         assert "etcdserver" in curl(f"{first.client}/version")
         first.process.terminate()

@@ -15,7 +15,6 @@ API = "/console/api/"
 @pytest.fixture(scope="module")
 def site(module_clusters):
     cluster = module_clusters.new().serve()
-    eventually("cluster level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3)
     return cluster
 
 

@@ -153,7 +153,6 @@ def test_a_scan_over_damage_fails(clusters, spinectl, keys, damage):
     node = cluster.nodes[0]
     load(node, keys)
     # An unfinished index pass would resume at the restart, and meet the damage before any scan does.
-    processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3, SECONDS)
     reindexing.wait_complete(fhir.Server(node.fhir), SECONDS)
     damage(cluster, node)
     client = cluster.serve().client()

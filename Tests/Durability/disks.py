@@ -36,7 +36,6 @@ def with_small_first_disk(clusters, disk):
 def outgrow_first_disk(cluster, disk):
     """The first member needs a snapshot of 64 values of a MiB, and has space for half. Returns the file that takes the rest."""
     small, client = cluster.nodes[0], cluster.connect(cluster.nodes[1])
-    processes.wait_until("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, 60)
     cluster.stop([small])
     for number in range(64):
         client.put(b"large/%d" % number, os.urandom(1 << 20), timeout=60)

@@ -25,7 +25,6 @@ class Transfer:
     def __init__(self, clusters, folder, wrap=()):
         self.disk = SlowDisk(folder, 0)
         self.cluster = cluster = clusters.serving(wrap=lambda _: [*wrap, *self.disk.wrap()], flags=FLAGS)
-        processes.wait_until("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, SECONDS)
         self.receiver, self.written = follower(cluster), 0
         self.others = [node for node in cluster.nodes if node is not self.receiver]
         cluster.kill([self.receiver])

@@ -91,7 +91,6 @@ def test_parallel_groups_keep_every_write_in_order_through_crashes(clusters, see
     chance = random.Random(seed)
     cluster = clusters.serving(flags=["--cores", 32, "--apply-threads", 5, "--memtable-bytes", 1 << 20,
                                       "--log-bytes-kept", 8 << 20])
-    eventually("cluster level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3)
     names = [f"chain{n}" for n in range(8)]
     for name in names:
         cluster.ok("keyspace", "create", name)

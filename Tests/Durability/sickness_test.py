@@ -20,7 +20,6 @@ def disks(folder):
 @pytest.fixture
 def site(clusters, disks):
     site = clusters.serving(wrap=disks.wrap, flags=["--disk-reserve-bytes", str(4 * MIB), "--log-bytes-kept", str(8 * MIB)])
-    eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
     site.ok("keyspace", "create", "made")
     return site
 

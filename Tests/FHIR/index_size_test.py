@@ -82,7 +82,6 @@ def test_costs_do_not_grow_with_the_population(clusters, base):
 @pytest.mark.full
 def test_the_progress_does_not_wait_for_a_count_of_all_records(clusters):
     cluster = clusters.serving(nodes=1)
-    eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     server = serving(cluster, "fhir")
     assert server.post("$reindex", {"resourceType": "Parameters"}).status == 202
     reindexing.wait_complete(server, SECONDS)
@@ -191,7 +190,6 @@ def test_the_manuals_recipe_for_pds_goes_into_a_first_load(clusters, tmp_path):
     subprocess.run(["bash", "-ec", re.search(r"```sh\n(.*?)```", section, re.DOTALL)[1]], cwd=tmp_path, check=True)
     (tmp_path / "patients.ndjson").write_text(json.dumps(PATIENT))
     cluster = clusters.serving(nodes=1)
-    eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     assert cluster.json("fhir", "load", *tmp_path.glob("*.ndjson"), "--base", "fhir-pds")["loaded"] == 15
     server = fhir.Server(cluster.nodes[0].fhir + "-pds", SECONDS)
     assert_refused(server.get("Patient?address=LS1"))
@@ -203,11 +201,11 @@ def test_an_online_restore_indexes_in_the_zone_of_the_members_flags(clusters, mo
     monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     site = Site(clusters)
     source, point = site.cluster(flags=["--fhir-time-zone", "Asia/Tokyo"]), site.path("point")
-    eventually("the stored zone", lambda: source.json("upgrade", "status")["level"] >= 4 and "Asia/Tokyo" in source.ok("settings", "list"))
+    eventually("the stored zone", lambda: "Asia/Tokyo" in source.ok("settings", "list"))
     store(serving(source, "fhir"), [PATIENT | {"deceasedDateTime": "2020-06-01T22:30:00Z"}])
     source.ok("snapshot", "create", point, "--recipient", site.recipient)
     target = site.cluster(flags=["--fhir-time-zone", "Europe/London"])
-    eventually("the stored zone", lambda: target.json("upgrade", "status")["level"] >= 4 and "Europe/London" in target.ok("settings", "list"))
+    eventually("the stored zone", lambda: "Europe/London" in target.ok("settings", "list"))
     said = target.ctl().ok("snapshot", "restore", point, *site.identity).stderr
     assert "--fhir-time-zone overrides" in said, said
     assert ids(serving(target, "fhir").get("Patient?death-date=2020-06-01")) == ["a"]

@@ -102,7 +102,6 @@ def test_a_loaded_base_equals_an_imported_one(clusters, seed, monkeypatch, nodes
     cluster, repository = site.cluster(nodes, flags=["--fhir-subscription-hosts", receiver.address]), site.path("repository")
     shape, url = ["--partitions", partitions] if partitions else [], cluster.nodes[0].fhir
     imported, loaded = server(cluster, "fhir-imported"), server(cluster, "fhir-loaded")
-    eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     cluster.ok("keyspace", "create", "fhir-imported", "--replicas", nodes)
     site.ctl.ok("fhir", "import", write(site, population(seed, url + "-imported")), "--url", url + "-imported")
     if LARGE:

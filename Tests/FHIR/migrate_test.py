@@ -15,7 +15,6 @@ from contextlib import contextmanager
 
 import pytest
 from FHIR.other_servers import SOFT_DELETED, OtherServer, assert_migrated, history
-from Harness.calls import eventually
 from Harness.checks import check, sized
 from lib import fhir, processes, reindexing
 from lib.cluster import HOST
@@ -68,9 +67,7 @@ class Target:
 
 @pytest.fixture(scope="module")
 def single(module_clusters):
-    cluster = module_clusters.serving(nodes=1, flags=INTEGRITY)
-    eventually("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
-    return cluster
+    return module_clusters.serving(nodes=1, flags=INTEGRITY)
 
 
 @pytest.fixture(params=[[], pytest.param(["--partitions", 3], marks=pytest.mark.full)], ids=["plain", "partitioned"])
@@ -327,7 +324,6 @@ def test_a_migration_under_writes_survives_a_crash(clusters, target, seed):
 @pytest.mark.full
 def test_so_does_one_into_a_secured_cluster_that_loses_a_member(clusters, binaries, folder, spinectl, seed):
     cluster = clusters.serving(SecuredCluster, flags=INTEGRITY)
-    eventually("cluster level 4", lambda: spinectl.json("upgrade", "status", *cluster.connection)["level"] >= 4)
     spinectl.ok("keyspace", "create", "fhir-new", "--partitions", 3, *cluster.connection)
     cluster.enable_access_control()
     token = spinectl.ok("fhir", "token", "--signing-key", cluster.fhir_key, "--scope", "system/*.cruds",

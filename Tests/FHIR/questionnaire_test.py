@@ -8,7 +8,6 @@ import re
 import pytest
 from FHIR.index_upgrade_test import choose_program
 from FHIR.questionnaire_cases import DISAGREEMENTS, JAVA, RULES, TEXT, YES, B, ask, follow_up, group, pair, say, when
-from Harness.calls import eventually
 from Harness.checks import check, sized
 from Harness.cluster import BASES, PARTITIONED
 from lib import reindexing
@@ -157,7 +156,6 @@ def test_a_questionnaire_from_before_an_upgrade_in_each_mode(clusters, pytestcon
 @pytest.mark.full
 def test_a_write_does_not_need_the_partition_of_its_questionnaire(clusters):
     cluster = harness.start(clusters, nodes=3)
-    eventually("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     cluster.ok("keyspace", "create", PARTITIONED, "--partitions", 3, "--replicas", 1)
     form, response = pair("urn:test:form", ask("boolean"), YES)
     for node in cluster.nodes:

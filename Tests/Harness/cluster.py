@@ -68,7 +68,6 @@ class Cluster(LocalCluster):
     def use_base(self, base):
         """Makes `node.fhir` name one of `BASES`."""
         if base == PARTITIONED:
-            eventually("cluster level 3", lambda: self.json("upgrade", "status")["level"] >= 3)
             self.ok("keyspace", "create", base, "--partitions", 4, "--replicas", 1 if len(self.nodes) < 3 else 3)
             for node in self.nodes:
                 node.base = base

@@ -31,7 +31,6 @@ class Bank:
 
     def __init__(self, site, name, *options):
         self.site, self.name = site, name
-        eventually("cluster level 4", lambda: self.metric(site.nodes[0], "spine_cluster_level") >= 4)
         site.ok("keyspace", "create", name, "--sharded", "--split-at", "g", "--split-at", "p", *options)
         for key in ACCOUNTS:
             self.client().write([account(key, 100)], timeout=30)

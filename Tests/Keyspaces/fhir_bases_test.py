@@ -93,7 +93,7 @@ def set_up(sites, spinectl, folder, flags=()):
     """Three voters with one created keyspace each, and a storage member with none. The key for tokens is in `folder`."""
     site = sites([*spinectl.ok("fhir", "keygen", folder / "keys").stdout.split(), *flags])
     for name in (EPS, ERS, "notes"):
-        eventually("cluster level 2", lambda name=name: site.run("keyspace", "create", name, "--replicas", 1).returncode == 0)
+        site.ok("keyspace", "create", name, "--replicas", 1)
     storage = site.add_storage("z1")
     site.wait_serving([storage])
     wait_placed(site, "the placement")
@@ -280,7 +280,6 @@ def test_a_storage_member_forwards_pds(shared):
 def test_prescriptions_follow_pds_on_another_member(shared):
     site, storage = shared
     assert holder(site, EPS) is not holder(site, ERS)
-    eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
     eps, pds, number = eps_client.EPS(storage), at(storage, ERS), people.number()
     moved, waiting = (eps_client.new(patient=number, nominated=code) for code in ("FA001", "FA002"))
     write(pds, number, "Idris", extension=[people.pharmacy("FA001")])

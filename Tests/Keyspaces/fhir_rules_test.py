@@ -3,7 +3,6 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 
-from Harness.calls import eventually
 from Harness.checks import check, sized
 from Keyspaces.fhir_bases_test import at, expect, patient, search, served
 from Keyspaces.support import wait_placed
@@ -39,7 +38,7 @@ def assert_rules_hold(server):
 
 def test_the_rules_of_a_base_hold_at_every_member(sites, clusters, spinectl, folder):
     site = sites(FLAGS)
-    eventually("the cluster level", lambda: site.run("keyspace", "create", BASE).returncode == 0)
+    site.ok("keyspace", "create", BASE)
     storage = site.add_storage("z1")
     site.wait_serving([storage])
     wait_placed(site, "the placement")

@@ -36,7 +36,6 @@ def populated(sites, zones):
     """With a storage member in each of `zones`, and a plain, a sharded and a partitioned keyspace."""
     site = sites()
     site.wait_serving([site.add_storage(zone) for zone in zones])
-    eventually("cluster level 3", lambda: site.json("upgrade", "status")["level"] >= 3)
     site.ok("keyspace", "create", "scripts")
     site.ok("keyspace", "create", "people", "--sharded", "--split-at", "m")
     site.ok("keyspace", "create", "fhir-gp", "--partitions", 2)

@@ -41,7 +41,7 @@ def shard_names(site, keyspace):
 def set_up(sites):
     """Zones z1 and z2 have a storage member each, so two members lack any keyspace of three replicas."""
     site = sites()
-    eventually("cluster level 2", lambda: site.run("keyspace", "create", PEOPLE, "--sharded", "--replicas", 1).returncode == 0)
+    site.ok("keyspace", "create", PEOPLE, "--sharded", "--replicas", 1)
     for zone in ("z1", "z2"):
         site.add_storage(zone)
     site.wait_serving()

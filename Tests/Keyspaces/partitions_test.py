@@ -46,7 +46,6 @@ def receiver():
 
 def test_a_base_serves_through_every_member(sites, receiver):
     site = sites(["--fhir-subscription-hosts", receiver.address])
-    eventually("cluster level 3", lambda: site.json("upgrade", "status")["level"] >= 3)
     site.ok("keyspace", "create", BASE, "--partitions", 6, "--replicas", 1)
     wait_placed(site, "the partitions", lambda counts: list(counts.values()) == [2, 2, 2])
     users = auth.Users(site, site.binaries)

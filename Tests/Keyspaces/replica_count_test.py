@@ -13,7 +13,6 @@ KEYS = [b"a/1", b"g/1", b"p/1", b"z/1"]
 
 
 def at_level_three(site):
-    eventually("cluster level 3", lambda: site.json("upgrade", "status")["level"] >= 3)
     return site
 
 
@@ -83,7 +82,6 @@ def test_a_keyspace_is_created_split_and_all_its_shards_grow(site):
 
 
 def test_a_lower_count_does_not_keep_a_replica_that_has_just_stopped(site):
-    eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
     site.ok("keyspace", "create", "shrunk", "--sharded", *(word for key in "bcdef" for word in ("--split-at", key)))
     for key in "abcdef":
         site.ok("put", key, "kept", "--keyspace", "shrunk")
@@ -113,7 +111,6 @@ def test_a_member_without_a_replica_knows_that_a_change_has_lost_its_majority(cl
         site.flags = [*site.flags, "--election-timeout", 50_000]
     observer, (kept, *lost) = site.nodes[0], [site.add_storage(zone) for zone in ("z1", "z2", "z3")]
     site.wait_serving()
-    eventually("cluster level 4", lambda: site.json("upgrade", "status")["level"] >= 4)
     site.ok("keyspace", "create", "stuck", "--sharded", *(f"--split-at={key}" for key in "bcdefghijkl"), at=observer)
     for key in "abcdefghijkl" if has_elected else "":
         site.ok("put", key, "kept", "--keyspace", "stuck")
@@ -220,7 +217,6 @@ def test_a_mirror_continues_through_changes_of_both_counts(sites):
 
 def test_both_need_cluster_level_3(clusters):
     site = clusters.serving(nodes=1, flags=["--max-cluster-level", "2"])
-    eventually("cluster level 2", lambda: site.json("upgrade", "status")["level"] == 2)
     site.ok("keyspace", "create", "plain", "--replicas", 1)
     site.refuses("keyspace", "set", "plain", "--replicas", 1, saying="changing a replica count needs cluster level 3")
     site.refuses("keyspace", "create", "split", "--sharded", "--split-at", "m", "--replicas", 1, saying="split keys needs cluster level 3")

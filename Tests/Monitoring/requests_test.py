@@ -87,7 +87,6 @@ class Site:
         self.cluster = cluster = clusters.serving(flags=[
             "--log-format", "json", "--otlp-endpoint", self.receiver.url, "--trace-sample-ratio", "0",
             "--slow-request-duration", "10m", "--fhir-jwks", folder / "jwks.json", *CLAIM_FLAGS])
-        eventually("cluster level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3)
         for words in (["plain"], ["sharded", "--sharded"], ["fhir-one"], ["fhir-parts", "--partitions", 4]):
             cluster.ok("keyspace", "create", *words, "--replicas", 1)
         wait_placed(cluster, "the keyspaces")

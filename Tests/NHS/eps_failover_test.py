@@ -102,7 +102,6 @@ def test_a_release_that_waits_in_a_paused_member_is_not_accepted_after_its_retry
         processes.wait_until("a response", lambda: eps.send(message, request_id).status != 503, 120)
         return eps.send(message, request_id)
 
-    processes.wait_until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, 60)
     leader = cluster.leader("fhir")
     paused, eps = next(node for node in cluster.nodes if node is not leader), EPS(leader)
     prescription, request_id = e.new(), rx.new_id()
@@ -144,7 +143,6 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
 
     old, new = e.pharmacy(), e.pharmacy()
     moved = e.new(nominated=old, repeats=1, days=7)
-    processes.wait_until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, 60)
     nominate(old)
     EPS(cluster.nodes[0]).ok(moved.order(), moved.release(old))
     nominate(new)

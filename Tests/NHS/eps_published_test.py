@@ -81,7 +81,7 @@ def service(module_clusters, spinectl, tmp_path_factory):
     cluster = module_clusters.new(SecuredCluster, nodes=1, tls=False)
     cluster.start()
     cluster.wait_serving()
-    processes.wait_until("level 4", lambda: spinectl.run("settings", "set", "eps-authorities", authority.certificate, *cluster.connection).returncode == 0, 60, 0.2)
+    spinectl.ok("settings", "set", "eps-authorities", authority.certificate, *cluster.connection)
     cluster.enable_access_control({}, limits=False, two_person=False)
     e.ready(cluster, cluster.fhir_token(SCOPES))
     made = Service(cluster, authority.issue(f"{PRESCRIBER}_Prescriber"))

@@ -12,15 +12,10 @@ A, B = "FA001", "FA002"
 RULES = "expired,controlled-drug-expired,controlled-drug-repeat,over-supply,foreign-cancellation,claim-period"
 
 
-def at_level_4(cluster):
-    processes.wait_until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, 60)
-    return e.ready(cluster)
-
-
 @pytest.fixture(scope="module", params=LONG_BASES)
 def eps(module_clusters, request):
     flags = ["--eps-base", request.param, "--fhir-time-zone", "Europe/London"]
-    return EPS(at_level_4(module_clusters.serving(nodes=1, flags=flags).use_base(request.param)).nodes[0])
+    return EPS(e.ready(module_clusters.serving(nodes=1, flags=flags).use_base(request.param)).nodes[0])
 
 
 def order(prescription, schedule=None, signed=None, **elements):
@@ -163,7 +158,7 @@ def test_refusals_and_due_dates_cover_orders_from_before_the_upgrade(clusters):
     cluster.changed[node.name]["--max-cluster-level"] = "4"
     cluster.restart(node)
     cluster.ok("upgrade", "finalize")
-    at_level_4(cluster).ok("settings", "set", "eps-refuse", RULES)
+    e.ready(cluster).ok("settings", "set", "eps-refuse", RULES)
     processes.wait_until("the setting", lambda: eps.send(order(e.new(start="2020-01-01"))).status == 400, 60)
 
     sound = e.new(nominated=code)

@@ -163,7 +163,6 @@ def test_a_subscriber_that_is_behind_shows_and_can_move_its_endpoint(open_cluste
 
 
 def test_a_filter_follows_the_practice_that_a_read_shows(open_cluster, node, receiver):
-    processes.wait_until("level 4", lambda: open_cluster.json("upgrade", "status")["level"] >= 4, SECONDS)
     fhir, old, new, last = FHIR(node), "A11111", "A22222", "A33333"
 
     def subscribe(path, codes):

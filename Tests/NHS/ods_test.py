@@ -27,7 +27,6 @@ PHARMACIES = [row("FA001"), row("FA002", status="C", closed=PAST, role="1")]
 
 
 def at_level_four(cluster):
-    eventually("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     harness.wait_indexed(cluster)
     return cluster
 

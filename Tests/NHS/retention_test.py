@@ -23,7 +23,6 @@ def until(what, condition):
 
 def start(clusters, base="fhir"):
     cluster = clusters.serving(nodes=1, flags=["--eps-base", base]).use_base(base)
-    until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     harness.wait_indexed(cluster)
     return cluster, client(cluster), FHIR(cluster.nodes[0])
 

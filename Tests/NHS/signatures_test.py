@@ -61,7 +61,6 @@ class Service:
         self.use(cluster)
 
     def use(self, cluster):
-        until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
         self.cluster, self.eps = e.ready(cluster), e.EPS(cluster.nodes[-1])
 
     def has_metric(self, pattern):

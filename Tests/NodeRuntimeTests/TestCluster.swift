@@ -46,7 +46,7 @@ final class TestCluster {
         clientPorts = Array(ports[nodes...])
     }
 
-    /// Runs `body` with all nodes started, and stops and removes everything after it.
+    /// Runs `body` with all nodes at the cluster's level, and stops and removes everything after it.
     static func with(
         nodes: Int, logBytesKept: Int = 512 << 20, scrubInterval: Duration = .seconds(3_600),
         _ body: (TestCluster) async throws -> Void
@@ -56,6 +56,7 @@ final class TestCluster {
         cluster.scrubInterval = scrubInterval
         do {
             for name in cluster.names { try await cluster.start(name) }
+            for running in cluster.running.values { await running.node.caughtUp() }
             try await body(cluster)
         } catch {
             await cluster.remove()

@@ -190,7 +190,6 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
         if not online:
             return restore(site, repository, *target)
         cluster = site.cluster(flags=LONDON)
-        processes.wait_until("level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4, PATIENCE)
         return cluster, cluster.ctl().ok("snapshot", "restore", repository, *site.identity, *target).stderr
 
     def count(cluster, family):

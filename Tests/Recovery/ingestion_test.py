@@ -95,9 +95,7 @@ def backup(module_site):
 
 
 def new_cluster(site, nodes=3, **options):
-    cluster = site.cluster(nodes, **options)
-    eventually("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
-    return cluster
+    return site.cluster(nodes, **options)
 
 
 def staged_files(cluster):

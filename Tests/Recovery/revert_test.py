@@ -6,7 +6,6 @@ from datetime import datetime, timedelta
 
 import pytest
 from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery, wait_for_status, write
-from Harness.calls import eventually
 from Harness.cluster import LONG_BASES
 from Keyspaces.fhir_bases_test import at, expect, served
 from Keyspaces.fhir_rules_test import UNIQUE, numbered
@@ -22,7 +21,6 @@ class Site:
         self.base, self.honest, self.intruder = base, Receiver(), Receiver()
         flags = ["--eps-base", base, "--scr-base", base, "--fhir-subscription-hosts", f"{self.honest.address},{self.intruder.address}"]
         self.cluster = eps_client.ready(clusters.serving(nodes=1, flags=[*flags, "--max-cluster-level", str(level)]).use_base(base))
-        eventually("the level", lambda: self.cluster.json("upgrade", "status")["level"] == level)
         self.node, self.ctl = self.cluster.nodes[0], Spinectl(clusters.binaries)
         self.server, identity = at(self.node, base), clusters.folder / f"{base}.txt"
         self.archive = ["--repository", clusters.folder / f"{base}-repository", "--identity", identity]

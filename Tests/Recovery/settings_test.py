@@ -81,7 +81,6 @@ def restored(module_site, backup):
     cluster = module_site.clusters.new(nodes=1, flags=backup.hosts)
     cluster.warnings = module_site.ctl.ok(*backup.restore, "--data-dir", cluster.nodes[0].data).stderr
     cluster.serve()
-    until("cluster level 4", lambda: cluster.json("upgrade", "status")["level"] >= 4)
     return eps_client.ready(cluster)
 
 

@@ -90,7 +90,6 @@ def test_enabling_authentication_closes_an_open_cluster(clusters, binaries):
         anonymous.put(b"a/before", b"1")
         watch = Watch(anonymous)
         watch.create(b"a/")
-        processes.wait_until("level 2", lambda: cluster.json("upgrade", "status")["level"] >= 2, 60)
         spy = auth.connect(cluster.nodes[1].endpoint, None, "system")
         spy_watch, spy_feed = Watch(spy), spy.feed(key=b"auth/policy", timeout=120)
         spy_watch.create(b"auth/")

@@ -26,7 +26,6 @@ class Site:
         self.offline.ok("fhir", "keygen", folder / "keys")
         self.cluster = cluster = clusters.serving(flags=[
             "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir", "--fhir-jwks", str(folder / "keys/jwks.json")])
-        eventually("cluster level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3)
         self.users = auth.Users(cluster, cluster.binaries)
         self.users.add("auditor", "auditor")
         self.root, self.auditor = (cluster.ctl(environment=self.users.ctl(name).environment) for name in ("root", "auditor"))

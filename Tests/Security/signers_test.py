@@ -12,7 +12,6 @@ def test_verification_follows_rotations(clusters, spinectl, folder):
     site, repository, identity = clusters.serving(), folder / "repository", ["--identity", folder / "identity.txt"]
     recipient = ["--recipient", backups.make_identity(identity[1])]
     enable = ["backup", "enable", "--repository", repository, *recipient, "--archive-interval", "1s"]
-    eventually("cluster level 3", lambda: site.json("upgrade", "status")["level"] >= 3)
     site.ok(*enable)
     first = backups.wait_archived(spinectl, site)["signer"]
     site.refuses("signer", "rotate", saying="authentication is off")

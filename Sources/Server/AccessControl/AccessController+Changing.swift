@@ -38,15 +38,22 @@ extension AccessController {
     {
         let admission = context.ticket as? Admission
         var wasEnabled = false
+        var enforcesRecordPolicy = false
         try await update { policy in
             wasEnabled = policy.isEnabled
             // The request may have been admitted just before authentication was enabled.
             if policy.isEnabled, admission?.principal == nil { throw AccessDenial.noCredentials }
             for change in changes { try policy.apply(change) }
+            enforcesRecordPolicy = policy.enforcesRecordPolicy
         }
         guard wasEnabled || isEnabled else { return }
         if !wasEnabled {
             logger.notice("authentication enabled")
+            if !enforcesRecordPolicy {
+                logger.warning(
+                    "the record policy is off; to turn it on, run spinectl auth record-policy on at cluster level 4",
+                    metadata: ["level": "\(store.clusterLevel)"])
+            }
             do { try await rotateExposedKeys() } catch {
                 logger.warning(
                     "failed to rotate the signing keys; the leader will retry",

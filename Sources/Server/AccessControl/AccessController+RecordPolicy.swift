@@ -1,5 +1,4 @@
 import AccessModel
-import Logging
 import Primitives
 import RecordModel
 import StoreAPI
@@ -8,40 +7,57 @@ import WireProtocol
 
 /// The setting of the record policy, and its effect on key-value requests (docs/reference/record-policy.md).
 extension AccessController {
-    /// A restored cluster starts at level 2 and rises in about a second. With a member down, `awaitLevel` alone would
-    /// outlast the client's deadline.
-    private static let levelWaitMax: Duration = .seconds(2)
-
     private static let summaryKeys = KeySet([.prefix(Bytes("DocumentReference/scr-".utf8))])
 
-    package func reachesLevelFour(_ context: RequestContext) async -> Bool {
-        await withTaskGroup { [store] group in
-            group.addTask { _ = await store.awaitLevel(.four, context) }
-            group.addTask { try? await Task.sleep(for: Self.levelWaitMax) }
-            await group.next()
-            group.cancelAll()
+    private enum LevelFour {
+        case reached
+        /// By a hold, an older release or `--max-cluster-level`.
+        case prevented
+        /// Nothing is known to prevent it, but a member is unreachable or the level is still being stored.
+        case pending
+    }
+
+    private func levelFour(_ context: RequestContext) async throws(EtcdError) -> LevelFour {
+        if store.clusterLevel >= .four { return .reached }
+        let read = await store.upgradeStatus(context)
+        let status = try read.mapError { EtcdError(Self.beforeWrite($0)) }.get()
+        if status.level < .four {
+            let offers = status.members.compactMap(\.offered)
+            if status.isHeld || offers.contains(where: { $0 < .four }) { return .prevented }
+            // Waiting for an unreachable member would outlast the client's deadline.
+            if offers.count < status.members.count { return .pending }
         }
-        return store.clusterLevel >= .four
+        return await store.awaitLevel(.four, context) ? .reached : .pending
+    }
+
+    package func reachesLevelFour(_ context: RequestContext) async throws(EtcdError) -> Bool {
+        try await levelFour(context) == .reached
     }
 
     /// An older member would not enforce the policy.
     package func requireLevelFour(for subject: String, _ context: RequestContext)
         async throws(EtcdError)
     {
-        guard await reachesLevelFour(context) else {
+        guard try await reachesLevelFour(context) else {
             throw .precondition("\(subject) needs cluster level 4 (spinectl upgrade status)")
         }
     }
 
-    /// The changes that precede turning authentication on or off.
-    func settlingRecordPolicy(_ context: RequestContext) async -> [PolicyChange] {
-        if await reachesLevelFour(context) { return [.settleRecordPolicy] }
-        if !policy.isEnabled {
-            logger.warning(
-                "the record policy stays off below cluster level 4; at that level, run spinectl auth record-policy on"
-            )
+    /// The changes that precede turning authentication on or off. Whether the record policy comes on with it must not
+    /// depend on timing, so authentication stays off while the level is undecided.
+    func settlingRecordPolicy(isEnabling: Bool, _ context: RequestContext)
+        async throws(EtcdError) -> [PolicyChange]
+    {
+        switch try await levelFour(context) {
+        case .reached: return [.settleRecordPolicy]
+        case .prevented: return []
+        case .pending:
+            guard isEnabling, !policy.isEnabled else { return [] }
+            throw .precondition(
+                "authentication was not enabled: the record policy needs cluster level 4, which waits for a member "
+                    + "(spinectl upgrade status). Start or remove that member, or run spinectl upgrade hold "
+                    + "to enable authentication without the policy")
         }
-        return []
     }
 
     /// Counts a permitted key-value request that goes round the record policy.

@@ -150,7 +150,9 @@ package struct AccessService: PolicyService {
         if backup.recordPolicy == true {
             try await controller.requireLevelFour(for: "the backup's record policy", context)
         }
-        let first = backup.isEnabled ? [] : await controller.settlingRecordPolicy(context)
+        let first: [PolicyChange] =
+            backup.isEnabled
+            ? [] : try await controller.settlingRecordPolicy(isEnabling: true, context)
         let hash =
             request.rootPassword.isEmpty
             ? nil : try await controller.passwords.hash(request.rootPassword)

@@ -131,7 +131,8 @@ package struct AuthService: PolicyService {
     {
         let first: [PolicyChange] =
             switch change {
-            case .enable, .disable: await controller.settlingRecordPolicy(context)
+            case .enable: try await controller.settlingRecordPolicy(isEnabling: true, context)
+            case .disable: try await controller.settlingRecordPolicy(isEnabling: false, context)
             default: []
             }
         try await controller.apply(first + [change], named: operation, context)

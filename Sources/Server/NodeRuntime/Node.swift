@@ -267,7 +267,10 @@ package final class Node: Sendable {
             }
         }
         membership.keeper.wake()
-        Task { await membership.publishMember() }
+        Task {
+            await level.awaitFounding { !context.isStopping }
+            await membership.publishMember()
+        }
         let space = SpaceMonitor(
             context: context, alarms: alarms, storage: storage, reclaimer: reclaimer,
             sickness: sickness)
@@ -288,12 +291,14 @@ package final class Node: Sendable {
         }
     }
 
-    /// Returns once a newly joined member has caught up or an offline restore is active, and at once on any other
-    /// member.
+    /// Returns once an offline restore is active, a newly joined member has caught up, and a member of a new cluster
+    /// uses that cluster's level. Any other member does not wait.
     package func caughtUp() async {
         await activator.run()
         await membership.caughtUp(
             isEmpty: replicator.committedAtOpen.values.allSatisfy { $0 == .zero })
+        let isRestored = (try? RestoredDirectory.restoreID(in: storage.directory.path)) != nil
+        await level.awaitFirstLevel(isRestored: isRestored) { membership.keeper.mayWait }
     }
 
     /// Makes `caughtUp` return, because the process is about to end.

@@ -5,8 +5,7 @@ import Synchronization
 
 /// Reports the node's state to systemd (sd_notify(3)). Does nothing without `NOTIFY_SOCKET`.
 ///
-/// Ready means that the listeners are open, not that the cluster has a quorum: the first member
-/// of a cluster must be able to start alone.
+/// Ready does not mean that the cluster has a quorum: the first member of a cluster must be able to start alone.
 final class ServiceManager: Sendable {
     private static let interval = Duration.seconds(2)
     /// Each report during the start allows this much more time.
@@ -43,7 +42,7 @@ final class ServiceManager: Sendable {
     /// Runs `wait`, during which a member is not ready for clients.
     ///
     /// - Parameter isJoining: the member catches up with a running cluster. Otherwise it can only
-    ///   be waiting for the other members of a restored cluster, which may be started after it.
+    ///   be waiting for the other founders of a new or restored cluster, which may be started after it.
     func catchingUp(isJoining: Bool, _ wait: () async -> Void) async {
         guard !isJoining else {
             starting("Catching up with the cluster")
@@ -51,7 +50,7 @@ final class ServiceManager: Sendable {
         }
         let notice = Task {
             try await Task.sleep(for: Self.interval)
-            ready("Waiting for a majority of the members before serving restored data")
+            ready("Waiting for a majority of the members before serving clients")
         }
         await wait()
         notice.cancel()

@@ -159,7 +159,7 @@ package struct SettingsService: StoreService {
             throw EtcdError.precondition(
                 "settings are restored only while no keyspace serves; see spinectl settings set")
         }
-        guard await access.reachesLevelFour(context) else { return false }
+        guard try await access.reachesLevelFour(context) else { return false }
         let before = try await follower.read(linearizable: true).state.stored
         let outdated: [Operation] = before.notRestored.subtracting(settings.notRestored).map {
             .deleteRange(DeleteRangeRequest(range: .key(ClusterSettings.key(notRestored: $0))))

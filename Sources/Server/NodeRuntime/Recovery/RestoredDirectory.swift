@@ -153,7 +153,7 @@ package final class RestoredDirectory {
         }
     }
 
-    /// The cluster level at which a restored directory starts.
+    /// The lowest cluster level of a restored directory, whatever `--max-cluster-level` says.
     static func level(in path: String) throws(ConfigurationError) -> ClusterLevel {
         try Record.read(in: path)?.needsLevelFour == true ? .four : .two
     }

@@ -13,6 +13,8 @@ struct UpgradeState: Sendable {
     var membershipRevision: UInt64
     /// Learners and leaving members too: they apply the same log.
     var members: [MemberLevel]
+    /// Group 0 has no level, and no member has registered in it.
+    var isNew: Bool
 
     /// The highest level that every member offers, and at least the current one.
     var attainable: ClusterLevel {
@@ -31,8 +33,7 @@ struct LevelManager: NodeComponent {
     /// Formats above this level must not be used.
     var clusterLevel: ClusterLevel { levels.durable }
 
-    /// Waits up to one request timeout for the level: a new cluster starts at level 1 and rises once its
-    /// members have exchanged probes.
+    /// Waits up to one request timeout for the level, which rises shortly after the last member's upgrade.
     ///
     /// - Returns: false when a member is older or unreachable, or the level is held.
     func awaitLevel(_ level: ClusterLevel) async -> Bool {
@@ -71,7 +72,7 @@ struct LevelManager: NodeComponent {
                     name: records.members.first { $0.id == member.node }?.name ?? "",
                     offered: member.node == id
                         ? configuration.levelMax : levels.offer(of: member.node))
-            })
+            }, isNew: record.revision == .none && records.members.isEmpty)
     }
 
     /// Adopts the level in group 0; the leader of group 0 also raises it. Called whenever group 0 or an
@@ -80,6 +81,10 @@ struct LevelManager: NodeComponent {
     /// - Returns: whether to call it again soon.
     func followLevel() async -> Bool {
         guard case .success(let state) = await upgradeState(linearizable: false) else {
+            return true
+        }
+        if state.isNew {
+            if board.status(of: .system)?.role == .leader { await storeFirstLevel() }
             return true
         }
         adopt(state.record.level)
@@ -128,7 +133,7 @@ struct LevelManager: NodeComponent {
     }
 
     /// - Returns: false when the level or the membership changed after `state` was read.
-    private func write(
+    func write(
         level: ClusterLevel, isHeld: Bool, over state: UpgradeState
     ) async -> Result<Bool, NodeError> {
         let txn = state.record.replacing(

@@ -12,6 +12,7 @@ final class LevelTracker: Sendable {
         var committed: ClusterLevel
         var durable: ClusterLevel
         var isPersisting = false
+        var waitsForFoundersSince: ContinuousClock.Instant?
         var offers: [NodeID: (level: ClusterLevel, receivedAt: UInt64)] = [:]
     }
     private let state: Mutex<State>
@@ -50,6 +51,15 @@ final class LevelTracker: Sendable {
         let changed = offer(of: peer) != level
         state.withLock { $0.offers[peer] = level.map { ($0, monotonicNanoseconds()) } }
         return changed
+    }
+
+    /// The time since the first call.
+    func waitedForFounders(at now: ContinuousClock.Instant) -> Duration {
+        state.withLock { state in
+            let since = state.waitsForFoundersSince ?? now
+            state.waitsForFoundersSince = since
+            return now - since
+        }
     }
 
     /// nil: the peer is not connected.

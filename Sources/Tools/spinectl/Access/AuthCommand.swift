@@ -16,29 +16,53 @@ struct AuthCommand: AsyncParsableCommand {
 
     struct Enable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "enable",
             abstract: "Require credentials on every API.",
             discussion: "A user root with the role root must exist.",
             examples: ["spinectl auth enable"])
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
-            // Afterwards this needs credentials. Its failure is the next call's to report.
+            // Afterwards these need credentials. Their failure is the next call's to report.
             let status = try? await access.connection.run { try await $0.upgradeStatus() }
+            let encoded = try? await access.connection.run { try await $0.ownPolicy() }
+            let before = encoded.flatMap { try? Policy(decoding: $0) }
             try await access.change(
                 MethodPath.Auth.enable, Etcdserverpb_AuthEnableRequest(),
                 done: "authentication is on")
-            if let status, status.level < 4,
-                status.isHeld || status.members.contains(where: { $0.supportedLevel ?? 0 < 4 })
-            {
-                complain(
-                    "warning: the record policy is off below cluster level 4. At that level, run `spinectl auth record-policy on`"
-                )
+            if let warning = Self.recordPolicyWarning(status, before) {
+                complain("warning: \(warning)")
             }
+        }
+
+        /// nil if the record policy is now on. The server refuses the request if only an unreachable member keeps it off.
+        private static func recordPolicyWarning(_ status: UpgradeStatus?, _ before: Policy?)
+            -> String?
+        {
+            let unknown =
+                "cannot tell whether the record policy is on; run `spinectl auth record-policy`"
+            guard let status else { return unknown }
+            var causes: [String] = status.isHeld ? ["the level is held"] : []
+            for member in status.members {
+                guard let level = member.supportedLevel, level < 4 else { continue }
+                causes.append(
+                    "the release or --max-cluster-level of \(member.name) allows level \(level)")
+            }
+            if status.level < 4, !causes.isEmpty {
+                let cause = causes.joined(separator: ", and ")
+                return
+                    "the record policy is off, because it needs cluster level 4: \(cause). At level 4, run `spinectl auth record-policy on`"
+            }
+            guard let before else { return unknown }
+            if before.recordPolicy ?? !before.isEnabled { return nil }
+            return
+                "the record policy is off, as it was before. To turn it on, run `spinectl auth record-policy on`"
         }
     }
 
     struct Disable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "disable",
             abstract: "Open the cluster to every client, and stop auditing.",
             examples: ["spinectl auth disable --credentials root.login"])
         @OptionGroup var access: AccessOptions
@@ -52,6 +76,7 @@ struct AuthCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "status",
             abstract: "Show whether authentication is on.",
             examples: ["spinectl auth status"])
         @OptionGroup var access: AccessOptions
@@ -68,6 +93,7 @@ struct AuthCommand: AsyncParsableCommand {
 
     struct Token: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "token",
             abstract:
                 "Log in and print a token for the Authorization header of the JSON gateway or FHIR.",
             examples: ["spinectl auth token --credentials dispensing.login"]
@@ -83,6 +109,7 @@ struct AuthCommand: AsyncParsableCommand {
 
     struct Limit: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "limit",
             abstract: "Set a user's limits on each member, or list them all.",
             discussion:
                 "A limit that is left out, or is 0, is unlimited. Without any argument it lists the limits.",

@@ -1,0 +1,82 @@
+import Logging
+import Primitives
+import RecordModel
+import StoreAPI
+
+/// The first level of a new or restored cluster (docs/decisions/0017-cluster-level.md).
+///
+/// Members register in group 0 only once it has a level, and earlier releases register as soon as they have a leader.
+/// A group 0 with neither record therefore belongs to a cluster that has never served, and that nobody can want to roll back.
+extension LevelManager {
+    /// How long the first leader waits for absent founders, which may offer a lower level than the others.
+    private static let absentFounderWait: Duration = .seconds(5)
+    private static let pollInterval: Duration = .milliseconds(10)
+
+    /// Stores the highest level that the connected founders offer. Called on the leader of group 0 until it succeeds.
+    func storeFirstLevel() async {
+        // A new leader may not have applied its log yet.
+        guard case .success(let state) = await upgradeState(linearizable: true), state.isNew else {
+            return
+        }
+        let offers = state.members.compactMap(\.offered)
+        let absent = state.members.filter { $0.offered == nil }
+        if !absent.isEmpty {
+            guard levels.waitedForFounders(at: .now) >= Self.absentFounderWait,
+                offers.count > absent.count
+            else { return }
+        }
+        // The directories of an offline restore start at level 2 or 4.
+        let level = max(offers.min() ?? .one, levels.durable)
+        guard case .success(true) = await write(level: level, isHeld: false, over: state),
+            !absent.isEmpty
+        else { return }
+        logger.warning(
+            "created the cluster without some founders; they must support its level",
+            metadata: ["level": "\(level)", "absent": "\(absent.map(\.id))"])
+    }
+
+    /// Returns once this member may register in group 0, or `mayWait` returns false.
+    func awaitFounding(mayWait: () -> Bool) async {
+        while mayWait(), await isNew() { try? await Task.sleep(for: Self.pollInterval) }
+    }
+
+    /// Returns once a member that has not served before uses the cluster's level, or `mayWait` returns false. Any other
+    /// member needs no quorum for this.
+    func awaitFirstLevel(isRestored: Bool, mayWait: () -> Bool) async {
+        guard directory.identity.level == .one || isRestored else { return }
+        let isFirstStart = await isNew() || directory.identity.incarnation == 1
+        let notice = Task { [logger] in
+            try await Task.sleep(for: .seconds(2))
+            logger.notice("clients will be served once a majority of the members has started")
+        }
+        defer { notice.cancel() }
+        await awaitFounding(mayWait: mayWait)
+        let deadline = ContinuousClock.now + context.requestTimeout
+        while mayWait() {
+            // A late founder's replica may be behind the level.
+            if case .success(let state) = await upgradeState(linearizable: isFirstStart) {
+                adopt(state.record.level)
+                let isDue = !isFirstStart || isSettled(state) || ContinuousClock.now >= deadline
+                if isDue, clusterLevel >= state.record.level { return }
+            } else if !isFirstStart {
+                return
+            }
+            try? await Task.sleep(for: Self.pollInterval)
+        }
+    }
+
+    /// Whether this member has registered, and the level is not about to rise. It still rises if a founder of an earlier
+    /// release registered before the first level was stored.
+    private func isSettled(_ state: UpgradeState) -> Bool {
+        let isRising = !state.record.isHeld && state.attainable > state.record.level
+        return !isRising && state.members.contains { $0.id == id && !$0.name.isEmpty }
+    }
+
+    /// By this member's replica of group 0. A replica that cannot be read has been in use.
+    private func isNew() async -> Bool {
+        guard case .success(let state) = await upgradeState(linearizable: false) else {
+            return false
+        }
+        return state.isNew
+    }
+}
