@@ -8,7 +8,7 @@ from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("Cluster", "Tests")]
 from publishing import command as publish  # noqa: E402
-from suites import results, stores  # noqa: E402
+from suites import micro, progress, results, stores  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
 
@@ -23,6 +23,13 @@ REMOVED = {"prescriptions": "national", "tracing": "national --profile", "audit"
 # The options that a suite's replacement lacks.
 IGNORED = {"spine": ("requests", "nodes")}
 SERVERS = ["etcd", "spined"]
+# What `--check` can print, in its order. `etcd` stands for the download of release 3.5.
+PRODUCTS = ("spined", "spinectl", "loadgenerator", "microbench", "etcd")
+# The products that a suite does without, of all but `microbench`.
+UNUSED = {"national": "loadgenerator etcd", "size": "loadgenerator etcd", "head-to-head": "spinectl", "fhir": "etcd",
+          "backups": "etcd", "fail-over": "spinectl", "overload": "spinectl", "records": "spinectl etcd", "catch-up": "etcd",
+          "scale": "etcd", "partitions": "loadgenerator etcd", "groups": "loadgenerator etcd",
+          "transactions": "loadgenerator etcd", "timing": "etcd"}
 
 
 def servers(text):
@@ -54,13 +61,30 @@ def replace_suite(name: str, words: list[str]) -> list[str]:
     return [*words[:at], *REPLACED[name].split(), *words[at + 1:]]
 
 
+def suite_needs(suite: str) -> set[str]:
+    return set(PRODUCTS) - {"microbench", *UNUSED.get(suite, "").split()}
+
+
+def needs(options: argparse.Namespace) -> set[str]:
+    """The products that this command line runs or reads."""
+    if options.suite == "micro":
+        return micro.needs(options.only)
+    if options.suite == "publish":
+        measured = [] if options.size_from else options.only or publish.SUITES
+        # The results name the programs' digest and the version of etcd.
+        return set() if options.source else {"spined", "spinectl", "etcd"}.union(*map(suite_needs, measured))
+    if getattr(options, "report", None):
+        return set()
+    return suite_needs(options.suite) - (set(SERVERS) - set(options.servers))
+
+
 def main():
     parser = argparse.ArgumentParser(prog="Cluster/run bench")
     name = next((word for word in sys.argv[1:] if not word.startswith("-")), None)
     if name in REMOVED:
         parser.error(f"suite {name} has been removed: use `Cluster/run bench {REMOVED[name]}`")
     words = replace_suite(name, sys.argv[1:]) if name in REPLACED else sys.argv[1:]
-    # Lets Cluster/run refuse a wrong command before it builds.
+    # Lets Cluster/run refuse a wrong command before it builds, and build only the products that this prints.
     parser.add_argument("--check", action="store_true", help=argparse.SUPPRESS)
     suites = parser.add_subparsers(dest="suite", required=True, metavar="SUITE")
     publish.add_options(suites.add_parser("publish", description=publish.__doc__))
@@ -82,9 +106,11 @@ def main():
         suite.add_options(one)
     options = parser.parse_args(words)
     if options.suite == "publish":
-        return publish.main(options)
+        publish.main(options)
     if options.check:
-        return None
+        print(*sorted(needs(options), key=PRODUCTS.index))
+    if options.check or options.suite == "publish":
+        return
     options.bin = options.bin.resolve()
     options.tools = (options.tools or options.bin).resolve()
     options.seconds = options.seconds or (3 if options.quick else 10)
@@ -95,7 +121,7 @@ def main():
     results.refuse_memory(options.dir)
     try:
         written = results.Results(options.suite, options.results, options.dir)
-        with results.own_folder(options.dir) as options.dir:
+        with results.own_folder(options.dir) as options.dir, progress.reminders():
             options.run(options, written)
     except (ClusterError, TimeoutError, OSError) as error:
         sys.exit(f"Cluster/run bench: {error}")

@@ -16,6 +16,7 @@ from lib.spinectl import Spinectl
 
 from . import fhir, fhir_data, load, long_chain, stores
 from .histogram import Histogram
+from .progress import say
 from .recovery import VALUE_BYTES, timed
 from .results import Results, print_bars, table
 from .scale_cluster import ScaledCluster
@@ -132,7 +133,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
         for name, measure in {"FHIR": measure_fhir, "points": measure_points, "chain": measure_chain}.items():
             if name == "chain" and options.no_chain:
                 continue
-            print(name, flush=True)
+            say(f"Measuring {name}")
             figures = measure(options, folder, recipient)
             results.add(name, **figures)
             found |= figures

@@ -15,6 +15,7 @@ from Harness.cluster import Cluster
 from . import load, stores
 from .head_to_head import told
 from .histogram import Histogram
+from .progress import say
 from .results import print_bars, table
 
 RECORDS = 1_500_000
@@ -59,7 +60,7 @@ def run(options, results):
         member = int(membership.id_of(cluster, away), 16)
         fill(options, leader, "load", keyspace=LED, keys=LED_KEYS, value_bytes=load.VALUE_BYTES)
         cluster.kill([away])
-        print(f"Loading {records:,} records while {away.name} is away", flush=True)
+        say(f"Loading {records:,} records while {away.name} is away")
         fill(options, leader, "load-records", keys=records, value_bytes=RECORD_BYTES)
         fill(options, leader, "load", keys=keys[COPIED], value_bytes=load.VALUE_BYTES)
         # What loading has left to merge is no cost of catching up.
@@ -148,7 +149,7 @@ def until_caught_up(options, cluster, node, keys):
             raise ClusterError(f"{node.name} has not caught up after {PATIENCE} s")
     if not copy_of(node):
         raise ClusterError(f"{node.name} caught up from the log, without a copy of the state: load more --records")
-    print(f"{node.name} has caught up after {time.monotonic() - begun:.0f} s: {copy_of(node)}", flush=True)
+    say(f"{node.name} has caught up after {time.monotonic() - begun:.0f} s: {copy_of(node)}")
     return pieces
 
 

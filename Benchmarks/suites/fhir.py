@@ -18,6 +18,7 @@ from lib.cluster import ClusterError
 
 from . import fhir_data, load, postgresql, stores
 from .fhir_data import Dataset
+from .progress import say
 from .results import ROOT, Results, print_bars, table
 
 SHARED = ("quick", "seconds", "rounds")
@@ -93,7 +94,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
     for size in chosen:
         shutil.rmtree(folder, ignore_errors=True)
         try:
-            print(f"Writing {size:,} resources", flush=True)
+            say(f"Writing {size:,} resources")
             data = fhir_data.write(folder / "input", bundles, size)
             # The same searches at every size.
             data.searches = searches = searches or data.searches
@@ -173,7 +174,7 @@ def anonymous_mib(pid: int) -> float:
 
 def transfer(options: argparse.Namespace, store: stores.Store, verb: str, path: Path, resources: int) -> Figures:
     """Runs `spinectl fhir import` or `export`, and samples the memory of it and of the largest server."""
-    print(f"{verb}: a cluster of {len(store.nodes)}", flush=True)
+    say(f"{verb}: a cluster of {len(store.nodes)}")
     log = store.cluster.folder / f"{verb}.log"
     command = [options.bin / "spinectl", "fhir", verb, "--url", base_url(store), path]
     client = server = 0.0
@@ -202,7 +203,7 @@ def import_all(options: argparse.Namespace, store: stores.Store, data: Dataset) 
 
 
 def measure_imports(options: argparse.Namespace, folder: Path, data: Dataset) -> Figures:
-    print("import: PostgreSQL", flush=True)
+    say("import: PostgreSQL")
     with postgresql.running(folder) as database:
         seconds = database.load(data.folder)
         if (rows := int(database.run("SELECT count(*) FROM resources"))) != data.resources:
@@ -306,7 +307,7 @@ def measure_cluster(options: argparse.Namespace, folder: Path, data: Dataset, is
         if lines != data.resources:
             raise ClusterError(f"{lines} of {data.resources} resources were exported")
 
-        print("searches", flush=True)
+        say("searches")
         for kind, queries in data.searches.items():
             for query, count in queries.items():
                 expect_count(base_url(store), query, count)
@@ -315,6 +316,6 @@ def measure_cluster(options: argparse.Namespace, folder: Path, data: Dataset, is
         figures |= {query: median_ms(server, query) for query in WIDE_SEARCHES}
         server.close()
         if is_largest:
-            print("reads and creates", flush=True)
+            say("reads and creates")
             figures |= measure_requests(options, store, data)
     return figures

@@ -10,11 +10,12 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from lib.cluster import ClusterError
 
 from . import request_costs
+from .progress import say
 from .results import ROOT, table
 
 EXPECTED = ROOT / "Benchmarks" / "Micro" / "instructions.json"
@@ -25,9 +26,25 @@ WORSE_MAX = 0.05
 SHARED = ()
 
 
+def some_of(choices: Sequence[str]) -> Callable[[str], list[str]]:
+    def parse(text: str) -> list[str]:
+        if not set(text.split(",")) <= set(choices):
+            raise argparse.ArgumentTypeError(f"choose from {', '.join(choices)}")
+        return text.split(",")
+
+    return parse
+
+
+def needs(parts: Sequence[str]) -> set[str]:
+    return {"spined" if part in request_costs.KINDS else "microbench" for part in parts}
+
+
 def add_options(parser):
-    parser.add_argument("--only", type=lambda text: text.split(","), default=PARTS,
+    parser.add_argument("--only", type=some_of(PARTS), default=PARTS,
                         help=f"parts, with commas: {', '.join(PARTS)}")
+    parser.add_argument("--counts", type=some_of(list(request_costs.SERVERS)), default=list(request_costs.SERVERS),
+                        help="of whole requests, with commas: instructions (with allocations), system-calls, wakeups. "
+                             "Each needs its own run of the server")
     parser.add_argument("--record", action="store_true",
                         help="write the figures down as what is expected from now on")
 
@@ -36,13 +53,14 @@ def counts(options: argparse.Namespace) -> Iterator[tuple[str, str, float, float
     """Each count's name, unit, value and tolerance."""
     program = options.dir / "microbench"
     for part in (part for part in options.only if part not in request_costs.KINDS):
+        say(f"Counting {part}")
         # Valgrind gives up on the debug information that Swift writes.
         subprocess.run(["strip", "--strip-debug", "-o", program, options.tools / "microbench"], check=True)
         # What a start costs is in both.
         some, more = (instructions(options, program, part, count) for count in (COUNT, 2 * COUNT))
         yield part, "instructions", round((more - some) / COUNT), WORSE_MAX
     if kinds := [part for part in options.only if part in request_costs.KINDS]:
-        for kind, found in request_costs.measure(options.dir, options.bin / "spined", kinds).items():
+        for kind, found in request_costs.measure(options.dir, options.bin / "spined", kinds, options.counts).items():
             for unit, count in found.items():
                 yield f"{kind}: {unit}", unit, count, request_costs.TOLERANCES[unit]
 

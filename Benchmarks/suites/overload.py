@@ -8,6 +8,7 @@ from lib.cluster import ClusterError
 
 from . import load, stores
 from .head_to_head import QUICK_KEYS, as_measured, load_keys
+from .progress import say
 from .results import print_bars, table
 
 OPERATIONS = ["get", "put"]
@@ -51,7 +52,7 @@ def run(options, results):
     for store in stores.both(options.dir, options, core=cores[0]):
         try:
             store.start()
-            print(f"Loading {options.keys:,} keys into {store.name}", flush=True)
+            say(f"Loading {options.keys:,} keys into {store.name}")
             load_keys(options, store, options.keys)
             store.restart()
             for operation in options.only:
@@ -96,7 +97,7 @@ def overloaded(options, results, store, operation):
             results.add(f"{operation}, saturating", server=store.name, round=number, **as_measured(figures))
             rates.append(figures["rate"])
         peaks.append(max(rates))
-        print(f"{store.name}, {operation}: {peaks[-1]:,.0f} a second", flush=True)
+        say(f"{store.name}, {operation}: {peaks[-1]:,.0f} a second")
         for factor in options.loads:
             rate = factor * peaks[-1]
             figures = load.measure(

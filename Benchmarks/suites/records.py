@@ -10,6 +10,7 @@ from lib.cluster import ClusterError
 
 from . import load, stores
 from .head_to_head import told
+from .progress import say
 from .results import print_bars, table
 
 SIZES = [100_000, 1_000_000, 10_000_000]
@@ -61,7 +62,7 @@ def run(options, results):
         loaded = 0
         for size in sizes:
             start(store, MODES[0])
-            print(f"Loading up to {size:,} records", flush=True)
+            say(f"Loading up to {size:,} records")
             figures = load.measure(
                 options.tools, store, "load-records", LOAD_CLIENTS, seconds=86400, keys=size,
                 first_key=loaded, value_bytes=VALUE_BYTES, batch=BATCH)
@@ -124,7 +125,7 @@ def flags(mode):
 
 def measure_reads(options, results, store, size, mode, latencies):
     """Every kind of read, on a node started for it. Returns its anonymous memory in MiB."""
-    print(f"Reading: {mode[0]}, cache of {mode[1]} MiB", flush=True)
+    say(f"Reading: {mode[0]}, cache of {mode[1]} MiB")
     start(store, mode)
     memory = fill_cache(options, store, size)
     warm = {"seconds": options.seconds, "warm_up": max(options.warm_up, options.seconds)}
@@ -137,7 +138,7 @@ def measure_reads(options, results, store, size, mode, latencies):
         p50, p99 = latencies[name, mode, size] = (
             line["corrected_p50_us"] / 1000, line["corrected_p99_us"] / 1000)
         memory = max(memory, figures["anonymous_mib"])
-        print(f"{name}: p50 {p50:.2f} ms, p99 {p99:.2f} ms", flush=True)
+        say(f"{name}: p50 {p50:.2f} ms, p99 {p99:.2f} ms")
     return memory
 
 

@@ -20,6 +20,7 @@ from lib.processes import wait_until
 
 from . import http_load, spine_people
 from .national_requests import National
+from .progress import say
 from .spine_requests import Request, Workload, checked
 
 KINDS = {"get": "get", "put": "put", "pds-read": "PDS read", "pds-search": "PDS search", "eps-release": "EPS release"}
@@ -88,13 +89,16 @@ class Server:
             self.cluster.wait_serving(seconds=SECONDS_MAX)
             self.workload.load(self.node.fhir, None, iter(range(PATIENTS)))
             with closing(etcd.Client(self.node.endpoint)) as client:
-                for key in range(REQUESTS):
+                for key in range(REQUESTS if {"get", "put"} & set(kinds) else 0):
                     client.put(b"%d" % key, bytes(256), SECONDS_MAX)
                 runs = {kind: [self._prepare(KINDS[kind], count, client) for count in (WARM_UP, REQUESTS)] for kind in kinds}
                 with self._timers_held():
-                    return {kind: self._per_request(*runs[kind]) for kind in kinds}
+                    counts = {kind: self._per_request(*runs[kind]) for kind in kinds}
         finally:
-            self.cluster.stop()
+            # An orderly stop takes seconds under valgrind.
+            self.cluster.kill()
+        self.cluster.delete()
+        return counts
 
     def _wrapper(self) -> list[str]:
         library = self.output.with_name("shim.so")
@@ -159,14 +163,16 @@ class ProfiledServer(Server):
         super().__init__(folder, spined)
         self.counts: Counts = {"instructions": 0, "allocations": 0}
         self.dumps = 0
+        # A killed valgrind leaves its pipes behind.
+        self.pipes = f"--vgdb-prefix={folder.resolve() / 'vgdb'}"
 
     def tool(self) -> list[str]:
         return ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes", "--compress-strings=no",
-                f"--callgrind-out-file={self.output}"]
+                f"--callgrind-out-file={self.output}", self.pipes]
 
     def totals(self) -> Counts:
         for command in ("instrumentation on", "dump"):
-            subprocess.run(["vgdb", f"--pid={self.node.pid}", *command.split()], check=True, capture_output=True, timeout=SECONDS_MAX)
+            subprocess.run(["vgdb", self.pipes, f"--pid={self.node.pid}", *command.split()], check=True, capture_output=True, timeout=SECONDS_MAX)
         self.dumps += 1
         profile = Path(f"{self.output}.{self.dumps}").read_text()
         if not (total := re.search(r"^totals: (\d+)", profile, re.MULTILINE)):
@@ -177,13 +183,19 @@ class ProfiledServer(Server):
         return dict(self.counts)
 
 
-def measure(folder: Path, spined: Path, kinds: Sequence[str]) -> dict[str, Counts]:
+SERVERS = {"instructions": ProfiledServer, "system-calls": TracedServer, "wakeups": Server}
+
+
+def measure(folder: Path, spined: Path, kinds: Sequence[str], wanted: Sequence[str]) -> dict[str, Counts]:
+    """`wanted` has keys of `SERVERS`."""
     # Valgrind gives up on the debug information that Swift writes.
     subprocess.run(["strip", "--strip-debug", "-o", folder / "spined", spined], check=True)
     found: dict[str, Counts] = {kind: {} for kind in kinds}
-    for server in (ProfiledServer, TracedServer, Server):
-        for kind, counts in server(folder / server.__name__, folder / "spined").measure(kinds).items():
+    for name in (name for name in SERVERS if name in wanted):
+        say(f"Counting the {name} of {', '.join(kinds)}")
+        for kind, counts in SERVERS[name](folder / name, folder / "spined").measure(kinds).items():
             if min(counts.values()) <= 0:
                 raise ClusterError(f"background work has hidden the cost of {kind}: {counts}")
             found[kind] |= counts
+    (folder / "spined").unlink()
     return found

@@ -9,6 +9,7 @@ from typing import Any
 
 from lib.cluster import ClusterError
 
+from .progress import say
 from .results import Results, print_bars, table
 from .scale_cluster import ScaledCluster
 from .scale_pauses import cutover_pause, split_pause
@@ -39,7 +40,7 @@ def footprint(options: argparse.Namespace, results: Results) -> list[Bar]:
     with ExitStack() as stack:
         for cluster in clusters:
             stack.callback(cluster.kill)
-            print(f"Loading {keys:,} keys into each of {options.keyspaces} keyspaces on {cluster.size} nodes", flush=True)
+            say(f"Loading {keys:,} keys into each of {options.keyspaces} keyspaces on {cluster.size} nodes")
             cluster.set_up(options.keyspaces)
             cluster.measure(options, "load", 2 * options.keyspaces, keys=keys, batch=LOAD_BATCH, seconds=3600)
             disks[cluster.size] = cluster.disk_bytes()

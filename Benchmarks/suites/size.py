@@ -18,6 +18,7 @@ from publishing.files import write_all
 
 from . import load, size_bulk, size_load, size_report, size_serving, spine_people
 from .national_phases import Figures
+from .progress import say
 from .results import Results, machine, print_bars, programs_digest, ratio, refuse_memory, table, text_of
 from .size_cluster import CACHE_MIB_MIN, READ_SECONDS, Site
 from .slow_disk import SlowDisk
@@ -134,7 +135,7 @@ def run_phase(site: Site, name: str, seconds_max: float, results: Results) -> Fi
         processes.end_all()
         raise Overdue(f"not finished after {seconds_max / 60:g} minutes (--phase-minutes)")
 
-    print(f"[{time.strftime('%T')}] {name}", flush=True)
+    say(name)
     shutil.rmtree(site.scratch, ignore_errors=True)
     site.scratch.mkdir()
     site.disk.delay(READ_SECONDS)

@@ -16,6 +16,7 @@ from typing import Any
 
 from lib import processes
 
+from .progress import say
 from .results import ROOT, Results, table
 
 IDLE_GROUPS = "Benchmarks/idle-groups.py"
@@ -94,7 +95,7 @@ def measure(scenario: str, options: argparse.Namespace, results: Results) -> lis
     """Runs one script and returns its figures. If the script fails, records the failure and returns none."""
     log = options.dir / f"timing-{scenario}.log"
     log.unlink(missing_ok=True)
-    print(f"running {scenario}; output in {log}", flush=True)
+    say(f"running {scenario}; output in {log}")
     with tempfile.TemporaryDirectory(dir=options.dir.resolve()) as folder:
         figures = Path(folder) / "timings.jsonl"
         # TMPDIR puts the servers' data on the disk to be measured.

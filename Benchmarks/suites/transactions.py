@@ -18,6 +18,7 @@ from lib.cluster import ClusterError
 from .http_load import encode
 from .load import VALUE_BYTES
 from .partitions import BASES, CLIENTS, PARTITIONS, cost
+from .progress import say
 from .results import Results, print_bars, table
 from .scale_cluster import PATIENCE_SECONDS, ScaledCluster
 
@@ -66,7 +67,7 @@ def search_cost(cluster: ScaledCluster, base: str, count: int) -> float:
 
 def load_bases(cluster: ScaledCluster, count: int) -> None:
     for base, words in BASES.items():
-        print(f"Loading {count:,} patients into {base}", flush=True)
+        say(f"Loading {count:,} patients into {base}")
         cluster.ctl("keyspace", "create", base, *words)
         with closing(fhir.Server(cluster.nodes[0].fhir.removesuffix("fhir") + base)) as server:
             reindexing.wait_complete(server, PATIENCE_SECONDS)
