@@ -33,6 +33,8 @@ BENCH = ROOT / "Benchmarks" / "bench.py"
 DEBUG_LIBRARY = b"libswiftSwiftOnoneSupport"
 # The directory option that each of these suites gets.
 PASSED_ON = {"size": "keep", "national": "before"}
+# The first of these suites hands its loaded clusters to the second.
+SHARING = ("head-to-head", "security")
 
 
 def suite_names(text: str) -> list[str]:
@@ -57,7 +59,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
                         help="measure nothing: replace only the published `size`, by the undisturbed phases of `bench size --keep DIR`")
     parser.add_argument("--only", type=suite_names, metavar="SUITES", help=f"measure these, and write no pages: {','.join(SUITES)}")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="for `size`, whose finished phases in DIR are not repeated")
-    parser.add_argument("--before", type=Path, metavar="DIR", help="for `national`: the programs of release 0.3.0")
+    parser.add_argument("--before", type=Path, metavar="DIR", help="for `national`: the programs of an earlier release")
     parser.add_argument("--rate", type=national.positive, help=f"for `national`, if {national.PLAN.rate} requests a second overload the machine")
     parser.add_argument("--quick", action="store_true", help="tiny sizes, to try the command; needs --output")
     parser.add_argument("--output", type=Path, default=ROOT, metavar="DIR",
@@ -150,19 +152,27 @@ def measure(options: argparse.Namespace) -> Path:
                          *["--quick"] * options.quick, *["--output", str(options.output)] * (options.output != ROOT)])
     print(f"The results go to {file}. If the run stops, continue it with: {resume}", flush=True)
     wanted = [suite for suite in missing_suites(lines) if suite in (options.only or SUITES)]
-    for suite in wanted:
-        if measured := run_suite(options, suite, file.with_name(f"{file.stem}-{suite}.jsonl")):
-            # The tree or the programs may have changed meanwhile.
-            measured[-1] |= conditions(options)
-            refuse_mixture([now, *measured])
-            lines += measured
-            files.write_all({file: encoded(lines)})
+    with results.own_folder(options.dir) as loaded:
+        try:
+            for suite in wanted:
+                shared = [f"--loaded={loaded}"] if {suite} <= set(SHARING) <= set(wanted) else []
+                if measured := run_suite(options, suite, file.with_name(f"{file.stem}-{suite}.jsonl"), shared):
+                    # The tree or the programs may have changed meanwhile.
+                    measured[-1] |= conditions(options)
+                    refuse_mixture([now, *measured])
+                    lines += measured
+                    files.write_all({file: encoded(lines)})
+        finally:
+            shutil.rmtree(loaded, ignore_errors=True)
+    minutes = {line["suite"]: line["seconds"] / 60 for line in lines if line["case"] == FINISHED}
+    print()
+    results.table(["finished suite", "minutes"], [*minutes.items(), ("all", sum(minutes.values()))])
     if failed := [suite for suite in missing_suites(lines) if suite in wanted]:
         raise Refusal(f"{', '.join(failed)} failed; the other suites' results are kept. Continue with: {resume}")
     return file
 
 
-def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]:
+def run_suite(options: argparse.Namespace, suite: str, part: Path, shared: list[str]) -> list[Line]:
     """Its lines, which it writes to `part`, or none if it fails. A process of its own keeps suites from affecting each other."""
     words = [suite, *SUITES[suite][options.quick].split(), *(rate_words(options) if suite == "national" else [])]
     shown = ["Cluster/run", "bench", *words]
@@ -172,7 +182,7 @@ def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]
     part.unlink(missing_ok=True)
     with results.own_folder(options.dir) as data:
         command = [sys.executable, BENCH, *words, "--bin", options.bin, "--tools", options.tools or options.bin,
-                   "--dir", data, "--results", part, "--rest-share", options.rest_share, *passed_on(options, suite)]
+                   "--dir", data, "--results", part, "--rest-share", options.rest_share, *passed_on(options, suite), *shared]
         process = subprocess.Popen(["setpriv", "--pdeathsig", "TERM", "--", *map(str, command)], stdin=subprocess.DEVNULL,
                                    env=os.environ | {"SPINE_BENCH_COMMAND": "\n".join(shown)})
         try:

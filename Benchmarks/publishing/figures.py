@@ -3,7 +3,7 @@
 from collections import defaultdict
 from dataclasses import dataclass
 
-from suites import head_to_head, latency_chart, size_report
+from suites import head_to_head, latency_chart, load, size_report
 from suites.fhir import CLIENTS, MANY_CLIENTS, WIDE_SEARCHES
 from suites.histogram import Histogram
 from suites.national_report import figure
@@ -20,8 +20,10 @@ from .run import FINISHED, SUITES, Line, Refusal, Run
 OPERATIONS = {"load": "Load", "get": "Linearizable get", "get-serializable": "Serializable get", "native-get": "Pipelined get",
               "put": "Put", "native-put": "Pipelined put", "mixed": "Mixed", "range": "Range", "transaction": "Transaction",
               "watch": "Watch", "lease": "Lease"}
+PUT_METHOD = "decisions/0033-benchmark-method.md#puts"
 NATIONAL_ROWS = {
     "CPU per request, µs": "cpu_us", "p50, ms": "p50_ms", "p99, ms": "p99_ms", "Idle members, cores": "idle_cores",
+    "Saturated rate, requests a second": "saturated.rate", "CPU per saturated request, µs": "saturated.cpu_us",
     "Highest rate that holds, requests a second": "highest.rate", "CPU per request at that rate, µs": "highest.cpu_us",
     "Slowest request when a zone is lost and returns, ms": "zone_loss.slowest_ms",
     "Retries meanwhile": "zone_loss.retries", "Restore, until three members serve, s": "restore.seconds",
@@ -77,9 +79,11 @@ class Figures:
         self.losses = defaultdict(list)
         texts = {
             "status": self.status(), "machine": self.machine(), "targets": ratio_table(self.targets()),
-            "growth": ratio_table([self.growth()]), "national": self.national(), "kinds": self.kinds(),
+            "growth": ratio_table(self.growth()), "national": self.national(), "kinds": self.kinds(),
             "kind-rounds": str(len(self.large["kinds"]["PDS read"]["cpu_us_rounds"])), "throughput": self.throughput(),
             "misspellings": self.misspellings(), "key-value": self.key_value(),
+            "load-method": self.load_method(), "put-method": self.put_method(self.run.of("head-to-head")),
+            "secured-put-method": self.put_method(self.run.of("security")),
             "security": self.security(), "auditing": self.auditing(), "fhir": self.fhir(), "recovery": self.recovery(),
             "backups": self.backups(), "suites": self.suites(), "headlines": readme.headlines(self.run), "draft": self.draft(),
             "recovery-times": estimates.recovery_times(self.run.one("backups", "points"), self.restore,
@@ -152,10 +156,25 @@ class Figures:
                   [(base["patient_create_cpu_us"], base["patient_put_cpu_us"])], Target(5)),
             Ratio("Import rate ÷ PostgreSQL's", "a second", [(base["import_rate"], base["postgresql_rate"])], Target(1, is_minimum=True))]
 
-    def growth(self) -> Ratio:
-        rate, after, before = estimates.steepest_growth(self.small, self.large)
-        return Ratio(f"CPU of a request with {self.large['patients']:,} patients ÷ with {self.small['patients']:,}, at {rate:,.0f} "
-                     "a second, where this ratio is largest", "µs", [(after, before)], Target(1.2))
+    def growth(self) -> list[Ratio]:
+        """Wake-ups dilute the growth at a low rate. Results without the saturated mix have higher rates at both sizes instead."""
+        title = f"with {self.large['patients']:,} patients ÷ with {self.small['patients']:,}"
+        if not (ours := self.large.get("saturated")):
+            rate, after, before = estimates.steepest_growth(self.small, self.large)
+            return [Ratio(f"CPU of a request {title}, at {rate:,.0f} a second, where this ratio is largest", "µs", [(after, before)], Target(1.2))]
+        return [Ratio(f"CPU of a saturated request {title}", "µs", [(ours["cpu_us"], self.small["saturated"]["cpu_us"])], Target(1.2)),
+                *(Ratio(f"{measure} ÷ that of {escaped(earlier['version'])}", unit, [(ours[name], earlier["saturated"][name])])
+                  for earlier in self.run.of("national", "before")
+                  for measure, unit, name in (("Saturated rate", "a second", "rate"), ("CPU of a saturated request", "µs", "cpu_us")))]
+
+    def load_method(self) -> str:
+        is_batched = self.run.one("head-to-head", "load")["clients"] != head_to_head.LOAD_CLIENTS
+        return f"in transactions of {load.BATCH}, and counts those" if is_batched else "by a put of its own"
+
+    def put_method(self, lines: list[Line]) -> str:
+        if marks := [line["is_in_cycle"] for line in lines if "is_in_cycle" in line]:
+            return f"{'cover' if all(marks) else 'do not cover'} a whole [compaction cycle]({PUT_METHOD}) of spined"
+        return f"continued until their mean CPU, with compactions, had settled: the [earlier method]({PUT_METHOD})"
 
     def national(self) -> str:
         sizes = (self.small, self.large)
@@ -164,9 +183,15 @@ class Figures:
                 self.versus("The national mix, of which the peer does the storage work", measure, self.large[name], peer[name], "PostgreSQL")
         notes = [f"- With {own['patients']:,} patients, the rate's limit was {escaped(own['highest']['limit'])}."
                  for own in sizes if "highest" in own]
+        if saturated := self.large.get("saturated"):
+            notes.append(f"- Saturated, the generator took {saturated['generator_cores']:.2f} cores and retried {saturated['retries']:,} requests. "
+                         "The highest rate and the faults are measured only with the larger population.")
+        else:
+            notes.append("- The saturated rate and its CPU were **not measured** in this run.")
         notes += [f"- **The fixed rate did not hold** with {own['patients']:,} patients. {readme.OVERLOADED}" for own in sizes if not own["holds"]]
         return "\n".join([table([f"At {self.large['rate']:,g} requests a second", *(f"{own['patients']:,} patients" for own in sizes)],
-                                [[title, *(figure(own, path) for own in sizes)] for title, path in NATIONAL_ROWS.items()]), "", *notes])
+                                [[title, *(figure(own, path) for own in sizes)] for title, path in NATIONAL_ROWS.items()
+                                 if saturated or not path.startswith("saturated")]), "", *notes])
 
     def kinds(self) -> str:
         return table(["Request", "% of the mix", "CPU, µs", "p50, ms", "p99, ms"],

@@ -15,12 +15,12 @@ HEAD_TO_HEAD = ("get:1,get:256,get-serializable:1,get-serializable:256,native-ge
 # Each suite's options for a full run and for a quick one.
 SUITES = {
     "national": ("", "--quick --sizes 300,3000 --rate 100 --steady-seconds 2"),
-    "head-to-head": (f"--cases {HEAD_TO_HEAD} --seconds 4 --put-seconds 12 --no-check --excuse-etcd",
+    "head-to-head": (f"--cases {HEAD_TO_HEAD} --batch-load --seconds 3 --put-seconds 8 --no-check --excuse-etcd",
                      f"--cases {HEAD_TO_HEAD} --quick --seconds 0.3 --keys 2000 --no-check --excuse-etcd"),
-    "security": ("--seconds 3 --put-seconds 12", "--quick --seconds 0.5 --keys 2000"),
+    "security": ("--seconds 3 --put-seconds 8", "--quick --seconds 0.5 --keys 2000"),
     "fhir": ("--sizes 10000,100000 --seconds 3", "--quick --sizes 600,2000 --seconds 0.5"),
     "size": ("", "--quick --patients 2000 --seconds 0.3"),
-    "recovery": ("--sizes 500", "--quick --sizes 5"),
+    "recovery": ("--sizes 500 --no-replay", "--quick --sizes 5 --no-replay"),
     "backups": ("--no-chain", "--quick --no-chain")}
 FINISHED = "finished"
 # The fields that must be equal, and their names in a refusal.

@@ -4,14 +4,17 @@ import argparse
 import json
 import os
 import re
+import statistics
 import subprocess
 from pathlib import Path
+from typing import Any
 
 from lib import etcd as messages
 from lib.cluster import ClusterError
 
-from . import load, stores
+from . import load, put_cycles, stores
 from .histogram import Histogram
+from .progress import say
 from .results import print_bars, table
 
 MANY = [1, 64, 256, 1000]
@@ -26,12 +29,6 @@ CHECKED = ("put", "get")
 CHECK_CLIENTS = 256
 LOAD_CLIENTS = 1000
 KEYS, QUICK_KEYS = 1_000_000, 100_000
-# Both must fit a request of etcd's and the window of a connection.
-QUICK_BATCH = 100
-# A put's cost has settled once there were so many puts for each key, and its running mean has stayed within this ratio
-# for so many rounds.
-OVERWRITES, SETTLED_SPREAD, SETTLED_ROUNDS = 2, 1.05, 3
-PUT_ROUNDS_MAX = 60
 PERCENTILES = {"p50_us": 50, "p99_us": 99, "p99_9_us": 99.9}
 
 # what, operation, clients, figure, sign, limit; each is this store's figure over etcd's.
@@ -61,7 +58,9 @@ def add_options(parser):
     parser.add_argument("--cases", type=named_cases, metavar="OPERATION:CLIENTS,...",
                         help="exactly these, instead of --only and --clients")
     add_keys_option(parser)
-    add_put_seconds_option(parser)
+    add_put_options(parser)
+    parser.add_argument("--batch-load", action="store_true",
+                        help=f"load the keys in transactions of {load.BATCH}, as --quick does, instead of by puts")
     parser.add_argument("--excuse-etcd", action="store_true",
                         help="succeed even if etcd fails a case, unless it is a put or a linearizable get")
     parser.add_argument("--no-check", action="store_true", help="leave out the comparison with h2load")
@@ -78,9 +77,11 @@ def named_cases(text: str) -> list[tuple[str, int]]:
     return [(name, int(clients)) for name, clients in cases]
 
 
-def add_put_seconds_option(parser: argparse.ArgumentParser) -> None:
+def add_put_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--put-seconds", type=float,
-                        help="of each measurement of puts, whose compactions need longer to show (--seconds)")
+                        help=f"of each round of puts from {put_cycles.CLIENTS} clients (--seconds)")
+    # Through this directory, `publish` hands the loaded clusters of `head-to-head` to `security`.
+    parser.add_argument("--loaded", type=Path, help=argparse.SUPPRESS)
 
 
 def add_keys_option(parser):
@@ -145,7 +146,6 @@ def reprint(options, results):
                            if case != "load"), default=options.seconds)
     [load_line, *_] = next(lines for (case, *_), lines in runs.items() if case == "load")
     words = load_line["generator"]
-    options.quick = words[words.index("--batch") + 1] != "1"
     report(results, {case: merged(lines) for case, lines in runs.items()}, checks,
            int(words[words.index("--keys") + 1]), options)
 
@@ -161,53 +161,47 @@ def compare(options, results, pair, cases, keys):
         results.add(name, server=store.name, round=number, **told(figures))
 
     for store in pair:
-        store.start()
-    for store in pair:
-        print(f"Loading {keys:,} keys into {store.name}", flush=True)
-        figures = load_keys(options, store, keys)
+        figures = prepare(options, store, keys, options.batch_load, save_to=options.loaded)
         add("load", figures["clients"], store, figures, 1)
-        # For every read etcd 3.4 copies a buffer as large as the most that was ever written between
-        # two commits, until it is restarted. After a load that would cost it several times as much.
-        store.restart()
-        # A restart can begin a compaction, which would slow the other store's first round.
-        store.cpu_at_rest()
     for name, clients in cases:
-        print(f"{name}, {clients} clients", flush=True)
-        timing = timing_of(options, keys)
-        if name == "put" and options.put_seconds:
-            timing["seconds"] = options.put_seconds
-        numbers = range(1, options.rounds + 1)
-        if (name, clients) == ("put", CHECK_CLIENTS):
-            numbers = put_rounds(options, results, lambda: [[(one["operations"], one["server_cpu_us"])
-                                                             for one in runs.get(("put", CHECK_CLIENTS, "spined"), [])]])
-        for number in numbers:
-            for store in pair:
-                operation = COUNTERPARTS.get(name, name) if store.name == "etcd" else name
-                if operation != name and (operation, clients) in cases:
-                    continue
-                try:
-                    figures = load.measure(options.tools, store, operation, clients, seed=number, **timing)
-                except ClusterError as error:
-                    results.failed(str(error), options.excuse_etcd and store.name == "etcd" and name not in CHECKED)
-                    continue
-                add(operation, clients, store, figures, number)
+        say(f"{name}, {clients} clients")
+        timing, marks = timing_of(options, keys), {}
+        turns = ((number, store) for number in range(1, options.rounds + 1) for store in pair)
+        if (name, clients) == ("put", put_cycles.CLIENTS):
+            timing |= {"seconds": options.put_seconds or options.seconds, "warm_up": 0}
+            turns, marks = put_cycles.turns(options, pair, keys, results.failed), {"is_in_cycle": not options.quick}
+        for number, store in turns:
+            operation = COUNTERPARTS.get(name, name) if store.name == "etcd" else name
+            if operation != name and (operation, clients) in cases:
+                continue
+            try:
+                figures = load.measure(options.tools, store, operation, clients, seed=number, **timing)
+            except ClusterError as error:
+                results.failed(str(error), options.excuse_etcd and store.name == "etcd" and name not in CHECKED)
+                continue
+            add(operation, clients, store, figures | marks, number)
     return {case: merged(figures) for case, figures in runs.items()}
 
 
-def is_settled(rounds, keys):
-    """rounds: the number of puts, and the CPU of each. A round with a compaction costs twice as much as one without."""
-    means = [mean([cpu for _, cpu in rounds[:count + 1]]) for count in range(len(rounds))][-SETTLED_ROUNDS:]
-    return (sum(puts for puts, _ in rounds) >= OVERWRITES * keys and len(means) == SETTLED_ROUNDS
-            and max(means) <= SETTLED_SPREAD * min(means))
-
-
-def put_rounds(options, results, measured):
-    """The numbers of --rounds, and of more until the cost has settled. measured: returns each spined cluster's rounds."""
-    for number in range(1, max(options.rounds, PUT_ROUNDS_MAX) + 1):
-        yield number
-        if number >= options.rounds and (options.quick or all(is_settled(rounds, keys_of(options)) for rounds in measured() if rounds)):
-            return
-    results.failed(f"the CPU of a put has not settled after {number} rounds: give a larger --put-seconds")
+def prepare(options: argparse.Namespace, store: stores.Store, keys: int, is_batched: bool,
+            save_to: Path | None = None) -> dict[str, Any]:
+    """Starts and loads a store, and leaves it idle. Returns the figures of the load."""
+    say(f"Loading {keys:,} keys into {store.name}")
+    store.start()
+    figures = load_keys(options, store, keys, is_batched)
+    if not options.quick:
+        # A put costs less in a store without history.
+        say(f"Overwriting half of the keys of {store.name}")
+        put_cycles.write(options, store, "load", load.BATCH_CLIENTS, keys=-(-keys // 2), batch=load.BATCH, seconds=3600, seed=2)
+    # For every read etcd 3.4 copies a buffer as large as the most that was ever written between
+    # two commits, until it is restarted. After a load that would cost it several times as much.
+    store.cluster.stop()
+    if save_to:
+        store.save(save_to)
+    store.start()
+    # A restart can begin a compaction, which would slow the other store's first round.
+    store.cpu_at_rest()
+    return figures
 
 
 def timing_of(options, keys):
@@ -215,9 +209,9 @@ def timing_of(options, keys):
             "value_bytes": load.VALUE_BYTES}
 
 
-def load_keys(options, store, keys):
-    """All keys once, in random order; by puts of their own, unless it has to be quick."""
-    batch = {"batch": QUICK_BATCH, "clients": 16} if options.quick else {
+def load_keys(options, store, keys, is_batched=False):
+    """All keys once, in random order; by puts of their own, unless it is batched or has to be quick."""
+    batch = {"batch": load.BATCH, "clients": load.BATCH_CLIENTS} if is_batched or options.quick else {
         "batch": 1, "clients": LOAD_CLIENTS}
     return load.measure(options.tools, store, "load", seconds=3600, keys=keys,
                         value_bytes=load.VALUE_BYTES, **batch)
@@ -243,10 +237,13 @@ def corrected_latencies(figures):
 
 
 def merged(rounds):
-    """The mean over rounds, and the percentiles of all their requests together."""
+    """The mean over rounds, and the percentiles of all their requests together. The CPU of a compaction cycle is
+    its total over its puts."""
     means = {name: mean([one[name] for one in rounds])
              for name in ("rate", "sync_us", "server_cpu_us", "generator_cpu_us",
                           "generator_share_of_core", "anonymous_mib", "file_mib")}
+    if rounds[0].get("is_in_cycle"):
+        means["server_cpu_us"] = statistics.fmean([one["server_cpu_us"] for one in rounds], [one["operations"] for one in rounds])
     together = sum((corrected_latencies(one) for one in rounds), Histogram())
     return means | {name: together.percentile(percent) for name, percent in PERCENTILES.items()}
 
@@ -316,7 +313,7 @@ def print_summary(summary, keys, options):
           "servers until they rest again, and of the generator; memory of a node in MiB.\n")
     table(["operation", "clients", "server", "a second", "p50", "p99", "p99.9", "sync", "server CPU",
            "generator", "anonymous", "file"],
-          [[f"load, {QUICK_BATCH} at once" if name == "load" and options.quick else name, clients, server,
+          [[f"load, {load.BATCH} at once" if name == "load" and clients != LOAD_CLIENTS else name, clients, server,
             row["rate"],
             *(row[percentile] / 1000 for percentile in PERCENTILES),
             row["sync_us"] and row["sync_us"] / 1000, row["server_cpu_us"],

@@ -16,6 +16,8 @@ CONNECTIONS_MAX = 16
 PIPELINED = ("native-get", "native-put")
 STREAMS_MAX = 2
 VALUE_BYTES = 256
+# Keys in each transaction of a bulk load, which must fit a request of etcd's and the window of a connection.
+BATCH, BATCH_CLIENTS = 100, 16
 # The generator's names of calls that make a revision each.
 WRITES = ("put", "transact", "write")
 

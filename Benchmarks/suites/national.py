@@ -1,5 +1,5 @@
 """The national mix of PDS, prescriptions, summaries, pointers and clinical FHIR at a fixed rate, on three zones with
-every protection on, at two sizes: its CPU beside PostgreSQL's, its latency, the highest rate, a lost zone and a restore."""
+every protection on, at two sizes: its CPU beside PostgreSQL's, its latency, the saturated and the highest rate, a lost zone and a restore."""
 
 import argparse
 import gc
@@ -19,8 +19,9 @@ from lib.spinectl import Spinectl
 from . import latency_chart, national_postgresql, national_report, spine_people
 from .fhir import disk_bytes
 from .national_cluster import ARCHIVE_SECONDS, NationalCluster
-from .national_phases import Figures, Subject, summary
+from .national_phases import Figures, Subject, saturated_summary, summary
 from .national_requests import National
+from .progress import say
 from .results import Results
 
 SHARED = ("quick",)
@@ -34,24 +35,24 @@ class Plan:
     kind_rounds: int
     """Of each kind of request alone."""
     idle_rounds: int
-    examined: slice
-    """The sizes that have the phases after the steady one."""
+    saturated_rounds: int
     steps_max: int
     """Of the search for the highest rate."""
     fuzzy_hundreds: int
     """Of misspelled searches, whose accuracy is measured at the larger size."""
-    # Seconds. `steady` is one round; `fault` is each of before, during and after the loss of a zone.
+    # Seconds. `steady` and `saturated` are one round; `fault` is each of before, during and after the loss of a zone.
     steady: float
     lead_in: float
+    saturated: float
     kind: float
     step: float
     fault: float
 
 
-PLAN = Plan((15_000, 150_000), 300, rounds=2, kind_rounds=3, idle_rounds=5, examined=slice(0, 2), steps_max=10, fuzzy_hundreds=40,
-            steady=3 * ARCHIVE_SECONDS, lead_in=ARCHIVE_SECONDS, kind=1, step=5, fault=7)
-QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, kind_rounds=1, idle_rounds=1, examined=slice(1, 2), steps_max=4, fuzzy_hundreds=1,
-                  steady=ARCHIVE_SECONDS, lead_in=1, kind=0.3, step=2, fault=3)
+PLAN = Plan((15_000, 150_000), 300, rounds=2, kind_rounds=3, idle_rounds=5, saturated_rounds=3, steps_max=10, fuzzy_hundreds=40,
+            steady=3 * ARCHIVE_SECONDS, lead_in=ARCHIVE_SECONDS, saturated=ARCHIVE_SECONDS, kind=1, step=5, fault=7)
+QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, kind_rounds=1, idle_rounds=1, saturated_rounds=1, steps_max=4, fuzzy_hundreds=1,
+                  steady=ARCHIVE_SECONDS, lead_in=1, saturated=1, kind=0.3, step=2, fault=3)
 
 
 def sizes(text: str) -> list[int]:
@@ -75,7 +76,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
                         help=f"of each round of the steady phase ({PLAN.steady}; quick: {QUICK_PLAN.steady})")
     parser.add_argument("--seed", type=int, default=1, help="of the population and the requests (1)")
     parser.add_argument("--before", type=Path, metavar="DIR",
-                        help="a directory with another spined and spinectl, such as 0.3.0's: compare the highest rate that holds")
+                        help="a directory with another spined and spinectl, such as 0.3.0's: compare the saturated and the highest rate")
     parser.add_argument("--no-postgresql", action="store_true", help="leave out the comparison with PostgreSQL")
     parser.add_argument("--profile", action="store_true",
                         help="add a round of the steady phase at the larger size, and draw a flame graph of all members")
@@ -91,18 +92,12 @@ def run(options: argparse.Namespace, results: Results) -> None:
         raise ClusterError(f"--before {options.before} must have spined and spinectl")
     folder = options.dir.resolve() / "national"
     shutil.rmtree(folder, ignore_errors=True)
-    began = time.monotonic()
-
-    def say(what: str) -> None:
-        print(f"[{time.monotonic() - began:4.0f} s] {what}", flush=True)
-
     people = spine_people.population(options.seed)
     # A garbage collection would show up in the latencies.
     gc.freeze()
     gc.disable()
     subjects: list[Subject] = []
     figures: list[Figures] = [{"patients": size, "rate": plan.rate, "seed": options.seed} for size in plan.sizes]
-    panels: list[latency_chart.Panel] = []
     peers: dict[str, Figures] = {}
     stack, peer = ExitStack(), None
     try:
@@ -129,30 +124,29 @@ def run(options: argparse.Namespace, results: Results) -> None:
             own["protections"] = subject.cluster.verify_protections(subject.sent - sent, entries, subject.last_read)
         for subject, own, idle in zip(subjects, figures, idle_cores(subjects, plan.idle_rounds)):
             own |= summary(subject.steady) | {"idle_cores": idle}
-        figures[-1]["fuzzy"] = subjects[-1].measure_fuzzy_searches(plan.fuzzy_hundreds)
-        examined = list(zip(subjects, figures))[plan.examined]
-        for subject, own in examined:
-            say(f"Each kind of request, {own['patients']:,} patients")
-            own["kinds"] = subject.measure_kinds(plan.rate, plan.kind, plan.kind_rounds, own["idle_cores"])
-            say(f"The highest rate, {own['patients']:,} patients")
-            own["highest"] = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
-            own["cores_used_by_others"] = max(step["cores_used_by_others"] for step in own["highest"]["steps"])
+        say("The saturated mix")
+        for own, saturated in zip(figures, measure_saturated(plan, subjects)):
+            own["saturated"] = saturated
+            own["cores_used_by_others"] = max(own["cores_used_by_others"], saturated["cores_used_by_others"])
+        subject, large = subjects[-1], figures[-1]
+        large["fuzzy"] = subject.measure_fuzzy_searches(plan.fuzzy_hundreds)
+        say("Each kind of request")
+        large["kinds"] = subject.measure_kinds(plan.rate, plan.kind, plan.kind_rounds, large["idle_cores"])
+        say("The highest rate")
+        large["highest"] = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
+        large["cores_used_by_others"] = max(each["cores_used_by_others"] for each in (large, *large["highest"]["steps"]))
         if options.before:
-            say(f"The highest rate of {options.before}")
+            say(f"The saturated and the highest rate of {options.before}")
             try:
                 peers["before"] = measure_before(NationalCluster(folder / "before", options.before.resolve()), plan, subjects[-1])
             except (ClusterError, OSError) as error:
                 results.failed(f"--before: {error}")
-        for subject, own in examined:
-            timeline = latency_chart.Timeline(f"{own['patients']:,} patients, {plan.rate:,g} requests/s")
-            say(f"Losing a zone, {own['patients']:,} patients")
-            own["zone_loss"] = subject.lose_zone(plan.rate, plan.fault, timeline)
-            say(f"Restoring, {own['patients']:,} patients")
-            clean = NationalCluster(folder / f"{own['patients']}-restored", options.bin)
-            own["restore"] = subject.restore(clean, plan.rate, plan.fault, timeline)
-            clean.kill()
-            panels.append(timeline.panel())
-            own["chart"] = asdict(panels[-1])
+        timeline = latency_chart.Timeline(f"{large['patients']:,} patients, {plan.rate:,g} requests/s")
+        say("Losing a zone")
+        large["zone_loss"] = subject.lose_zone(plan.rate, plan.fault, timeline)
+        say("Restoring")
+        large["restore"] = subject.restore(NationalCluster(folder / "restored", options.bin), plan.rate, plan.fault, timeline)
+        large["chart"] = asdict(timeline.panel())
     finally:
         gc.enable()
         stack.close()
@@ -163,7 +157,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
     for name, own in peers.items():
         results.add(name, **own)
     chart = results.path.with_suffix(".latency.svg")
-    chart.write_text(latency_chart.svg(panels))
+    chart.write_text(latency_chart.svg([timeline.panel()]))
     say(f"Done: all {sum(each.sent for each in subjects):,} responses were right\n")
     national_report.report(results, figures, peers, plan.step)
     print(f"Latency over time: {chart}")
@@ -197,19 +191,31 @@ def measure_steady(plan: Plan, subjects: list[Subject], peer: national_postgresq
             peer.steady.append(peer.measure_mix(plan.rate, plan.lead_in, plan.steady, subjects[0].all_servers_cpu))
 
 
+def measure_saturated(plan: Plan, subjects: list[Subject]) -> list[Figures]:
+    """In turns. A round has as many requests as the one before it served in `plan.saturated`; the first is a warm-up."""
+    rounds = [[subject.saturate(plan.rate * plan.saturated / 2)] for subject in subjects]
+    pairs = list(zip(subjects, rounds))
+    for index in range(plan.saturated_rounds):
+        for subject, own in pairs[::-1] if index % 2 else pairs:
+            own.append(subject.saturate(own[-1].requests / own[-1].seconds * plan.saturated))
+    return [saturated_summary(own[1:]) for own in rounds]
+
+
 def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figures:
-    """The highest rate of other programs with the same patients and layout. `ours` is stopped meanwhile, so that both
-    have the same idle neighbours."""
+    """The saturated and the highest rate of other programs with the same patients and layout. `ours` is stopped meanwhile,
+    so that both have the same idle neighbours."""
     subject = Subject(cluster, National(ours.workload.people, ours.workload.size, cluster.tokens),
                       lambda: cluster.cpu() + ours.all_servers_cpu())
     ours.cluster.stop()
     try:
-        # 0.3.0 cannot switch a parameter off.
-        prepare(subject, indexes_all=True)
+        version = Spinectl(cluster.binaries).ok("--version").stdout.strip()
+        # 0.3.0, which calls itself 0.2.0-dev, cannot switch a parameter off.
+        prepare(subject, indexes_all=version.split()[-1].startswith(("0.1.", "0.2.", "0.3.")))
         subject.steady = [subject.measure_mix(plan.rate, plan.lead_in, plan.steady) for _ in range(plan.rounds)]
+        [saturated] = measure_saturated(plan, [subject])
         highest = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
-        return highest | {"version": Spinectl(cluster.binaries).ok("--version").stdout.strip(), "has_policy": cluster.policy()[0],
-                          "cores_used_by_others": max(step["cores_used_by_others"] for step in highest["steps"])}
+        return highest | {"version": version, "has_policy": cluster.policy()[0], "saturated": saturated,
+                          "cores_used_by_others": max(each["cores_used_by_others"] for each in (saturated, *highest["steps"]))}
     finally:
         cluster.kill()
         ours.cluster.serve()

@@ -28,6 +28,8 @@ RATE_FACTOR, BISECTIONS = 1.5, 2
 SATURATED = 0.9
 # To each member, for requests that are not measured.
 UNMEASURED_CONNECTIONS = 4
+# To each member, for the saturated mix. Each is a closed-loop client.
+SATURATING_CONNECTIONS = 16
 
 Figures = dict[str, Any]
 
@@ -44,6 +46,25 @@ class Window:
     generator_cores: float
     machine_cores: float
     other_cores: float
+
+
+@dataclass
+class SaturatedRound:
+    requests: int
+    retries: int
+    seconds: float
+    server_cpu: float
+    generator_cpu: float
+    other_cores: float
+
+
+def saturated_summary(rounds: Sequence[SaturatedRound]) -> Figures:
+    requests, seconds = sum(each.requests for each in rounds), sum(each.seconds for each in rounds)
+    return {"requests": requests, "retries": sum(each.retries for each in rounds),
+            "rate": requests / seconds, "rate_rounds": [each.requests / each.seconds for each in rounds],
+            "cpu_us": sum(each.server_cpu for each in rounds) / requests * 1e6,
+            "generator_cores": sum(each.generator_cpu for each in rounds) / seconds,
+            "cores_used_by_others": max(each.other_cores for each in rounds)}
 
 
 def latency_figures(seconds: Sequence[float]) -> Figures:
@@ -140,6 +161,19 @@ class Subject:
         return Window(kinds[first:], latencies[first:], run.lateness[first:], run.retries.total(),
                       servers / max(1, finished) * (len(kinds) - first), generator / elapsed, machine / elapsed,
                       max(0, machine - all_servers - generator) / elapsed)
+
+    def saturate(self, count: float) -> SaturatedRound:
+        """Sends about `count` requests of the mix from closed-loop clients. CPU counts until the members are idle again."""
+        # A phase cannot update more patients than there are.
+        kinds = self.workload.kinds(min(math.ceil(count / 100), self.workload.size // 10))
+        requests = self.workload.phase(kinds, self.send)
+        with Sender(self.cluster.target, SATURATING_CONNECTIONS) as sender:
+            cpu, others, generator = self.cluster.cpu_at_rest(), load.Others(self.all_servers_cpu), time.process_time()
+            run = sender.send([each.encoded for each in requests], math.inf)
+            generator = time.process_time() - generator
+            other_cores, cpu = others.cores(generator), self.cluster.cpu_at_rest() - cpu
+        self._check(requests, run)
+        return SaturatedRound(len(requests), run.retries.total(), run.seconds, cpu, generator, other_cores)
 
     def measure_kinds(self, rate: float, seconds: float, rounds: int, idle_cores: float) -> dict[str, Figures]:
         """The median of the rounds, because a compaction can cost many times the round that it falls in.

@@ -16,6 +16,10 @@ ROWS = {
     "idle servers, cores": "idle_cores",
     "disk with index, bytes per patient and replica": "state_bytes",
     "fuzzy search, right patient first, %": "fuzzy.first_percent",
+    "saturated: requests/s": "saturated.rate",
+    "saturated: server CPU per request, µs": "saturated.cpu_us",
+    "saturated: generator, cores": "saturated.generator_cores",
+    "saturated: retries": "saturated.retries",
     "highest rate that holds, requests/s": "highest.rate",
     "server CPU per request at that rate, µs": "highest.cpu_us",
     "zone lost: p50, ms": "zone_loss.p50_ms",
@@ -47,19 +51,21 @@ def report(results: Results, sizes: Sequence[Figures], peers: dict[str, Figures]
             print(f"- The limit at {title} patients: {own['highest']['limit']}.")
         if not own["holds"]:
             print(f"- **The steady rate did not hold** at {title} patients: give a lower --rate.")
-    print(f"\nCPU is that of each kind alone, less the idle servers'. The other columns are for {titles[-1]} patients, "
+    print(f"\nCPU is that of each kind alone, less the idle servers'. The figures are for {titles[-1]} patients, "
           "and latencies are those within the mix.\n")
     total = sum(share * large["kinds"][kind]["cpu_us"] for kind, share in MIX.items())
-    table(["request", "% of the mix", *(f"CPU at {title}, µs" for title in titles), "% of the CPU", "p50, ms", "p99, ms"],
-          [[kind, MIX[kind], *(figure(own.get("kinds", {}), f"{kind}.cpu_us") for own in sizes),
+    table(["request", "% of the mix", "CPU, µs", "% of the CPU", "p50, ms", "p99, ms"],
+          [[kind, MIX[kind], each["cpu_us"],
             ratio(100 * MIX[kind] * each["cpu_us"], total), each["p50_ms"], each["p99_ms"]] for kind, each in large["kinds"].items()])
     if peer := peers.get("postgresql", {}):
         print(f"PostgreSQL {peer['version']} with two standbys, only the storage work of the mix at {titles[-1]} patients: "
               f"{peer['cpu_us']:,.0f} µs of CPU per request, p50 {peer['p50_ms']:.1f} ms, p99 {peer['p99_ms']:.1f} ms.\n")
     if before := peers.get("before", {}):
         print(f"The programs of --before ({before['version']}, {'with' if before['has_policy'] else 'without'} the record policy) "
-              f"hold {before['rate'] or 0:,.0f} requests/s. Their limit: {before['limit']}.\n")
+              f"hold {before['rate'] or 0:,.0f} requests/s. Their limit: {before['limit']}. Saturated, they serve "
+              f"{before['saturated']['rate']:,.0f} requests/s for {before['saturated']['cpu_us']:,.0f} µs of CPU each.\n")
     print_bars([("CPU of a request over PostgreSQL's storage work", ratio(large["cpu_us"], peer.get("cpu_us", 0)), "<=", 1.5),
                 ("highest rate that holds over that of --before", ratio(large["highest"]["rate"] or 0, before.get("rate", 0)), ">=", 2.5),
                 (f"CPU of a request at {large['patients'] / small['patients']:g} times the population",
-                 ratio(large["cpu_us"], small["cpu_us"]), "<=", 1.2)])
+                 ratio(large["cpu_us"], small["cpu_us"]), "<=", 1.2),
+                ("the same when saturated", ratio(large["saturated"]["cpu_us"], small["saturated"]["cpu_us"]), "<=", 1.2)])

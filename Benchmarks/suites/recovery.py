@@ -17,6 +17,7 @@ from lib.cluster import ClusterError
 from lib.spinectl import Spinectl
 
 from . import fhir, fhir_data, load, stores
+from .progress import say
 from .results import Results, print_bars, table
 
 SHARED = ("quick", "seconds")
@@ -44,6 +45,7 @@ Figures = dict[str, float | None]
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--sizes", type=lambda text: sorted({max(1, int(word)) for word in text.split(",")}),
                         help=f"megabytes of values, with commas ({SIZES}; quick: {QUICK_SIZES})")
+    parser.add_argument("--no-replay", action="store_true", help="leave out the replay of an import")
 
 
 def timed(work: Callable[[], object]) -> float:
@@ -234,17 +236,18 @@ def run(options: argparse.Namespace, results: Results) -> None:
     try:
         recipient = backups.make_identity(folder / "identity.txt")
         for size in options.sizes or (QUICK_SIZES if options.quick else SIZES):
-            print(f"{size:,} MB", flush=True)
+            say(f"Backups and restores of {size:,} MB")
             measured[size] = dict.fromkeys(FIGURES) | measure_spined(options, folder, size, recipient)
             if size <= ETCD_MEGABYTES_MAX:
                 measured[size] |= measure_etcd(options, folder, size)
             results.add(f"{size} MB", megabytes=size, **measured[size])
-        print("The archive under load", flush=True)
+        say("The archive under load")
         archive = measure_archive(options, folder, recipient)
         results.add("archive", **archive)
-        print("A replay", flush=True)
-        rates = measure_replay(options, folder, recipient, 2_000 if options.quick else 100_000)
-        results.add("replay", **rates)
+        if not options.no_replay:
+            say("A replay")
+            rates = measure_replay(options, folder, recipient, 2_000 if options.quick else 100_000)
+            results.add("replay", **rates)
     finally:
         processes.end_all()
         shutil.rmtree(folder, ignore_errors=True)
@@ -254,7 +257,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
     print(f"Put p99 of 16 clients on three nodes: {archive['p99_off_ms']:.1f} ms without the archive, "
           f"{archive['p99_on_ms']:.1f} ms with a segment every {ARCHIVE_SECONDS} s.\n")
     print_bars([*bars(measured, archive),
-                *((f"rate of a replay over an import's, {name}", rates[name] / rates["import"], ">=", 1) for name in ("trusted", "untrusted"))])
+                *((f"rate of a replay over an import's, {name}", rates[name] / rates["import"], ">=", 1) for name in ("trusted", "untrusted")
+                  if not options.no_replay)])
 
 
 def bars(measured: dict[int, Figures], archive: dict[str, float]) -> list[tuple[str, float | None, str, float]]:

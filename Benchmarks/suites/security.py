@@ -16,14 +16,15 @@ from lib.backups import endpoints
 from lib.cluster import ClusterError
 from lib.spinectl import Spinectl
 
-from . import load, stores
+from . import head_to_head, load, put_cycles, stores
 from .fhir import h2load
-from .head_to_head import QUICK_BATCH, add_keys_option, add_put_seconds_option, keys_of, put_rounds
+from .head_to_head import add_keys_option, add_put_options, keys_of
 from .histogram import Histogram
+from .progress import say
 from .results import Results, print_bars, ratio, table
 
 SHARED = ("quick", "seconds", "rounds")
-PUT_CLIENTS, READ_CLIENTS = 256, 16
+READ_CLIENTS = 16
 PATIENTS = 200
 TOKEN_FLAGS = ["--auth-token-ttl", "43200"]
 # The arguments of `audit set` for keyspace `fhir`.
@@ -55,13 +56,13 @@ class Cluster(stores.Store):
         super().__init__(folder, server, flags=flags)
 
     def prepare(self, options: argparse.Namespace) -> None:
-        self.start()
-        load.finish(load.start(load.words(options.tools, [self.leader().endpoint], "load", 16, keys=keys_of(options),
-                                          batch=QUICK_BATCH, seconds=3600)), f"loading keys into {self.name}")
-        self.cpu_at_rest()
-        # As in `head-to-head`.
-        self.restart()
-        self.cpu_at_rest()
+        is_encrypted = self.is_secured and not self.cluster.is_etcd
+        if options.loaded and not is_encrypted and self.take(options.loaded):
+            say(f"Starting the {self.name} that head-to-head has loaded")
+            self.start()
+            self.cpu_at_rest()
+        else:
+            head_to_head.prepare(options, self, keys_of(options), is_batched=True)
         if self.is_secured:
             self.users = auth.Users(self.cluster, self.binaries)
             self.users.add_role("all", auth.READWRITE, b"")
@@ -81,6 +82,9 @@ class Cluster(stores.Store):
             if response.status != 201:
                 raise ClusterError(f"cannot create a Patient: {response.status}, {response.body[:300]!r}")
         server.close()
+
+    def credentials(self) -> dict[str, str]:
+        return {"token": self.token} if self.token else {}
 
     def audit(self, keyspace: str, *words: object) -> None:
         assert self.users
@@ -120,13 +124,12 @@ class Cluster(stores.Store):
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     add_keys_option(parser)
-    add_put_seconds_option(parser)
+    add_put_options(parser)
 
 
 def put_figures(options: argparse.Namespace, cluster: Cluster, seed: int) -> dict[str, float]:
-    token = {"token": cluster.token} if cluster.token else {}
-    figures = load.measure(options.tools, cluster, "put", PUT_CLIENTS, keys=keys_of(options), seed=seed,
-                           seconds=options.put_seconds or options.seconds, warm_up=options.warm_up, **token)
+    figures = load.measure(options.tools, cluster, "put", put_cycles.CLIENTS, keys=keys_of(options), seed=seed,
+                           seconds=options.put_seconds or options.seconds, **cluster.credentials())
     return {"cpu_us": figures["server_cpu_us"], "rate": figures["rate"], "puts": figures["operations"],
             "cores_used_by_others": figures["cores_used_by_others"]}
 
@@ -158,24 +161,32 @@ def isolation(options: argparse.Namespace, cluster: Cluster, users: auth.Users) 
     return {"alone_us": alone, "beside_us": beside, "refused_share": refused / (refused + figures["operations"])}
 
 
+def mean_figures(rounds: list[dict[str, float]]) -> dict[str, float]:
+    """A median would leave out the round that has a compaction. The CPU of a put is the total over all puts."""
+    means = {figure: statistics.fmean(one[figure] for one in rounds) for figure in rounds[0]}
+    if "puts" in means:
+        means["cpu_us"] = statistics.fmean([one["cpu_us"] for one in rounds], [one["puts"] for one in rounds])
+    return means
+
+
 def run(options: argparse.Namespace, results: Results) -> None:
     folder = options.dir.resolve() / "security"
     shutil.rmtree(folder, ignore_errors=True)
-    servers = {"off": options.bin / "spined", "on": options.bin / "spined", "etcd": Path(stores.ETCD)}
-    clusters = {name: Cluster(folder / name, server, options.bin, name != "off") for name, server in servers.items()}
-    secured = clusters["on"]
+    # In this order, the clusters that `--loaded` gives hold their ports before the new one chooses its own.
+    servers = {"off": options.bin / "spined", "etcd": Path(stores.ETCD), "on": options.bin / "spined"}
+    clusters: dict[str, Cluster] = {}
     rounds: dict[str, list[dict[str, float]]] = defaultdict(list)
     try:
-        for name, cluster in clusters.items():
-            print(f"Loading {keys_of(options):,} keys: {name}", flush=True)
+        for name, server in servers.items():
+            cluster = clusters[name] = Cluster(folder / name, server, options.bin, name != "off")
             cluster.prepare(options)
             if cluster.is_secured:
                 cluster.verify_authentication()
-        for number in put_rounds(options, results, lambda: [[(one["puts"], one["cpu_us"]) for one in rounds[f"put, {name}"]]
-                                                            for name in ("off", "on")]):
-            for name, cluster in clusters.items():
-                rounds[f"put, {name}"].append(put_figures(options, cluster, number))
+        secured = clusters["on"]
+        for number, cluster in put_cycles.turns(options, list(clusters.values()), keys_of(options), results.failed):
+            rounds[f"put, {cluster.cluster.folder.name}"].append(put_figures(options, cluster, number))
         clusters["etcd"].stop()
+        say("FHIR reads")
         for _ in range(options.rounds):
             rounds["FHIR read, off"].append(read_figures(options, clusters["off"]))
             for name, words in AUDITING.items():
@@ -183,16 +194,15 @@ def run(options: argparse.Namespace, results: Results) -> None:
                 rounds[f"FHIR read, {name}"].append(read_figures(options, secured))
         secured.audit("fhir", "writes", "--no-durable")
         assert secured.users
+        say("Two tenants")
         rounds["tenants"] = [isolation(options, secured, secured.users) for _ in range(options.rounds)]
     finally:
         for cluster in clusters.values():
             cluster.stop()
         shutil.rmtree(folder, ignore_errors=True)
-    # A median would leave out the round that has a compaction.
-    means = {name: {figure: statistics.fmean(one[figure] for one in measured) for figure in measured[0]}
-             for name, measured in rounds.items()}
+    means = {name: mean_figures(measured) for name, measured in rounds.items()}
     for name, measured in rounds.items():
-        results.add(name, rounds=measured, **means[name])
+        results.add(name, rounds=measured, **means[name], **({"is_in_cycle": not options.quick} if "puts" in means[name] else {}))
     tenants = means.pop("tenants")
     results.print_context()
     table(["request", "server CPU, µs", "a second"], [[name, each["cpu_us"], each["rate"]] for name, each in means.items()])

@@ -1,5 +1,7 @@
 """The two stores side by side, each a cluster as it is shipped: what they use, and when they rest."""
 
+import json
+import os
 import re
 import shutil
 import time
@@ -53,7 +55,7 @@ class Store:
     def __init__(self, folder, server, nodes=3, flags=(), core=None):
         pinned = [] if core is None else ["taskset", "--cpu-list", core]
         if Path(server).name == "etcd":
-            # The default of 2 GiB is too little for puts that run until their cost settles.
+            # The default of 2 GiB is too little for many rounds of puts.
             flags = ["--quota-backend-bytes", str(8 << 30), *flags]
         self.cluster = LocalCluster(folder, server, nodes, flags=flags, wrap=lambda node: pinned)
         self.name = Path(server).name
@@ -72,6 +74,30 @@ class Store:
     def stop(self):
         self.cluster.stop()
         self.cluster.delete()
+
+    def save(self, folder: Path) -> None:
+        """Copies the stopped cluster into `folder`, for `take`."""
+        partial = folder / f"{self.name}.partial"
+        shutil.copytree(self.cluster.folder, partial, ignore=shutil.ignore_patterns("reserve"))
+        (partial / "cluster.json").write_text(json.dumps({"base_port": self.nodes[0].client_port, "token": self.cluster.token}))
+        partial.rename(folder / self.name)
+        # Otherwise the kernel writes the copy during a measurement.
+        os.sync()
+
+    def take(self, folder: Path) -> bool:
+        """Moves the copy of this server's cluster out of `folder`, and becomes that cluster. False if there is none."""
+        if not (folder / self.name).is_dir():
+            return False
+        old = self.cluster
+        old.folder.parent.mkdir(parents=True, exist_ok=True)
+        (folder / self.name).rename(old.folder)
+        self.cluster = LocalCluster(old.folder, old.server, len(old.nodes), flags=old.flags, wrap=old.wrap,
+                                    **json.loads((old.folder / "cluster.json").read_text()))
+        return True
+
+    def credentials(self) -> dict[str, str]:
+        """As options of the load generator."""
+        return {}
 
     @property
     def nodes(self):

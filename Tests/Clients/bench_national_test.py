@@ -145,6 +145,21 @@ def test_a_background_job_is_not_idle_work(monkeypatch):
     assert national.idle_cores([], national.PLAN.idle_rounds) == [0.07, 0.08]
 
 
+def test_saturated_rounds_take_turns_and_leave_out_the_warm_up():
+    def subject(name, rate):
+        def saturate(count):
+            cpu = 1 if name not in dict(turns) else 0.002
+            turns.append((name, count))
+            return national_phases.SaturatedRound(count, 0, count / rate, count * cpu, 0, 0)
+
+        return SimpleNamespace(saturate=saturate)
+
+    turns = []
+    figures = national.measure_saturated(national.PLAN, [subject("small", 800), subject("large", 500)])
+    assert [(each["rate"], each["cpu_us"], each["requests"]) for each in figures] == [(800, 2000, 12_000), (500, 2000, 7_500)]
+    assert [name for name, _ in turns[2:6]] == ["small", "large", "large", "small"]
+
+
 def test_the_limit_is_named():
     def limit(generator, late, machine):
         return national_phases.limit_of({"generator_cores": generator, "generator_late_p99_ms": late,
@@ -233,6 +248,7 @@ def test_a_tiny_run_measures_every_figure(binaries, folder):
     for own in (small, large):
         assert own["requests"] == 100 and own["cpu_us"] > 0 and 0 < own["p50_ms"] <= own["p99_ms"], own
         assert len(own["protections"]) == 8, own
+        assert own["saturated"]["rate"] > 0 and own["saturated"]["cpu_us"] > 0, own
     assert list(large["kinds"]) == list(MIX) and len(large["highest"]["steps"]) > 1, large
     assert large["fuzzy"]["first_percent_by_kind"]["transposed"] == 100 and large["state_bytes"] > 0, large
     assert large["restore"]["keys_compared"] > 1000 and large["restore"]["reads_checked"] > 0, large

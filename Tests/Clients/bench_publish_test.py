@@ -4,6 +4,7 @@ bench_publish.jsonl has the lines of a `publish --quick` on a busy machine. Its 
 """
 
 import argparse
+import functools
 import itertools
 import json
 import random
@@ -20,7 +21,6 @@ from Harness import ROOT
 from publishing import command, estimates, files, pages, readme
 from publishing.markdown import Target
 from publishing.run import SUITES, Refusal, Run, encoded, read_lines
-from suites import head_to_head
 from suites.histogram import Histogram
 
 RECORDED = Path(__file__).with_name("bench_publish.jsonl")
@@ -30,6 +30,7 @@ import pathlib, sys
 here, suite = pathlib.Path(__file__).parent, sys.argv[1]
 with open(here / "started", "a") as log:
     print(suite, file=log)
+(here / f"{suite}.loaded").write_text("".join(word for word in sys.argv if word.startswith("--loaded=")))
 pathlib.Path(sys.argv[sys.argv.index("--results") + 1]).write_text((here / f"{suite}.lines").read_text())
 sys.exit((here / f"{suite}.fails").exists())
 """
@@ -171,15 +172,36 @@ def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
         "0.25", "**0.50**", "0.80", "0.60", "0.15", "**0.30**", "2.00", "**8.00**", "1.60", "1.10", "**3.00**"]
 
 
-def test_puts_run_until_their_compactions_have_averaged_out():
-    def rounds_run(costs, puts):
-        rounds, failures = [], []
-        options = argparse.Namespace(rounds=2, quick=False, keys=1000)
-        for _, cpu in zip(head_to_head.put_rounds(options, argparse.Namespace(failed=failures.append), lambda: [rounds]), itertools.cycle(costs)):
-            rounds.append((puts, cpu))
-        return len(rounds), len(failures)
+def test_the_page_says_how_its_puts_were_measured(lines):
+    """Rounds of a compaction cycle are weighted by their puts. Those of the earlier method keep their plain mean."""
+    def cpu_and_methods():
+        page = page_of(lines)
+        return rows(page, "targets")[2][1], page.count("had settled"), page.count("cover a whole [compaction cycle]")
 
-    assert [rounds_run([50], 1000), rounds_run([50], 200), rounds_run([50, 110], 1000), rounds_run([50], 1)] == [(3, 0), (10, 0), (10, 0), (60, 1)]
+    change_case(lines, "put", 256, "spined", operations=300, server_cpu_us=200)
+    first, = [line for line in lines if (line["case"], line.get("clients"), line.get("server")) == ("put", 256, "spined")]
+    second = first | {"operations": 100, "server_cpu_us": 600}
+    Run(lines).one("head-to-head", "finished")["lines"] += 1
+    lines.insert(lines.index(first), second)
+    assert cpu_and_methods() == ("400 µs", 2, 0)
+    first["is_in_cycle"] = second["is_in_cycle"] = True
+    assert cpu_and_methods() == ("300 µs", 1, 1)
+    change(lines, "security", "put, on", is_in_cycle=True)
+    assert cpu_and_methods() == ("300 µs", 0, 2)
+
+
+def test_the_saturated_mix_is_shown_or_named_as_missing(lines):
+    def saturated(rate, cpu):
+        return {"rate": rate, "cpu_us": cpu, "generator_cores": 0.1, "retries": 0}
+
+    page = page_of(lines)
+    assert "its CPU were **not measured**" in page and "aturated" not in str(rows(page, "national"))
+    change(lines, "national", "300 patients", saturated=saturated(900, 2000))
+    change(lines, "national", "3000 patients", saturated=saturated(600, 3000))
+    change(lines, "national", "postgresql", case="before", version="0.4.0", rate=100, saturated=saturated(200, 6000))
+    page = page_of(lines)
+    assert [row[1:] for row in rows(page, "national") if "aturated" in row[0]] == [["900", "600"], ["2,000", "3,000"]]
+    assert [row[3] for row in rows(page, "growth")] == ["**1.50**", "3.00", "0.50"] and "its CPU were" not in page
 
 
 def test_the_runbook_scales_the_rates():
@@ -271,8 +293,11 @@ def test_unsound_results_are_refused_even_for_a_draft(repository, lines, spoil, 
     assert not (repository.parent / "draft").exists()
 
 
-def test_damaged_results_are_drawn_or_refused(tmp_path, lines):
+def test_damaged_results_are_drawn_or_refused(tmp_path, lines, monkeypatch):
     """Any other exception fails the test."""
+    # Nearly all histograms are the same in each draw, and correcting them takes most of its time.
+    monkeypatch.setattr(Histogram, "decoded", functools.cache(Histogram.decoded))
+    monkeypatch.setattr(Histogram, "corrected", functools.cache(Histogram.corrected))
     chance, refused = random.Random(1), 0
     for _ in range(150):
         damaged = [dict(line) for line in lines]
@@ -345,6 +370,18 @@ def test_a_run_resumes_after_a_failed_suite(repository, fake_suites):
     publish("--resume", file, *words)
     assert (fake_suites / "started").read_text().split() == [*SUITES, "security"]
     assert "commit abc1234" in (repository / "docs/benchmarks.md").read_text()
+
+
+def test_two_suites_share_their_loaded_clusters(fake_suites, capsys):
+    def given(*words):
+        publish(*words, "--bin", fake_suites, "--dir", fake_suites / "data")
+        return {path.stem: path.read_text() for path in fake_suites.glob("*.loaded") if path.read_text()}
+
+    assert not given("--only", "head-to-head", "--results", fake_suites / "alone")
+    shared = given("--only", "head-to-head,security,fhir", "--results", fake_suites / "together")
+    assert set(shared) == {"head-to-head", "security"} and len(set(shared.values())) == 1
+    assert not any((fake_suites / "data").iterdir())
+    assert re.findall(r"(?m)^\| (\S+) +\| +[\d.]+ \|$", capsys.readouterr().out)[-4:] == ["head-to-head", "security", "fhir", "all"]
 
 
 def test_a_lower_rate_goes_to_national_and_survives_a_failure(fake_suites):
@@ -438,7 +475,7 @@ def test_a_released_suite_runs_its_replacement():
              "limits --quick --seconds 1": "head-to-head --only put --quick --seconds 1"}
     result = subprocess.run([sys.executable, "-c", script, *lines], cwd=ROOT / "Benchmarks", capture_output=True, text=True,
                             timeout=60, check=False)
-    assert (result.returncode, result.stdout.splitlines()) == (0, list(lines.values())), result
+    assert (result.returncode, result.stdout.splitlines()[::2]) == (0, list(lines.values())), result
     assert result.stderr.count("warning: suite") == 3 and "--requests is ignored; --nodes is ignored" in result.stderr
 
 

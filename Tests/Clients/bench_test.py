@@ -1,6 +1,7 @@
 """`Cluster/run bench` works end to end, its histograms are HdrHistogram's, and flame graphs show what was
 recorded. Says nothing of speed."""
 
+import argparse
 import base64
 import json
 import os
@@ -9,15 +10,18 @@ import struct
 import subprocess
 import sys
 import zlib
+from types import SimpleNamespace
 from unittest import mock
 from xml.etree import ElementTree
 
+import bench as command_line
 import pytest
-from Clients.benchmarking import folder_on_disk
+from Clients.benchmarking import folder_on_disk, run_suite
 from Harness import ROOT
 from Harness.checks import check
-from lib import etcd, flames
-from suites import head_to_head, load, records
+from lib import etcd, flames, processes
+from lib.cluster import ClusterError
+from suites import head_to_head, load, progress, put_cycles, records, security, stores
 from suites.head_to_head import told
 from suites.histogram import Histogram, cell_of, value_of
 
@@ -107,13 +111,85 @@ def test_restarted_stores_rest_before_either_is_measured(monkeypatch):
     monkeypatch.setattr(head_to_head, "told", dict)
     monkeypatch.setattr(head_to_head, "merged", list)
     pair = [mock.Mock(), mock.Mock()]
-    head_to_head.compare(None, mock.Mock(), pair, [], 1)
-    assert [store.mock_calls[-2:] for store in pair] == [[mock.call.restart(), mock.call.cpu_at_rest()]] * 2
+    head_to_head.compare(argparse.Namespace(quick=True, batch_load=False, loaded=None), mock.Mock(), pair, [], 1)
+    assert [store.mock_calls[-3:] for store in pair] == [[mock.call.cluster.stop(), mock.call.start(), mock.call.cpu_at_rest()]] * 2
+
+
+class Compacting:
+    """A store whose members add a table file with each write, and compact after `period` writes, each one write later than the
+    member before it."""
+
+    def __init__(self, folder, period):
+        self.name, self.period, self.writes = folder.name, period, 0
+        self.cluster = SimpleNamespace(is_etcd=self.name == "etcd")
+        self.nodes = [SimpleNamespace(name=name, data=folder / name) for name in "ab"]
+        self.write()
+
+    def write(self):
+        for lag, node in enumerate(self.nodes):
+            shutil.rmtree(node.data, ignore_errors=True)
+            (node.data / "state").mkdir(parents=True)
+            cycle, flushes = divmod(max(0, self.writes - lag), self.period)
+            for table in range(flushes + 1):
+                (node.data / "state" / f"{cycle}-{table}.sst").touch()
+        self.writes += 1
+
+
+@pytest.mark.parametrize(("rounds", "quick", "expected"), [(2, False, [4, 6, 6]), (5, False, [8, 6, 8]), (2, True, [2, 2, 2])])
+def test_puts_cover_whole_compaction_cycles(tmp_path, monkeypatch, rounds, quick, expected):
+    monkeypatch.setattr(put_cycles, "write", lambda _, store, *words, **settings: store.write())
+    subjects = [Compacting(tmp_path / name, period) for name, period in (("off", 4), ("on", 6), ("etcd", 1))]
+    measured = []
+    for _, store in put_cycles.turns(argparse.Namespace(rounds=rounds, quick=quick, warm_up=1), subjects, 1, pytest.fail):
+        store.write()
+        measured.append(store)
+    assert measured[:3] == subjects and [measured.count(store) for store in subjects] == expected
+
+
+def test_a_rewrite_of_older_tables_does_not_end_a_cycle(tmp_path):
+    cycle = put_cycles.Cycle(Compacting(tmp_path, 4))
+    for table in list(tmp_path.rglob("*.sst")):
+        table.rename(table.with_stem("rewritten"))
+    assert not cycle.has_ended()
+
+
+def test_puts_without_a_compaction_fail(tmp_path, monkeypatch):
+    monkeypatch.setattr(put_cycles, "write", lambda _, store, *words, **settings: store.write())
+    monkeypatch.setattr(put_cycles, "STEPS_MAX", 5)
+    options, failures = argparse.Namespace(rounds=1, quick=False, warm_up=1), []
+    with pytest.raises(ClusterError, match="has not compacted"):
+        list(put_cycles.turns(options, [Compacting(tmp_path / "never", 100)], 1, failures.append))
+    assert len(list(put_cycles.turns(options, [Compacting(tmp_path / "once", 3)], 1, failures.append))) == 5
+    assert len(failures) == 1 and "not reached a compaction" in failures[0]
+
+
+def test_the_cpu_of_a_secured_put_is_the_total_over_all_puts():
+    assert security.mean_figures([{"puts": 300, "cpu_us": 200}, {"puts": 100, "cpu_us": 600}])["cpu_us"] == 300
+
+
+def test_a_silent_step_is_repeated(monkeypatch, capsys):
+    monkeypatch.setattr(progress, "SILENT_SECONDS_MAX", 0.01)
+    with progress.reminders():
+        progress.say("Loading")
+        processes.wait_until("a reminder", lambda: "s] Still running; last step: Loading" in capsys.readouterr().out, 20)
+
+
+@pytest.mark.parametrize(("words", "needed"), [
+    ("micro --only pds-read", "spined"), ("micro --only apply", "microbench"), ("micro", "spined microbench"),
+    ("national", "spined spinectl"), ("security", "spined spinectl loadgenerator etcd"),
+    ("head-to-head --servers spined", "spined loadgenerator"), ("head-to-head --report file", ""),
+    ("publish --output draft", "spined spinectl loadgenerator etcd"), ("publish --output draft --only size", "spined spinectl etcd"),
+    ("publish --output draft --from file", "")])
+def test_a_check_prints_the_products_to_build(monkeypatch, capsys, words, needed):
+    monkeypatch.setattr(sys, "argv", ["bench.py", "--check", *words.split(), "--bin", "none"])
+    command_line.main()
+    assert capsys.readouterr().out == f"{needed}\n"
 
 
 def test_option_without_effect_is_refused():
     """an option that would change nothing is refused"""
-    for words in (["records", "--servers", "etcd"], ["fail-over", "--seconds", "5"], ["micro", "--quick"]):
+    for words in (["records", "--servers", "etcd"], ["fail-over", "--seconds", "5"], ["micro", "--quick"],
+                  ["micro", "--only", "pds"]):
         answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", *words, "--bin", ROOT],
                                 capture_output=True, text=True, timeout=60)
         assert answer.returncode == 2 and words[1] in answer.stderr, answer
@@ -226,6 +302,35 @@ def test_overload_suite(binaries, folder):
     assert overload["load"] == 2 and overload["sent_rate"] > 0, overload
     assert 0 < overload["good_rate"] <= overload["sent_rate"], overload
     assert "| put" in printed and "2 times that" in printed, printed
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+def test_one_kind_of_request_is_counted_with_spined_alone(binaries, folder):
+    (folder / "spined").symlink_to(binaries / "spined")
+    result = run_suite("micro", folder, folder, "--only", "pds-read", "--counts", "system-calls")
+    # The recorded counts are those of a release build.
+    assert result.returncode == 0 or "slower than expected" in result.stderr, result
+    line = json.loads((folder / "lines").read_text())
+    assert line["case"] == "pds-read: system calls" and line["system_calls"] > 0, line
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not (shutil.which("h2load") and os.path.exists(stores.ETCD)), reason="needs h2load and etcd")
+def test_security_measures_a_cycle_on_the_clusters_of_head_to_head(binaries, folder):
+    # Small memtables shorten the cycle.
+    (folder / "bin").mkdir()
+    (folder / "bin/spined").write_text(f'#!/bin/sh\nexec "{binaries}/spined" --memtable-bytes {1 << 20} "$@"\n')
+    (folder / "bin/spined").chmod(0o755)
+    (folder / "bin/spinectl").symlink_to(binaries / "spinectl")
+    words = ["--keys", "2000", "--seconds", "0.5", "--put-seconds", "2", "--rounds", "1", "--loaded", folder, "--tools", binaries]
+    result = run_suite("head-to-head", folder / "bin", folder, *words, "--batch-load", "--cases", "get:1", "--no-check")
+    assert result.returncode == 0, result.stdout[-1000:] + result.stderr[-1000:]
+    result = run_suite("security", folder / "bin", folder, *words)
+    assert result.returncode == 0, result.stdout[-1000:] + result.stderr[-1000:]
+    assert result.stdout.count("that head-to-head has loaded") == result.stdout.count("until it compacts") == 2, result.stdout
+    puts = [line for line in map(json.loads, (folder / "lines").read_text().splitlines()) if line["case"].startswith("put, ")]
+    assert len(puts) == 3 and all(line["is_in_cycle"] and line["cpu_us"] > 0 for line in puts), puts
 
 
 def test_load_goes_to_its_keyspace(binaries, single):
