@@ -46,8 +46,9 @@ class CareWriter(ServiceWriter):
         self.first_signer = ctl_json(self.cluster, "backup", "status")["signer"]
         self.write_until_catalogued()
         self.write_care()
+        earlier = len(ctl_json(self.cluster, "backup", "list")["points"])
         self.ctl("signer", "rotate")
-        self.wait_for_point(lambda points: len(points) > 1)
+        self.wait_for_point(lambda points: len(points) > earlier)
         self.write(CREATED, "letter/7", b"north")
         enable = ["backup", "enable", "--repository", self.repository, "--recipient", self.recipient, "--differential-every"]
         self.ctl(*enable, "5s")

@@ -35,13 +35,13 @@ VALUES = {"--keyspace": "default", "--endpoints": "127.0.0.1:2379", "--recipient
           "--object-lock": "none", "--to-revision": "default=3", "--checkpoint": f"3:{HASH}", "--manifest-sha256": HASH,
           "--config-file": "/dev/null", "--fhir-trusted-proxies": "127.0.0.1", "--fhir-time-zone": "UTC",
           "--distrust": f"{SIGNER}@{TIME}", **dict.fromkeys(("--trusted-before", "--to-time", "--incident-time"), TIME),
-          "--keep-bytes": "65536", "--log-format": "json",
+          "--record": "Patient/ada", "--keep-bytes": "65536", "--log-format": "json", "--exclude": f"name@{TIME}..",
           **{f"--{service}-base": "fhir" for service in ("pds", "nrl", "eps", "scr")}}
 GUESSES = ("3", TIME, "10m", "name", "https://host.example", HASH)
 # Options that are accepted only with others.
 COMPANIONS = {"--cert": "--key key.pem", "--key": "--cert cert.pem", "--undo": "fhir-gp --into fhir-new",
               "--from-cert": "--from-key key.pem", "--from-key": "--from-cert cert.pem", "--shard": "people",
-              "--default": "--rate 3", "--remove": "--default",
+              "--default": "--rate 3", "--remove": "--default", "--plan": "incident --identity identity.txt",
               "--log": "--repository backups --identity key.txt", "--repository": "--identity key.txt",
               "--identity": "--repository backups", "--encryption-key-file": "--data-dir data",
               "--encryption-key-command": "--data-dir data", "--encryption-key-timeout": "--data-dir data --encryption-key-file key",

@@ -19,14 +19,26 @@ from pathlib import Path
 sys.path[:0] = [str(Path(__file__).resolve().parents[2] / name) for name in ("Cluster", "Tests")]
 from Compatibility.care_writer import FLAGS, CareWriter
 from Compatibility.releases import RELEASES, Release
+from Compatibility.safeguard_writer import SafeguardWriter, leave_in_doubt, starts_in_doubt
 from Compatibility.service_writer import USERS, ServiceWriter
 from Compatibility.stored_data import SECONDS, Json, read_contents, session_write
+from Compatibility.stored_safeguards import (
+    BANK,
+    continue_safeguards,
+    read_bank,
+    read_left_out,
+    read_recovery,
+    read_safeguards,
+)
 from Compatibility.stored_services import ctl_json, read_audit_log, read_services, restore_offline
 from lib import auth, backups, fhir, processes, records, recovery
 from lib.cluster import LocalCluster, Node
 from lib.secured import SecuredCluster
+from lib.spinectl import Spinectl
 
 YEAR_SECONDS = 365 * 86400
+# By the cluster level of the release.
+WRITERS = {2: ServiceWriter, 3: CareWriter, 4: SafeguardWriter}
 
 
 class Writer:
@@ -222,6 +234,39 @@ def write_drill_report(cluster: SecuredCluster, identity: Path) -> str:
     return str(cluster.ctl("root").json("drill", "verify", "report")["signer"])
 
 
+def reopen(cluster: SecuredCluster, safeguards: Json, restored: Path) -> Json:
+    """The release's responses after it has opened the directories again. Call it once they are packed."""
+    cluster.start()
+    cluster.wait_serving()
+    found = {"continued": continue_safeguards(cluster, safeguards), "recovery": read_recovery(cluster, cluster.folder)}
+    cluster.kill()
+    cluster.nodes[0].data = restored
+    cluster.start()
+    cluster.wait_serving()
+    found["left out"] = read_left_out(cluster)
+    cluster.kill()
+    return found
+
+
+def make_in_doubt(binaries: Path, scratch: Path, fixtures: Path) -> Json:
+    """From 0.4.0: a data directory with unfinished transactions across shards. Returns the records once the release has ended them."""
+    cluster = LocalCluster(scratch / "bank", binaries / "spined", nodes=1, token="fixture")
+    node = cluster.nodes[0]
+    cluster.start()
+    cluster.wait_serving()
+    processes.wait_until("the keyspace", lambda: not Spinectl(binaries).run(
+        "keyspace", "create", BANK, "--sharded", "--split-at", "m", "--replicas", 1, "--endpoints", node.endpoint).returncode, SECONDS, pause=1)
+    for _ in range(10):
+        leave_in_doubt(cluster)
+        archive(node.data, fixtures / "in-doubt-directory.tar.xz", scratch)
+        is_in_doubt = starts_in_doubt(cluster)
+        cluster.wait_serving()
+        balances = read_bank(node)
+        if is_in_doubt:
+            return balances
+    raise AssertionError("no attempt left both a prepared transaction and a decision")
+
+
 def make_secured(binaries: Path, scratch: Path, release: Release) -> Json:
     """From 0.2.0: an encrypted data directory, its sealed repository, and the release's offline restore of that."""
     os.chdir(scratch)  # the repository's path is stored, so it is given relative to the server's working directory
@@ -233,10 +278,13 @@ def make_secured(binaries: Path, scratch: Path, release: Release) -> Json:
     processes.wait_until(f"cluster level {release.level}",
                          lambda: ctl_json(cluster, "upgrade", "status")["level"] == release.level, SECONDS)
     cluster.enable_access_control(USERS, two_person=False)
-    services = (CareWriter if has_care else ServiceWriter)(cluster, "/proc/self/cwd/repository", backups.make_identity(identity))
+    services = WRITERS[release.level](cluster, "/proc/self/cwd/repository", backups.make_identity(identity))
     token = cluster.login("root")
     plan = write_in_two_starts(cluster, Writer(node, token), services) | services.finish()
     contents = read_contents(node, plan, cluster.login("root")) | read_services(cluster, plan)
+    safeguards = plan.get("safeguards")
+    if safeguards:
+        contents |= read_safeguards(cluster, safeguards)
     audit = read_audit_log(cluster, scratch / "repository")
     if has_care:
         ctl_json(cluster, "snapshot", "create", "point")
@@ -247,12 +295,16 @@ def make_secured(binaries: Path, scratch: Path, release: Release) -> Json:
         archive(scratch / "report", fixtures / "drill-report.tar.xz", scratch)
     restored = scratch / "restored" / "data"
     restored.parent.mkdir()
-    restore_offline(cluster, scratch / "repository", restored)
+    restore_offline(cluster, scratch / "repository", restored, *(["--keyspace", ",".join(safeguards["restored"])] if safeguards else []))
     archive(node.data, fixtures / "data-directory.tar.xz", scratch)
     archive(scratch / "repository", fixtures / "repository.tar.xz", scratch, keeps_times=True)
     archive(restored, fixtures / "restored-directory.tar.xz", scratch)
     archive(cluster.secrets, fixtures / "test-only-keys.tar.xz", scratch)
-    return {"plan": plan, "contents": contents, "audit": audit}
+    made = {"plan": plan, "contents": contents, "audit": audit}
+    if safeguards:
+        archive(scratch / "incident", fixtures / "recovery-plan.tar.xz", scratch)
+        made["reopened"] = reopen(cluster, safeguards, restored) | {"in doubt": make_in_doubt(binaries, scratch, fixtures)}
+    return made
 
 
 def main() -> None:

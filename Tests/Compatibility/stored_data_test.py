@@ -14,6 +14,16 @@ import pytest
 from Compatibility.releases import RELEASES
 from Compatibility.stored_care import read_care, send
 from Compatibility.stored_data import SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
+from Compatibility.stored_safeguards import (
+    BANK,
+    LEFT_OUT,
+    account_keys,
+    continue_safeguards,
+    read_bank,
+    read_left_out,
+    read_recovery,
+    read_safeguards,
+)
 from Compatibility.stored_services import (
     audit_entries,
     ctl_json,
@@ -28,6 +38,7 @@ from lib import auth, fhir, records, reindexing
 from lib.secured import SecuredCluster
 
 SECURED = [release for release in RELEASES if release != "0.1.0"]
+WITH_SAFEGUARDS = [version for version, release in RELEASES.items() if release.level >= 4]
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).
 NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds", "logins")
 # Searches that release 0.1.0 could not run, and their matches. Deleted resources and old versions do not match.
@@ -73,17 +84,25 @@ def expect_same(expected, found):
     assert not difference, difference
 
 
+def read_written(release):
+    return json.loads(lzma.decompress((RELEASES[release].folder / "expected.json.xz").read_bytes()))
+
+
 class Site:
     """One node, on random ports. A single member never dials the peer URL that its data directory remembers."""
 
     def __init__(self, clusters, release, title):
         self.title, self.fixtures = f"{release} {title}", RELEASES[release].folder
-        written = json.loads(lzma.decompress((self.fixtures / "expected.json.xz").read_bytes()))
+        written = read_written(release)
         self.plan, self.expected, self.audit = written["plan"], written["contents"], written.get("audit")
         sort_matches(self.expected["FHIR searches"])
-        clock = set_clock(clusters.folder / "clock", written["written at"] + 86400)
+        self.safeguards, self.reopened = self.plan.get("safeguards"), written.get("reopened")
+        # The note of an empty download may be removed after an hour.
+        clock = set_clock(clusters.folder / "clock", written["written at"] + (600 if self.safeguards else 86400))
         self.is_secured = release in SECURED
-        options = {"nodes": 1, "wrap": lambda node: clock, "flags": ["--disk-reserve-bytes", "0", *self.plan.get("flags", [])]}
+        options = {"nodes": 1, "flags": ["--disk-reserve-bytes", "0", *self.plan.get("flags", [])],
+                   # The stored path of the revocation lists is relative to the server's working directory.
+                   "wrap": lambda node: ["env", "-C", node.folder.parent, *clock]}
         if self.is_secured:
             self.cluster = clusters.new(SecuredCluster, tls=False, **options)
             unpack(self.fixtures / "test-only-keys.tar.xz", self.cluster.folder)
@@ -100,12 +119,15 @@ class Site:
     def contents(self):
         return read_contents(self.node, self.plan, self.token)
 
+    def services(self):
+        return read_services(self.cluster, self.plan) | (read_safeguards(self.cluster, self.safeguards) if self.safeguards else {})
+
     def expect_restored(self, expected):
         """Of a secured release. A restore creates `root` anew, so it needs its other roles again."""
         self.start()
         for role in expected["access control"]["users"]["root"]:
             self.kv.call("UserGrantRole", {"user": b"root", "role": role.encode()}, SECONDS)
-        services = read_services(self.cluster, self.plan)
+        services = self.services()
         expect_same(restorable(expected), self.contents() | services)
 
 
@@ -234,7 +256,7 @@ def test_a_secured_data_directory_opens(clusters, release):
     site = Site(clusters, release, "data directory")
     expected = site.expected
     open_data_directory(site)
-    services = read_services(site.cluster, site.plan)
+    services = site.services()
     for area, found in services.items():
         with check(f"{site.title}: {area} as in the release"):
             expect_same(expected[area], found)
@@ -243,12 +265,27 @@ def test_a_secured_data_directory_opens(clusters, release):
     check_old_requests(site, expected["PDS and NRL"])
     if "care" in site.plan:
         check_care_continues(site, site.plan["care"])
+    if site.safeguards:
+        for area, found in continue_safeguards(site.cluster, site.safeguards).items():
+            with check(f"{site.title}: {area} as in the release"):
+                expect_same(site.reopened["continued"][area], found)
+
+
+@pytest.mark.parametrize("release", WITH_SAFEGUARDS)
+def test_transactions_in_doubt_end_as_in_the_release(clusters, release):
+    cluster = clusters.new(nodes=1, flags=["--disk-reserve-bytes", "0"])
+    node, expected = cluster.nodes[0], read_written(release)["reopened"]["in doubt"]
+    unpack(RELEASES[release].folder / "in-doubt-directory.tar.xz", node.folder)
+    cluster.serve()
+    expect_same(expected, read_bank(node))
+    writes = [records.put(key, b"0") for account in expected for key in account_keys(int(account))]
+    assert not cluster.client(node, BANK).transact(writes)["conflict"]
 
 
 @pytest.mark.parametrize("release", [version for version, release in RELEASES.items() if release.level >= 3])
 def test_a_clear_text_point_and_a_drill_report_verify(spinectl, folder, release):
     fixtures = RELEASES[release].folder
-    plan = json.loads(lzma.decompress((fixtures / "expected.json.xz").read_bytes()))["plan"]
+    plan = read_written(release)["plan"]
     for name in ("recovery-point", "drill-report"):
         unpack(fixtures / f"{name}.tar.xz", folder)
     spinectl.ok("snapshot", "verify", folder / "point")
@@ -266,6 +303,11 @@ def test_a_sealed_repository_restores(clusters, release):
         restore_offline(site.cluster, repository, site.node.data)
         site.expect_restored(site.expected)
     check_audit_log(site, site.audit["copy"], "--repository", repository, *identity)
+    if site.safeguards:
+        with check(f"{site.title}: its pins and the recovery's plan are read, and the recovery's report verifies"):
+            unpack(site.fixtures / "recovery-plan.tar.xz", site.cluster.folder)
+            expect_same(site.reopened["recovery"], read_recovery(site.cluster, site.cluster.folder))
+            site.cluster.ctl("root").ok("drill", "verify", site.cluster.folder / "incident", "--signer", site.safeguards["recovery signer"])
 
 
 @pytest.mark.parametrize("release", SECURED)
@@ -274,3 +316,7 @@ def test_a_directory_that_the_release_restored_opens(clusters, release):
     with check(f"{site.title}: a directory that the release restored and never started has everything"):
         unpack(site.fixtures / "restored-directory.tar.xz", site.node.folder)
         site.expect_restored(site.expected)
+    if site.safeguards:
+        with check(f"{site.title}: the keyspace that it left out is unavailable"):
+            assert read_left_out(site.cluster) == site.reopened["left out"] != "OK"
+            assert LEFT_OUT in ctl_json(site.cluster, "settings", "list")["not_restored"]

@@ -124,8 +124,8 @@ def read_audit_log(cluster: SecuredCluster, repository: Path) -> Json:
     return read() | {"copy": read("--repository", repository, "--identity", cluster.secrets / "identity.txt")}
 
 
-def restore_offline(cluster: SecuredCluster, repository: Path, target: Path) -> None:
+def restore_offline(cluster: SecuredCluster, repository: Path, target: Path, *options: object) -> None:
     """With the cluster's own encryption key and root password."""
     cluster.ctl("root").ok("snapshot", "restore", repository, "--latest", "--identity", cluster.secrets / "identity.txt",
                            "--data-dir", target, "--encryption-key-file", cluster.encryption_key,
-                           "--admin-password-file", cluster.password_file("root"))
+                           "--admin-password-file", cluster.password_file("root"), *options)
