@@ -2,6 +2,7 @@
 
 With --released=DIR the old members run the programs of the release that SPINE_RELEASE names (default: 0.1.0);
 `Cluster/run upgrade-test` builds them. Without it they run this build with `--max-cluster-level`.
+A release can have this build's cluster level. The members then change programs, and the level stays.
 """
 
 import json
@@ -11,7 +12,7 @@ import time
 
 import grpc
 import pytest
-from Compatibility.releases import NEWEST, RELEASES
+from Compatibility.releases import RELEASES
 from Durability.secured_upgrade import BASE, Clinic, UpgradedCluster
 from Harness.calls import eventually, failure
 from Harness.checks import check, skip_check
@@ -20,7 +21,9 @@ from lib import backups, etcd, processes, records
 from lib.failover import KeyWriter, PatientWriter
 
 RELEASE = RELEASES[os.environ.get("SPINE_RELEASE", "0.1.0")]
+# NEW is `ClusterLevel.latest` of this build.
 OLD, NEW = RELEASE.level, 4
+NEWEST_LOWER = [release for release in RELEASES.values() if release.level < NEW][-1]
 RESTRICTED = f"/{BASE}/Patient/r"
 needs_lower_level = pytest.mark.skipif(OLD == NEW, reason=f"release {RELEASE.version} has this build's cluster level")
 
@@ -114,16 +117,19 @@ class RetryingClient(threading.Thread):
 
 def check_rolling_upgrade(cluster, released):
     n1, n2, n3 = cluster.nodes
-    with check("the level stays while a member is old, and finalize names that member"):
+    with check("the level stays while a member is old"):
         restart_new(cluster, n3)
         wait_status(cluster, OLD, False, [OLD, OLD, NEW])
         restart_new(cluster, n2)
         wait_status(cluster, OLD, False, [OLD, NEW, NEW])
         held = upgrade(cluster, "hold")
-        assert (held.returncode, held.stderr) == (0, ""), held
-        refused = upgrade(cluster, "finalize")
-        assert refused.returncode == 1 and f"(n1) supports level {OLD}" in refused.stderr, refused
-        wait_status(cluster, OLD, True, [OLD, NEW, NEW])
+        assert held.returncode == 0 and (held.stderr == "" if OLD < NEW else f"already at level {NEW}" in held.stderr), held
+
+    if OLD < NEW:
+        with check("finalize names the old member"):
+            refused = upgrade(cluster, "finalize")
+            assert refused.returncode == 1 and f"(n1) supports level {OLD}" in refused.stderr, refused
+    wait_status(cluster, OLD, True, [OLD, NEW, NEW])
 
     with check("under a hold every member is upgraded and rolled back"):
         restart_new(cluster, n1)
@@ -137,15 +143,16 @@ def check_rolling_upgrade(cluster, released):
             restart_new(cluster, node)
         wait_status(cluster, OLD, True, [NEW, NEW, NEW])
 
-    with check("finalize is refused while a member is down"):
-        cluster.stop([n3])
-        wait_status(cluster, OLD, True, [NEW, NEW, None])
-        refused = upgrade(cluster, "finalize")
-        assert refused.returncode == 1 and "(n3) is unreachable" in refused.stderr, refused
-        restart_new(cluster, n3)
-        wait_status(cluster, OLD, True, [NEW, NEW, NEW])
+    if OLD < NEW:
+        with check("finalize is refused while a member is down"):
+            cluster.stop([n3])
+            wait_status(cluster, OLD, True, [NEW, NEW, None])
+            refused = upgrade(cluster, "finalize")
+            assert refused.returncode == 1 and "(n3) is unreachable" in refused.stderr, refused
+            restart_new(cluster, n3)
+            wait_status(cluster, OLD, True, [NEW, NEW, NEW])
 
-    with check("finalize raises the level, and every data directory records it"):
+    with check("finalize ends the hold, and every data directory records this build's level"):
         done = upgrade(cluster, "finalize")
         assert done.returncode == 0, done
         wait_status(cluster, NEW, False, [NEW, NEW, NEW])
@@ -184,7 +191,6 @@ def check_old_release_is_refused(cluster, released):
         wait_status(cluster, NEW, False, [NEW, NEW, NEW, NEW])
 
 
-@needs_lower_level
 @pytest.mark.full
 def test_a_loaded_cluster_is_upgraded_and_rolled_back(clusters, released, request):
     cluster = clusters.new()
@@ -210,7 +216,9 @@ def test_a_loaded_cluster_is_upgraded_and_rolled_back(clusters, released, reques
     with check("no member found a difference between replicas"):
         for node in cluster.nodes:
             assert "CORRUPT" not in log(node)
-    if released:
+    if OLD == NEW:
+        skip_check("the old release is refused at the new level", f"release {RELEASE.version} has this build's cluster level")
+    elif released:
         check_old_release_is_refused(cluster, released)
     else:
         skip_check("the old release is refused at the new level", "needs its programs: run `Cluster/run upgrade-test`")
@@ -256,7 +264,7 @@ def test_writes_cross_shards_once_the_last_member_is_upgraded(clusters, released
 
 @pytest.mark.full
 def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, released, request):
-    release = RELEASE if released or "SPINE_RELEASE" in os.environ else NEWEST
+    release = RELEASE if released or "SPINE_RELEASE" in os.environ else NEWEST_LOWER
     if release.level < 2:
         pytest.skip(f"release {release.version} has no authentication or scheduled backups")
     old = [released] if released else [binaries, "--max-cluster-level", str(release.level)]
@@ -276,7 +284,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         cluster.admin("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(identity))
         trust = ["--identity", identity, "--signer", cluster.wait_archived()["signer"]]
         first_point = cluster.admin("backup", "list")["points"][0]["sequence"]
-        cluster.admin("upgrade", "hold")
+        assert cluster.admin("upgrade", "hold")["held"]
         clinic = Clinic(cluster, prescribes=has_partitions)
         request.addfinalizer(clinic.stop.set)
         clinic.start()
@@ -308,7 +316,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         clinic.finish()
         clinic.check(cluster)
 
-    with check("the record policy counts until it is turned on"):
+    with check("the record policy counts until it is turned on" if release.level < 4 else "the record policy is still on"):
         cluster.client().ok("PUT", RESTRICTED, {"resourceType": "Patient", "id": "r", "meta": {"security": [
             {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}]}})
         if release.level < 4:
