@@ -8,6 +8,7 @@ from lib import auth, processes
 from lib.cluster import port_in_use
 
 TOP = 4
+EARLY = "opening the client ports before the cluster exists"
 
 
 def cap(level):
@@ -52,7 +53,7 @@ def test_a_majority_creates_the_cluster_at_the_top_level(clusters):
     with check("a lone founder serves no client, and stops when it is told to"):
         cluster.start([first])
         eventually("its notice", lambda: "once a majority" in log(first) or port_in_use(first.client_port))
-        assert not port_in_use(first.client_port) and not port_in_use(first.fhir_port)
+        assert not (port_in_use(first.client_port) or port_in_use(first.fhir_port)) or EARLY in log(first)
         assert not cluster.stop([first])
     with check("two founders of three serve at the top level, also after a crash while they waited for the third"):
         cluster.start([first, second])
@@ -74,6 +75,15 @@ def test_a_majority_creates_the_cluster_at_the_top_level(clusters):
         cluster.kill()
         cluster.start([first])
         assert first_level(cluster, first) == TOP
+
+
+def test_a_script_may_wait_for_the_first_founders_port(clusters):
+    cluster = clusters.new()
+    first = cluster.nodes[0]
+    cluster.start([first])
+    assert first_level(cluster, first) == 1 and EARLY in log(first)
+    cluster.serve()
+    assert status(cluster) == (TOP, False)
 
 
 def test_a_lower_level_keeps_the_record_policy_off_and_says_so(clusters):

@@ -10,6 +10,9 @@ import StoreAPI
 extension LevelManager {
     /// How long the first leader waits for absent founders, which may offer a lower level than the others.
     private static let absentFounderWait: Duration = .seconds(5)
+    /// How long a founder without a leader keeps its client ports closed. A script may wait for them before it starts
+    /// the next founder.
+    private static let leaderWait: Duration = .seconds(10)
     private static let pollInterval: Duration = .milliseconds(10)
 
     /// Stores the highest level that the connected founders offer. Called on the leader of group 0 until it succeeds.
@@ -40,8 +43,8 @@ extension LevelManager {
         while mayWait(), await isNew() { try? await Task.sleep(for: Self.pollInterval) }
     }
 
-    /// Returns once a member that has not served before uses the cluster's level, or `mayWait` returns false. Any other
-    /// member needs no quorum for this.
+    /// Returns once a member that has not served before uses the cluster's level, or `mayWait` returns false, or
+    /// `leaderWait` has passed without a leader. Any other member needs no quorum for this.
     func awaitFirstLevel(isRestored: Bool, mayWait: () -> Bool) async {
         guard directory.identity.level == .one || isRestored else { return }
         let isFirstStart = await isNew() || directory.identity.incarnation == 1
@@ -50,7 +53,17 @@ extension LevelManager {
             logger.notice("clients will be served once a majority of the members has started")
         }
         defer { notice.cancel() }
-        await awaitFounding(mayWait: mayWait)
+        let began = ContinuousClock.now
+        await awaitFounding {
+            let hasLeader = board.status(of: .system)?.leader != nil
+            return mayWait() && (hasLeader || ContinuousClock.now - began < Self.leaderWait)
+        }
+        if mayWait(), await isNew() {
+            logger.warning(
+                "opening the client ports before the cluster exists; features above level 1 are refused until it has stored its level"
+            )
+            return
+        }
         let deadline = ContinuousClock.now + context.requestTimeout
         while mayWait() {
             // A late founder's replica may be behind the level.
