@@ -39,6 +39,7 @@ struct ObservedRequest: Sendable {
 
 extension SpineClient {
     /// Makes a request, with as many attempts as it takes, and tells how it went.
+    @_semantics("optimize.sil.specialize.generic.never")
     func observing<Value>(
         _ path: String, isolation: isolated (any Actor)? = #isolation,
         _ body: (inout ObservedRequest) async throws(SpineError) -> Value

@@ -255,6 +255,7 @@ public final class SpineClient: Sendable {
 
     /// One call, at the first endpoint that answers. While one of them says that it has no leader, or too much
     /// to do, all are asked again until `Settings.timeout` is over.
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type,
         repetition: Repetition, beginning: Beginning = .answeredLast, metadata: RPCMetadata? = nil,
@@ -268,6 +269,7 @@ public final class SpineClient: Sendable {
 
     /// The same, with what `read` makes of the answer. Where it finds that a record is damaged the next endpoint is
     /// asked, which may have it as it was written.
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<Message: SwiftProtobuf.Message, Response: Sendable>(
         _ path: String, _ request: some SwiftProtobuf.Message, repetition: Repetition,
         beginning: Beginning = .answeredLast, metadata: RPCMetadata? = nil,
@@ -396,6 +398,7 @@ public final class SpineClient: Sendable {
     }
 
     /// One call to one endpoint, by its place in the list.
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<Response: SwiftProtobuf.Message>(
         endpoint index: Int, _ path: String, _ request: some SwiftProtobuf.Message,
         _ type: Response.Type
@@ -415,6 +418,7 @@ public final class SpineClient: Sendable {
     /// implement.
     ///
     /// - Returns: nil when no reachable endpoint implements it.
+    @_semantics("optimize.sil.specialize.generic.never")
     func callWhereImplemented<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type
     ) async throws(SpineError) -> Response? {

@@ -94,6 +94,7 @@ package struct Database: Sendable {
     ///
     /// - Parameter retries: nil for `conflictRetriesMax`.
     /// - Throws: 409 when the retries are used up.
+    @_semantics("optimize.sil.specialize.generic.never")
     package func transact<Value>(retries: Int? = nil, _ attempt: () async throws -> Value?)
         async throws(FHIRFailure) -> Value
     {

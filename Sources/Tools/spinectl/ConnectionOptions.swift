@@ -95,6 +95,7 @@ struct ConnectionOptions: ParsableArguments {
     }
 
     /// Runs the verb with a client, and turns its failures into a line and an exit code.
+    @_semantics("optimize.sil.specialize.generic.never")
     func run<Value>(
         keyspace: String? = nil, _ body: (SpineClient) async throws -> Value
     ) async throws -> Value {

@@ -44,6 +44,7 @@ extension Database {
     /// - Parameters:
     ///   - failing: starts the message of a 503.
     ///   - here: runs it if this member serves the base. Every member serves a partitioned one.
+    @_semantics("optimize.sil.specialize.generic.never")
     func send<Call: PartitionCall>(
         _ call: Call, toBase name: String, failing: String,
         here: (Database) async throws(FHIRFailure) -> Call.Reply

@@ -20,6 +20,7 @@ extension Database {
         }
     }
 
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<Call: PartitionCall>(
         _ call: Call, in partition: Int, at snapshot: PartitionSnapshot = PartitionSnapshot()
     ) async throws(FHIRFailure)
@@ -49,6 +50,7 @@ extension Database {
     }
 
     /// Makes the calls concurrently, and fails if one does.
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<Call: PartitionCall>(
         _ calls: [Int: Call], at snapshot: PartitionSnapshot = PartitionSnapshot()
     ) async throws(FHIRFailure) -> [Int: Call

@@ -34,6 +34,7 @@ package struct Partition: Sendable {
     /// `RecordService.read` with the errors as failures of the request.
     ///
     /// - Parameter whileClosed: also reads a partition that follows the source of a move, and so may be behind.
+    @_semantics("optimize.sil.specialize.generic.never")
     package func withReader<Value: Sendable>(
         linearizable: Bool = true, whileClosed: Bool = false,
         _ body: @escaping @Sendable (RecordReader) throws -> (Value, bytes: Int)

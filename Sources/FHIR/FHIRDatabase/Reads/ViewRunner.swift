@@ -58,6 +58,7 @@ struct ViewRunner: Sendable {
     init(_ own: Partition) { (db, self.own, start) = (own.db, own, own.snapshot) }
 
     /// - Returns: also the revisions of the partitions that were read.
+    @_semantics("optimize.sil.specialize.generic.never")
     func run<Value: Sendable>(
         _ options: ViewOptions, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> (value: Value, snapshot: PartitionSnapshot) {

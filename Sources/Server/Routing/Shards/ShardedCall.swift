@@ -115,6 +115,7 @@ struct ShardedCall: Sendable {
     }
 
     /// Runs `body` again, with a newer map, for as long as it finds a shard moved.
+    @_semantics("optimize.sil.specialize.generic.never")
     func retrying<Value>(_ body: (ShardMap) async throws -> Value) async throws -> Value {
         let deadline = ContinuousClock.now + Self.patience
         while true {

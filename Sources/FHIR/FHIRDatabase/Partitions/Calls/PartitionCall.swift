@@ -64,6 +64,7 @@ enum PartitionCallKind: Int {
 }
 
 extension Partition {
+    @_semantics("optimize.sil.specialize.generic.never")
     func run<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
         do { return try await call.run(on: self) } catch {
             var failure = FHIRFailure(wrapping: error)

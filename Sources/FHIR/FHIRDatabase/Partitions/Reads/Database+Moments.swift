@@ -28,6 +28,7 @@ extension Database {
     ///   - needsAll: starts with a moment of all partitions.
     ///   - floor: as for `MomentChoice`, like `endsMillisecond`.
     ///   - isValid: judges a result from the newest states.
+    @_semantics("optimize.sil.specialize.generic.never")
     func atOneMoment<Value>(
         needsAll: Bool = false, notBefore floor: UInt64 = 0, endsMillisecond: Bool = false,
         isValid: (Value, PartitionSnapshot) -> Bool = { $1.isConsistent },
