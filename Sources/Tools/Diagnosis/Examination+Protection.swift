@@ -13,10 +13,9 @@ extension Examination {
 
     mutating func checkClocks() {
         needsMemberList()
-        let alarmed = Set(
-            facts.scrapes.flatMap { $0["etcd_debugging_server_alarms"] }
-                .filter { $0.value > 0 && $0.labels["alarm_type"] == "CLOCK" }
-                .compactMap { $0.labels["server_id"].flatMap { UInt64($0, radix: 16) } })
+        let alarms = facts.scrapes.flatMap { $0["etcd_debugging_server_alarms"] }
+        let raised = alarms.filter { $0.value > 0 && $0.labels["alarm_type"] == "CLOCK" }
+        let alarmed = Set(raised.compactMap { UInt64($0.labels["server_id"] ?? "", radix: 16) })
         for member in facts.members where facts.members.count > 1 {
             let offsets = facts.scrapes.compactMap {
                 $0.value("spine_clock_offset_seconds", ["server_id": String(member.id, radix: 16)])

@@ -41,6 +41,7 @@ struct ContextCommand: AsyncParsableCommand {
 
     struct Use: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "use",
             abstract:
                 "Select the context for commands that have neither --context nor --endpoints.",
             examples: ["spinectl context use prod"])
@@ -70,6 +71,7 @@ struct ContextCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List the contexts.",
             examples: ["spinectl context list"])
 
@@ -91,6 +93,7 @@ struct ContextCommand: AsyncParsableCommand {
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "show",
             abstract: "Show a context's options.",
             examples: ["spinectl context show prod"])
 
@@ -110,6 +113,7 @@ struct ContextCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "delete",
             abstract: "Delete a context, but not the files that it names.",
             examples: ["spinectl context delete prod"])
 

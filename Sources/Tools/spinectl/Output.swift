@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import OperatorTools
 import Primitives
 import Synchronization
 
@@ -68,12 +69,7 @@ struct OutputOptions: ParsableArguments {
 
 /// Bytes as a person reads them: the text where they are printable UTF-8, else hexadecimal.
 func display(_ bytes: [UInt8]) -> String {
-    if let text = String(validating: bytes, as: UTF8.self),
-        text.unicodeScalars.allSatisfy({ $0.value >= 0x20 && $0.value != 0x7F })
-    {
-        return text
-    }
-    return "0x" + Hex.encode(bytes)
+    printableText(bytes) ?? "0x" + Hex.encode(bytes)
 }
 
 func hexadecimal(_ id: UInt64) -> String { String(id, radix: 16) }

@@ -115,9 +115,10 @@ package struct Timeline: Sendable {
         init(from: UTCTime, to: UTCTime, seconds: Int64?) throws(BackupProblem) {
             (self.from, self.to) = (min(from, to), to)
             let length = to.seconds(since: from)
-            self.seconds =
-                seconds.map { min($0, 366 * 86_400) } ?? [1, 10, 60, 600, 3_600, 21_600, 86_400]
-                .first { length / Double($0) <= 240 } ?? 30 * 86_400
+            let day: Int64 = 86_400
+            let widths: [Int64] = [1, 10, 60, 600, 3_600, 21_600, day]
+            let fitting: Int64 = widths.first { length / Double($0) <= 240 } ?? 30 * day
+            self.seconds = min(seconds ?? fitting, 366 * day)
             guard count <= intervalsMax else {
                 throw BackupProblem(
                     .refused,

@@ -33,6 +33,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Enrol: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "enrol",
             abstract: "Add or replace an approver's public key.",
             examples: ["spinectl approval enrol duty-manager approver.pub"], aliases: ["enroll"])
         @OptionGroup var access: AccessOptions
@@ -73,6 +74,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Remove: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "remove",
             abstract: "Remove an approver and void their unused approvals.",
             examples: ["spinectl approval remove duty-manager"])
         @OptionGroup var access: AccessOptions
@@ -87,6 +89,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Enable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "enable",
             abstract: "Turn the two-person rule on.",
             examples: ["spinectl approval enable"])
         @OptionGroup var access: AccessOptions
@@ -106,6 +109,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Disable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "disable",
             abstract: "Turn the two-person rule off. This needs an approval.",
             examples: ["spinectl approval disable"])
         @OptionGroup var access: AccessOptions
@@ -119,6 +123,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "status",
             abstract: "Show whether the rule is on, and list the approvers.",
             examples: ["spinectl approval status"])
         @OptionGroup var access: AccessOptions
@@ -166,6 +171,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Show: ParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "show",
             abstract: "Show what a request would do, without a cluster.",
             examples: ["spinectl approval show \"$REQUEST\""])
         @OptionGroup var request: Request
@@ -175,6 +181,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Sign: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "sign",
             abstract: "Sign a request offline and print the approval.",
             discussion: "At a terminal it shows the request and asks first.",
             examples: ["spinectl approval sign --signing-key approver.pem \"$REQUEST\""])
@@ -208,6 +215,7 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Submit: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "submit",
             abstract: "Submit a signed approval to the cluster.",
             discussion: "Then repeat the refused command.",
             examples: ["spinectl approval submit \"$APPROVAL\""])

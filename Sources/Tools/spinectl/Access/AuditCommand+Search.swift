@@ -13,6 +13,7 @@ import WireProtocol
 extension AuditCommand {
     struct Search: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "search",
             abstract: "List the entries that match all options.",
             examples: [
                 "spinectl audit search --patient ada --kind read",

@@ -17,6 +17,7 @@ struct AuditCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "status",
             abstract: "Show the audit levels, signer and newest checkpoint.",
             examples: ["spinectl audit status"])
         @OptionGroup var access: AccessOptions
@@ -178,6 +179,7 @@ struct AuditCommand: AsyncParsableCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "verify",
             abstract: "Check every signature and hash link of the log.",
             discussion: "The exit code is 1 if an entry was altered, removed or cut off.",
             examples: ["spinectl audit verify --signer signer.txt"]

@@ -47,6 +47,7 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "add",
             abstract: "Add a role without permissions.",
             examples: ["spinectl role add pharmacy"])
         @OptionGroup var access: AccessOptions
@@ -61,6 +62,7 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "delete",
             abstract: "Delete a role and remove it from its users.",
             examples: ["spinectl role delete pharmacy"])
         @OptionGroup var access: AccessOptions
@@ -76,6 +78,7 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List the roles with their permissions in every keyspace.",
             examples: ["spinectl role list"])
         @OptionGroup var access: AccessOptions
@@ -89,6 +92,7 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct Get: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "get",
             abstract: "Show a role's permissions. Users may view their own roles.",
             examples: ["spinectl role get pharmacy"])
         @OptionGroup var access: AccessOptions
@@ -128,6 +132,7 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct GrantPermission: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "grant-permission",
             abstract: "Let a role read or write keys of the keyspace.",
             examples: ["spinectl role grant-permission pharmacy readwrite prescription/ --prefix"])
         @OptionGroup var access: AccessOptions
@@ -148,6 +153,7 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct RevokePermission: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "revoke-permission",
             abstract: "Revoke a permission, and end the watches and feeds that relied on it.",
             examples: ["spinectl role revoke-permission pharmacy prescription/ --prefix"])
         @OptionGroup var access: AccessOptions

@@ -14,6 +14,7 @@ struct SignerCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List the current and the replaced public keys.",
             examples: ["spinectl signer list"])
         @OptionGroup var access: AccessOptions
@@ -26,6 +27,7 @@ struct SignerCommand: AsyncParsableCommand {
 
     struct Rotate: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "rotate",
             abstract: "Replace signing keys, and print the new signers.",
             discussion: "A new backup key starts a full recovery point.",
             examples: ["spinectl signer rotate", "spinectl signer rotate audit"])

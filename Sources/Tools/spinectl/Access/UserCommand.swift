@@ -16,6 +16,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "add",
             abstract: "Add a user without roles.",
             examples: ["spinectl user add dispensing --password-file password.txt"])
         @OptionGroup var access: AccessOptions
@@ -47,6 +48,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List the users with their roles.",
             examples: ["spinectl user list"])
         @OptionGroup var access: AccessOptions
@@ -77,6 +79,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Get: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "get",
             abstract: "Show a user's roles. Users may view their own.",
             examples: ["spinectl user get dispensing"])
         @OptionGroup var access: AccessOptions
@@ -98,6 +101,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "delete",
             abstract: "Delete a user, and end their tokens and streams.",
             examples: ["spinectl user delete dispensing"])
         @OptionGroup var access: AccessOptions
@@ -113,6 +117,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Passwd: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "passwd",
             abstract: "Set a user's password, revoke their tokens and unlock them.",
             examples: ["spinectl user passwd dispensing --password-file password.txt"])
         @OptionGroup var access: AccessOptions
@@ -130,6 +135,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct GrantRole: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "grant-role",
             abstract: "Grant a role to a user.",
             examples: ["spinectl user grant-role dispensing pharmacy"])
         @OptionGroup var access: AccessOptions
@@ -146,6 +152,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct RevokeRole: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "revoke-role",
             abstract: "Revoke a role from a user.",
             examples: ["spinectl user revoke-role dispensing pharmacy"])
         @OptionGroup var access: AccessOptions
@@ -162,6 +169,7 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Unlock: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "unlock",
             abstract: "Accept a restored user's client certificates again.",
             discussion:
                 "Replace the client CA first, or a stolen certificate works again. For a user with a password, use passwd.",

@@ -9,6 +9,7 @@ struct ODSCommand: AsyncParsableCommand {
 
     struct Import: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "import",
             abstract: "Import ODS's files of practices and pharmacies.",
             discussion:
                 "Each file is applied whole or not at all. Run it again with each month's files.",
@@ -77,6 +78,7 @@ struct ODSCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "status",
             abstract: "Show which lists are loaded.", examples: ["spinectl ods status"])
 
         @OptionGroup var connection: FHIRConnectionOptions

@@ -9,6 +9,7 @@ struct PDSCommand: AsyncParsableCommand {
 
     struct Block: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "block",
             abstract: "Manage the blocks of NHS numbers for new patients.",
             examples: ["spinectl pds block list"],
             subcommands: [Add.self, List.self, Retire.self])
@@ -16,6 +17,7 @@ struct PDSCommand: AsyncParsableCommand {
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "add",
             abstract: "Assign a block of NHS numbers to this cluster.",
             discussion: "The block must never have been assigned to any other cluster.",
             examples: ["spinectl pds block add 9990100000-9990199999"])
@@ -29,6 +31,7 @@ struct PDSCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List the blocks in order of use.",
             examples: ["spinectl pds block list"])
 
@@ -39,6 +42,7 @@ struct PDSCommand: AsyncParsableCommand {
 
     struct Retire: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "retire",
             abstract: "Permanently stop issuing numbers from a block.",
             examples: ["spinectl pds block retire 9990100000-9990199999"])
 

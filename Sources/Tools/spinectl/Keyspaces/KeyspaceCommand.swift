@@ -19,6 +19,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "create",
             abstract: "Create a keyspace, with replicas spread over zones.",
             examples: [
                 "spinectl keyspace create prescriptions --replicas 3",
@@ -96,6 +97,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List the keyspaces.",
             examples: ["spinectl keyspace list"])
 
@@ -127,6 +129,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
     struct Describe: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "describe",
             abstract: "Show a keyspace's replicas.",
             examples: ["spinectl keyspace describe prescriptions"])
 
@@ -147,6 +150,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "delete",
             abstract: "Erase a keyspace with all its records and history.",
             examples: ["spinectl keyspace delete prescriptions --confirm prescriptions"])
 

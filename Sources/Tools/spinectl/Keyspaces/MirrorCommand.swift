@@ -22,6 +22,7 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Start: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "start",
             abstract: "Copy the source and follow it until cutover or abort.",
             discussion:
                 "The progress is stored in the target, so running it again continues the mirror.",
@@ -99,6 +100,7 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "status",
             abstract: "Show the state of source and target, and the lag.",
             discussion:
                 "Without a source, it shows the state of the one keyspace that it is given.",
@@ -203,6 +205,7 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "verify",
             abstract: "Catch up, then compare the digests of all records in source and target.",
             examples: [
                 #"""
@@ -238,6 +241,7 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Abort: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "abort",
             abstract: "End the mirror, and reopen a fenced source to writes.",
             discussion:
                 "A target with a complete copy keeps it and stays closed. Any other is emptied.",

@@ -45,6 +45,7 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List each shard's key range and size.",
             examples: ["spinectl shard list people"])
 
@@ -55,6 +56,7 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct Split: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "split",
             abstract: "Split a shard in two.",
             examples: ["spinectl shard split people --at patient/9995"])
 
@@ -79,6 +81,7 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct Merge: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "merge",
             abstract: "Merge a shard with the next one in key order.",
             examples: ["spinectl shard merge people --shard 2"])
 
@@ -91,6 +94,7 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct Abort: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "abort",
             abstract: "Cancel the split or merge in progress.",
             examples: ["spinectl shard abort people"])
 
@@ -101,6 +105,7 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct Set: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "set",
             abstract: "Set the size at which shards split.",
             examples: ["spinectl shard set people --split-bytes 4000000000"])
 

@@ -15,6 +15,7 @@ struct AutopilotCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "status",
             abstract: "Show the voters' standbys, sick members, and the progress of rebuilds.",
             examples: ["spinectl autopilot status"]
         )
@@ -31,6 +32,7 @@ struct AutopilotCommand: AsyncParsableCommand {
 
     struct Enable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "enable",
             abstract:
                 "Replace failed voters with standbys, and rebuild a dead member's replicas, within its zone.",
             examples: ["spinectl autopilot enable --dead-after 10m"])
@@ -53,6 +55,7 @@ struct AutopilotCommand: AsyncParsableCommand {
 
     struct Disable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "disable",
             abstract: "Turn autopilot off. A replacement in progress continues.",
             examples: ["spinectl autopilot disable"])
 

@@ -22,6 +22,7 @@ struct LeaseCommand: AsyncParsableCommand {
 
     struct Grant: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "grant",
             abstract: "Create a lease and print its ID.", examples: ["spinectl lease grant 60"])
 
         @OptionGroup var connection: ConnectionOptions
@@ -46,6 +47,7 @@ struct LeaseCommand: AsyncParsableCommand {
 
     struct Revoke: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "revoke",
             abstract: "End a lease and delete its keys.",
             examples: ["spinectl lease revoke 694d77aa9e38260f"])
 
@@ -99,6 +101,7 @@ struct LeaseCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "list",
             abstract: "List the IDs of the keyspace's leases.", examples: ["spinectl lease list"])
 
         @OptionGroup var connection: ConnectionOptions
@@ -115,6 +118,7 @@ struct LeaseCommand: AsyncParsableCommand {
 
     struct KeepAlive: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "keep-alive",
             abstract: "Renew a lease until interrupted.",
             discussion: """
                 It renews the lease every third of its TTL, and prints a line each time. SIGINT, \

@@ -41,6 +41,7 @@ struct RecoverCommand: AsyncParsableCommand {
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "show",
             abstract: "Show a plan and its progress, without a cluster or keys.",
             examples: ["spinectl recover show incident"])
 
@@ -54,6 +55,7 @@ struct RecoverCommand: AsyncParsableCommand {
 
     struct Approve: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "approve",
             abstract: "Sign a plan offline, as the second person.",
             discussion:
                 "At a terminal it shows the plan and asks first. The run must start within 24 hours.",
