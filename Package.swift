@@ -426,6 +426,9 @@ let package = Package(
             ],
             swiftSettings: strict),
 
+        // `swift build --target Programs` links both, and `--product` takes only one.
+        .target(name: "Programs", dependencies: ["spined", "spinectl"], swiftSettings: strict),
+
         // Links the pure ring alone, so that its optimised build is quick.
         .executableTarget(
             name: "simulate", dependencies: ["Simulation"], swiftSettings: strict),
@@ -595,7 +598,7 @@ let folders: [String: Set<String>] = [
     ],
     "Client": ["SpineClient", "SpineFHIR", "SpineSigning", "SpineTesting"],
     "Tools": [
-        "Diagnosis", "FHIRTools", "OperatorTools", "simulate", "spinectl",
+        "Diagnosis", "FHIRTools", "OperatorTools", "Programs", "simulate", "spinectl",
     ],
 ]
 for target in package.targets where target.path == nil && !target.isTest {
@@ -603,32 +606,6 @@ for target in package.targets where target.path == nil && !target.isTest {
         fatalError("the target \(target.name) is in no folder of Sources")
     }
     target.path = "Sources/\(folder)/\(target.name)"
-}
-
-// SPINE_PART=computing leaves what computes for minutes and what that needs: the test run builds it
-// optimised. SPINE_PART=rest leaves everything else (Cluster/test.sh). Without it nothing is left out.
-let computing: Set = [
-    "Simulation", "simulate", "ConsensusTests", "MultiRaftTests", "SimulationTests",
-]
-let needed: Set = [
-    "CChecksum", "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
-    "StorageEngine", "RecordStore", "Transactions", "Transfers",
-]
-if Context.environment["SPINE_PART"] == "computing" {
-    package.targets.removeAll { !computing.contains($0.name) && !needed.contains($0.name) }
-    package.products.removeAll { $0.name != "simulate" }
-} else if Context.environment["SPINE_PART"] == "rest" {
-    package.targets.removeAll { computing.contains($0.name) }
-    package.products.removeAll { $0.name == "simulate" }
-}
-
-// SPINE_PART=programs leaves spined and spinectl: `swift build --product` takes only one of them.
-if Context.environment["SPINE_PART"] == "programs" {
-    package.targets.removeAll {
-        $0.path?.hasPrefix("Sources/") != true && $0.type != .plugin || computing.contains($0.name)
-            || ["SpineTesting", "SpineFHIR", "SpineSigning"].contains($0.name)
-    }
-    package.products.removeAll { !["spined", "spinectl"].contains($0.name) }
 }
 
 // SPINE_TESTS=RPCTests,PrimitivesTests keeps only these test targets, so that trying one does not compile all.

@@ -37,6 +37,7 @@ bench-size                -       apart  Tests/Clients/bench_size_test.py
 bench-scale               -       apart  Tests/Clients/bench_scale_test.py
 bench-population          -       apart  Tests/Clients/bench_population_test.py
 benchmarks                -       apart  Tests/Clients/bench_test.py
+builds                    -       apart  Tests/Clients/build_test.py
 client                    -       apart  Tests/Clients/client_test.py
 config-file               -       apart  Tests/Clients/config_file_test.py
 contexts                  -       apart  Tests/Clients/contexts_test.py
@@ -90,6 +91,7 @@ clocks                    -       apart  Tests/Durability/clock_test.py
 damaged-scans             -       apart  Tests/Durability/damaged_scan_test.py
 data-directory            -       apart  Tests/Durability/data_directory_test.py
 failures                  -       apart  Tests/Durability/failures_test.py
+first-level               -       apart  Tests/Durability/first_level_test.py
 integrity,integrity-enc   -       apart  Tests/Durability/integrity_test.py
 lab-history               -       apart  Tests/Durability/lab_history_test.py
 lab                       root    apart  Tests/Durability/lab_test.py

@@ -1,36 +1,90 @@
 # shellcheck shell=bash disable=SC2034
-# Builds the two programs once per change. Sourced by run and test.sh; sets BIN.
+# The builds of Cluster/run (docs/decisions/0049-test-build.md). Sourced by run and test.sh.
 
 # shellcheck source=Cluster/progress.sh
 . "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 
-# The first release build of the two programs takes 20 to 39 minutes on two cores.
+SPINE_COMPILERS="$(cd "$(dirname "${BASH_SOURCE[0]}")/compilers" && pwd)"
+# For the release build on a machine that is three times slower than two ordinary cores.
 PRODUCT_BUILD_SECONDS=4500
-# Symbols remain, for backtraces and profiles. Every release build in .build needs the same options, or each
-# recompiles the other's work.
-RELEASE_OPTIONS=(-c release -debug-info-format none)
+# SwiftPM compiles the manifests of all dependencies again, for most of a minute, when any variable of its environment
+# changes. These are the ones that differ between the verbs.
+SWIFT=(env --unset={_,SHLVL,OLDPWD,PACKAGE_LISTS_UPDATED,BUILD_PRODUCTS,PYTHONDONTWRITEBYTECODE,PYTHONPYCACHEPREFIX}
+    --unset=SPINE_{CI,CONFIGURATION,TALLY,FAILURES,SKIPS,TEST_LARGE,TEST_LANES,BIN_IN_USE} swift)
 
-# What makes the simulator the one with the planted bugs, apart from everything else.
-PLANTED_PLACE="$ROOT/.build/planted"
-PLANTED_OPTIONS=(--traits PlantedBugs --scratch-path "$PLANTED_PLACE")
-# What computes for minutes is optimised, with all that debug builds check (SPINE_PART in Package.swift).
-COMPUTING_PLACE="$ROOT/.build/computing"
-COMPUTING_OPTIONS=(--scratch-path "$COMPUTING_PLACE"
-    -Xswiftc -enable-testing -Xswiftc -DDEBUG -Xswiftc -assert-config -Xswiftc Debug)
+# configure CONFIGURATION [DIRECTORY]: sets BUILD_OPTIONS for `swift build`, and PRODUCTS to the directory that it writes.
+# DIRECTORY replaces .build/quick. Every build of a configuration needs the same options, or each recompiles the
+# other's work.
+configure() {
+    local triple quick="${2:-$ROOT/.build/quick}"
+    triple="$(uname -m)-unknown-linux-gnu"
+    # Symbols remain, for backtraces and profiles.
+    BUILD_OPTIONS=(-c release -debug-info-format none)
+    case "$1" in
+    quick)
+        PRODUCTS="$quick/$triple/release"
+        BUILD_OPTIONS+=(--scratch-path "$quick" -Xswiftc -Onone -Xswiftc -enable-testing -Xcc -O1)
+        ;;
+    release) PRODUCTS="$ROOT/.build/$triple/release" ;;
+    debug)
+        PRODUCTS="$ROOT/.build/$triple/debug"
+        BUILD_OPTIONS=(-c debug)
+        ;;
+    planted)
+        PRODUCTS="$ROOT/.build/planted/$triple/release"
+        BUILD_OPTIONS+=(--traits PlantedBugs --scratch-path "$ROOT/.build/planted")
+        ;;
+    *)
+        echo "SPINE_CONFIGURATION is '$1': use quick, release or debug" >&2
+        return 2
+        ;;
+    esac
+}
 
-# with_frontend CONFIGURATION COMMAND...: a debug build in the command compiles with frontend.sh. SwiftPM does not see
-# that, so a plain `swift build` shares its objects.
-with_frontend() {
-    local configuration="$1" place="$ROOT/.build/frontend" toolchain
-    shift
+# Writes the modules that levels.txt names for a configuration to PRODUCTS/levels, each with its level. SwiftPM does not
+# see these levels, so this deletes the objects of a module whose level has changed.
+write_levels() {
+    local module
+    mkdir -p "$PRODUCTS"
+    touch "$PRODUCTS/levels"
+    awk -v name="$1" '!/^#/ && index("," $1 ",", "," name ",") { for (i = 3; i <= NF; i++) print $i, $2 }' \
+        "$SPINE_COMPILERS/levels.txt" >"$PRODUCTS/levels.new"
+    while read -r module _; do
+        rm -f "$PRODUCTS/$module.build"/*.o
+    done < <(sort "$PRODUCTS/levels" "$PRODUCTS/levels.new" | uniq -u)
+    mv "$PRODUCTS/levels.new" "$PRODUCTS/levels"
+}
+
+# with_compilers CONFIGURATION COMMAND...: a `swift build` in the command uses the wrappers in Cluster/compilers.
+with_compilers() {
+    local place="$ROOT/.build/compilers"
     # With random hashing, a new build plan can recompile unchanged dependencies.
-    local -x SWIFT_DETERMINISTIC_HASHING=1
-    [ "$configuration" = debug ] || { "$@"; return; }
-    toolchain="$(swiftc -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/lib/swift".*|\1|p')"
+    local -x SWIFT_DETERMINISTIC_HASHING=1 SPINE_BUILD="$1" SPINE_PRODUCTS="$PRODUCTS" SPINE_TOOLCHAIN
+    shift
+    command -v swift >/dev/null ||
+        { echo "swift is not in PATH: install Swift 6.3 (https://www.swift.org/install)" >&2; return 1; }
+    SPINE_TOOLCHAIN="$(swiftc -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/lib/swift".*|\1|p')"
+    write_levels "$SPINE_BUILD" || return
+    : >"$PRODUCTS/times"
+    rm -rf "$PRODUCTS/precompiled"
+    mkdir "$PRODUCTS/precompiled"
     # The driver looks for the toolchain's libraries beside the frontend.
-    install -D "$(dirname "${BASH_SOURCE[0]}")/frontend.sh" "$place/bin/swift-frontend" || return
-    [ "$place/lib" -ef "$toolchain/lib" ] || ln -sfn "$toolchain/lib" "$place/lib" || return
-    SPINE_SWIFT_FRONTEND="$toolchain/bin/swift-frontend" SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" "$@"
+    install -C -D -t "$place/bin" "$SPINE_COMPILERS"/{swift-frontend,clang,timed.sh} || return
+    ln -sfn "$SPINE_TOOLCHAIN/lib" "$place/lib" || return
+    local -x SWIFT_DRIVER_SWIFT_FRONTEND_EXEC="$place/bin/swift-frontend" SWIFT_DRIVER_CLANG_EXEC="$place/bin/clang"
+    # The driver would otherwise parse each module a second time for its interface, which no other job waits for.
+    [ "$SPINE_BUILD" = debug ] || local -x ADDITIONAL_SWIFT_DRIVER_FLAGS=-no-emit-module-separately-wmo
+    # SwiftPM does see another C compiler. Without it, a plain `swift build` shares the debug build's objects.
+    [ "$SPINE_BUILD" = debug ] || local -x CC="$place/bin/clang"
+    "$@"
+}
+
+# Prints the CPU time of each module that the last build compiled, the longest first.
+module_times() {
+    LC_ALL=C awk '{ seconds[$1] += $2 + $3; total += $2 + $3 }
+        END { if (NR) printf "%7.1f s  of CPU in the compilers, by module:\n", total
+              for (module in seconds) printf "%7.1f s  %s\n", seconds[module], module }' "$PRODUCTS/times" |
+        LC_ALL=C sort -rns -k 1,1
 }
 
 # build_product LOG TITLE OPTION...: runs `swift build`, showing progress, and the end of LOG if it fails.
@@ -38,90 +92,80 @@ build_product() {
     local log="$1" product="$2" code=0 outcome=failed
     shift 2
     (cd "$ROOT" && with_progress "$log" timeout --kill-after=10 "$PRODUCT_BUILD_SECONDS" \
-        swift build "$@") || code=$?
-    [ "$code" -ne 0 ] || return 0
+        "${SWIFT[@]}" build "$@") || code=$?
+    [ "$code" -ne 0 ] || { module_times >>"$log"; return 0; }
     [ "$code" -ne 124 ] || outcome="did not finish within $PRODUCT_BUILD_SECONDS s"
     tail -n 40 "$log" >&2
     echo "The build of $product $outcome; the whole output is in $log" >&2
     return 1
 }
 
-# A build that changed nothing still costs SwiftPM seconds, so a stamp remembers when the last
-# one began: whatever is newer (files, and directories that gained or lost one) asks for another. So does a new commit.
-build_binaries() {
-    local configuration="$1" stamp log options=("${RELEASE_OPTIONS[@]}")
-    case "$configuration" in
-    debug) options=(-c debug) ;;
-    release) ;;
-    *)
-        echo "SPINE_CONFIGURATION is '$configuration': use debug or release" >&2
-        return 2
+# is_current PROGRAM: whether PRODUCTS has it, built from today's sources. A build that changes nothing still costs
+# SwiftPM seconds, so a stamp records when the last one began.
+is_current() {
+    local stamp="$PRODUCTS/$1.built" sources=("$ROOT/Sources" "$ROOT/Package.swift" "$SPINE_COMPILERS")
+    [[ -x "$PRODUCTS/$1" && -e "$stamp" ]] || return 1
+    case "$1" in
+    spined | spinectl)
+        [[ "$("$PRODUCTS/$1" --version)" == *"(commit $(sh "$ROOT/Plugins/StampCommit/stamp.sh"))"* ]] || return 1
         ;;
+    loadgenerator | microbench) sources+=("$ROOT/Benchmarks/LoadGenerator" "$ROOT/Benchmarks/Micro") ;;
     esac
-    command -v swift >/dev/null ||
-        { echo "swift is not in PATH: install Swift 6.3 (https://www.swift.org/install)" >&2; return 1; }
-    BIN="$ROOT/.build/$configuration"
-    [ "$BIN" != "${SPINE_BIN_IN_USE:-}" ] || return 0
-    stamp="$ROOT/.build/built-$configuration"
-    if [ -x "$BIN/spined" ] && [ -x "$BIN/spinectl" ] && [ -e "$stamp" ] &&
-        [ -z "$(find "$ROOT/Sources" "$ROOT/Package.swift" -newer "$stamp" -print -quit)" ] &&
-        [[ "$("$BIN/spinectl" --version)" == *"(commit $(sh "$ROOT/Plugins/StampCommit/stamp.sh"))"* ]]; then
-        return 0
-    fi
-    echo "Building spined and spinectl ($configuration); the first time takes minutes"
-    mkdir -p "$ROOT/.build"
-    touch "$stamp.begun"
-    log="$ROOT/.build/build-$configuration.log"
-    SPINE_PART=programs BUILD_PRODUCTS="$BIN" with_frontend "$configuration" \
-        build_product "$log" "spined and spinectl" "${options[@]}" || return 1
-    mv "$stamp.begun" "$stamp"
+    # This also finds a directory that has gained or lost a file.
+    [ -z "$(find "${sources[@]}" -newer "$stamp" -print -quit)" ]
 }
 
-# Whether a program is there, and nothing that it is made of is newer.
-is_built() {
-    [ -x "$1" ] && [ -z "$(find "$ROOT/Sources" "$ROOT/Package.swift" -newer "$1" -print -quit)" ]
+# stamped "PROGRAM..." COMMAND...: runs a command that builds these programs into PRODUCTS.
+stamped() {
+    local programs="$1" program
+    shift
+    mkdir -p "$PRODUCTS"
+    touch "$PRODUCTS/begun"
+    "$@" || return
+    for program in $programs; do touch -r "$PRODUCTS/begun" "$PRODUCTS/$program.built"; done
 }
 
-# Builds the simulator, optimised, if anything is newer; sets SIMULATOR. It links the pure ring
-# alone, so none of the C libraries is needed to build it.
-#
-# `build_simulator planted`: the one with the planted bugs. With SPINE_CONFIGURATION=debug: the one of the
-# test run, which checks more; what only that finds, only that repeats.
-build_simulator() {
-    local log="$ROOT/.build/build-simulate.log" place="$ROOT/.build" options=() part=
-    if [ "${1:-}" = planted ]; then
-        log="$ROOT/.build/build-simulate-planted.log"
-        place="$PLANTED_PLACE"
-        options=("${PLANTED_OPTIONS[@]}")
-    elif [ "${SPINE_CONFIGURATION:-release}" = debug ]; then
-        log="$ROOT/.build/build-simulate-debug.log"
-        place="$COMPUTING_PLACE"
-        options=("${COMPUTING_OPTIONS[@]}")
-        part=computing
-    fi
-    SIMULATOR="$place/release/simulate"
-    command -v swift >/dev/null ||
-        { echo "swift is not in PATH: install Swift 6.3 (https://www.swift.org/install)" >&2; return 1; }
-    if is_built "$SIMULATOR"; then return 0; fi
-    echo "Building simulate (release); the first time takes minutes" >&2
-    mkdir -p "$ROOT/.build"
-    SPINE_PART="$part" build_product "$log" simulate --product simulate "${RELEASE_OPTIONS[@]}" "${options[@]}" || return 1
-    touch "$SIMULATOR"
+# build_program CONFIGURATION PROGRAM: builds it unless it is current, and sets PRODUCTS.
+build_program() {
+    local log="$ROOT/.build/build-$1-$2.log"
+    configure "$1" || return
+    ! is_current "$2" || return 0
+    echo "Building $2 ($1); the first time takes minutes" >&2
+    stamped "$2" with_compilers "$1" build_product "$log" "$2" --product "$2" "${BUILD_OPTIONS[@]}"
 }
 
-# Builds what the benchmarks are measured with, always optimised, if anything is newer; sets TOOLS.
-build_benchmarks() {
-    local log="$ROOT/.build/build-benchmarks.log" stamp="$ROOT/.build/built-benchmarks" product
-    TOOLS="$ROOT/.build/release"
-    if [ -e "$stamp" ] && [ -z "$(find "$ROOT/Sources" "$ROOT/Benchmarks" "$ROOT/Package.swift" \
-        -newer "$stamp" -print -quit)" ]; then
-        return 0
+# build_binaries CONFIGURATION: builds spined and spinectl unless they are current, and sets BIN. During a test run,
+# SPINE_BIN_IN_USE names the programs instead: a build would replace those that other tests are starting.
+build_binaries() {
+    local log="$ROOT/.build/build-$1.log"
+    configure "$1" || return
+    BIN="${SPINE_BIN_IN_USE:-$PRODUCTS}"
+    [ -z "${SPINE_BIN_IN_USE:-}" ] || return 0
+    if ! is_current spined || ! is_current spinectl; then
+        echo "Building spined and spinectl ($1); the first time takes minutes. The log is $log"
+        BUILD_PRODUCTS="$PRODUCTS" stamped "spined spinectl" with_compilers "$1" \
+            build_product "$log" "spined and spinectl" --target Programs "${BUILD_OPTIONS[@]}" || return 1
     fi
-    echo "Building the benchmarks (release)"
-    mkdir -p "$ROOT/.build"
-    touch "$stamp.begun"
-    for product in loadgenerator microbench; do
-        build_product "$log" "$product" --product "$product" "${RELEASE_OPTIONS[@]}" || return 1
-    done
-    mv "$stamp.begun" "$stamp"
+    link_binaries "$1"
+}
+
+# Points .build/bin at BIN. Scripts from before the quick build look in .build/release, so that leads to the quick build
+# too while there is no current release build.
+link_binaries() {
+    local PRODUCTS BUILD_OPTIONS
+    ln -sfn "${BIN#"$ROOT/.build/"}" "$ROOT/.build/bin"
+    [ "$1" != debug ] || return 0
+    configure release
+    if [ "$1" = quick ] && ! { is_current spined && is_current spinectl; }; then PRODUCTS="$BIN"; fi
+    ln -sfn "${PRODUCTS#"$ROOT/.build/"}" "$ROOT/.build/release"
+}
+
+# build_to_try VERB: the same for a verb that uses the quick build by default.
+build_to_try() {
+    build_binaries "${SPINE_CONFIGURATION:-quick}" || return
+    [[ "${SPINE_CONFIGURATION:-quick}" == quick && -z "${SPINE_BIN_IN_USE:-}" ]] || return 0
+    echo "This is the quick build. It is mostly unoptimised, so its timings are not the product's."
+    echo "For the release build, run: SPINE_CONFIGURATION=release Cluster/run $1"
+    [ ! "$ROOT/.build/release" -ef "$BIN" ] ||
+        echo "The programs are in .build/bin. Until there is a release build, .build/release leads to them too."
 }

@@ -32,6 +32,8 @@ bin="$(realpath -m -- "$bin")"
 for program in "${PROGRAMS[@]}"; do
     [ -x "$bin/$program" ] || fail "--bin: $bin has no $program"
 done
+! grep -qF libswiftSwiftOnoneSupport "$bin/spined" ||
+    echo "Cluster/package.sh: warning: $bin is not a release build, so this package is not for production" >&2
 install_packages "${PACKAGING_PACKAGES[@]}" >&2
 mkdir -p -- "$output"
 output="$(realpath -- "$output")"

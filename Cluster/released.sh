@@ -15,7 +15,7 @@ build_released() {
     shift
     commit="$(released_commit "$version")"
     place="$ROOT/.build/released-$commit"
-    RELEASED_BIN="${SPINE_RELEASED_BIN:-$place/.build/debug}"
+    RELEASED_BIN="${SPINE_RELEASED_BIN:-$place/.build/release}"
     for program in "$@"; do
         [ ! -x "$RELEASED_BIN/$program" ] || continue
         if [ -n "${SPINE_RELEASED_BIN:-}" ]; then
@@ -31,7 +31,9 @@ build_released() {
             git -C "$ROOT" archive "$commit" | tar -x -C "$place"
             touch "$place/unpacked"
         fi
-        echo "Building $program $version (debug); the first time takes minutes"
-        build_product "$place/build.log" "$program $version" --package-path "$place" --product "$program" || return 1
+        echo "Building $program $version (quick); the first time takes minutes"
+        configure quick "$place/.build"
+        with_compilers quick build_product "$place/build.log" "$program $version" --package-path "$place" \
+            --product "$program" "${BUILD_OPTIONS[@]}" || return 1
     done
 }

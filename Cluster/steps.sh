@@ -8,9 +8,9 @@ SCRIPT_LIMIT=2400
 scratch="$(mktemp -d)"
 export SPINE_TALLY="$scratch/tally"
 : >"$SPINE_TALLY"
-# Seconds and title of each step.
-steps="$scratch/steps"
-: >"$steps"
+# The seconds of CPU, the seconds on the clock and the title of each step.
+export SPINE_STEPS="$scratch/steps"
+: >"$SPINE_STEPS"
 # The titles of the steps that failed, and the failed checks of scripts, for the summary at the end.
 export SPINE_FAILURES="$scratch/failures"
 : >"$SPINE_FAILURES"
@@ -37,37 +37,32 @@ tally() {
     [ "$2" -eq 0 ] || echo "FAILED  ${title:-preparation}" >>"$SPINE_FAILURES"
 }
 
+# Sets `cpu` to the seconds of CPU that this shell's finished children have used (proc(5), /proc/PID/stat).
+read_cpu() {
+    local fields
+    read -ra fields <"/proc/$BASHPID/stat"
+    cpu=$(((fields[15] + fields[16]) / $(getconf CLK_TCK)))
+}
+
 # Runs the command of the step `title` in the background and waits, so that a signal is handled at once. Says how
 # long it took.
 bounded() {
-    local limit="$1" code begun="$SECONDS" seconds
+    local limit="$1" code begun="$SECONDS" seconds cpu before
     shift
+    read_cpu
+    before="$cpu"
     timeout --kill-after=30 "$limit" "$@" </dev/null &
     child=$!
     wait "$child"
     code=$?
     child=
     seconds=$((SECONDS - begun))
-    printf '%6d  %s\n' "$seconds" "$title" >>"$steps"
-    echo "        $seconds s"
+    read_cpu
+    cpu=$((cpu - before))
+    printf '%6d %6d  %s\n' "$cpu" "$seconds" "$title" >>"$SPINE_STEPS"
+    echo "        $seconds s, $cpu s of CPU"
     [ "$code" -ne 124 ] || echo "FAILED  not finished within $limit s: $*"
     return "$code"
-}
-
-# A command that keeps its own tally; ending badly without having counted a failure is one.
-script() {
-    local title="$1" own="$scratch/tally.$BASHPID" code
-    shift
-    echo
-    echo "== $title"
-    : >"$own"
-    SPINE_TALLY="$own" bounded "$SCRIPT_LIMIT" "$@"
-    code=$?
-    cat "$own" >>"$SPINE_TALLY"
-    if [ "$code" -ne 0 ] && awk '$2 > 0 { exit 1 }' "$own"; then
-        echo "FAILED  $title ended with $code"
-        tally 0 1 0
-    fi
 }
 
 # A command that is one check by its exit code.
@@ -97,19 +92,6 @@ stoppable() {
     "$1"
 }
 
-# together COUNT FUNCTION: runs the function that many times at once, and waits for all.
-together() {
-    local i
-    for ((i = 0; i < $1; i++)); do
-        stoppable "$2" &
-        lanes[$i]=$!
-    done
-    for ((i = 0; i < $1; i++)); do
-        wait "${lanes[$i]}"
-        unset "lanes[$i]"
-    done
-}
-
 joined() {
     local code
     wait "${lanes[$1]}"
@@ -121,8 +103,10 @@ joined() {
 
 finish() {
     echo
-    echo "== the longest steps, in seconds (some ran in parallel)"
-    sort -rn "$steps" | head -n 20
+    echo "== the costliest steps: seconds of CPU, and on the clock (some ran in parallel)"
+    sort -rn "$SPINE_STEPS" | head -n 20
+    read_cpu
+    printf '%6d %6d  %s\n' "$cpu" "$SECONDS" "the whole run"
     awk '{ long += $4 } END { if (long) print "skipped " long " long tests: they run with --full" }' "$SPINE_TALLY" >>"$SPINE_SKIPS"
     if [ -s "$SPINE_SKIPS" ]; then
         echo

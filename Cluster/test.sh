@@ -3,31 +3,28 @@
 set -uo pipefail
 
 ROOT="${ROOT:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)}"
-# Each area is a pytest process, which would otherwise compile the shared modules again.
+# Each area is a process of its own, which would otherwise compile the shared modules again.
 export ROOT PYTHONPYCACHEPREFIX="$ROOT/.build/pycache"
 unset PYTHONDONTWRITEBYTECODE
 cd "$ROOT" || exit 1
 # One configuration for unit tests and servers alike, so that each file is compiled once.
-CONFIGURATION="${SPINE_CONFIGURATION:-debug}"
-# Unit tests at a time. All at once, a client or a node waits for a thread longer than its own time limits.
-export SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH="$((3 * $(nproc)))"
+CONFIGURATION="${SPINE_CONFIGURATION:-quick}"
 
 # Areas at a time.
 LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
 
-# In seconds. A build that runs beside tests gets only the processor time that they leave.
-BUILD_LIMIT=3300
-BESIDE_LIMIT=4500
-[ $# -eq 0 ] || BESIDE_LIMIT=14400
 
 . Cluster/install.sh
 . Cluster/build.sh
 . Cluster/steps.sh
 . Cluster/areas.sh
 
-configured=(-c "$CONFIGURATION")
-[ "$CONFIGURATION" != release ] || configured=("${RELEASE_OPTIONS[@]}")
+configure "$CONFIGURATION" || exit
+# The unit tests and the simulator stay those of this build when --full chooses the release build's servers.
+TESTED="$PRODUCTS"
 
+is_release=
+[ "${1:-}" != --release ] || { is_release=1; shift; }
 # An area that is named runs whole, unless --changed has named it.
 whole=(--full)
 [ "${1:-}" != --short ] || { whole=(); shift; }
@@ -47,58 +44,44 @@ if [ $# -eq 0 ]; then
         $2 == "build" ? "another build" : "a " $2) ", and runs with --full" }' >>"$SPINE_SKIPS"
 fi
 
-# Fetched while packages are installed.
-dependencies() {
-    local title="dependencies"
-    bounded "$BUILD_LIMIT" swift package resolve
+# build TITLE CONFIGURATION "PROGRAM..." OPTION...: one check. It prints the time of each module that it compiles.
+build() {
+    local title="$1" configuration="$2" programs="$3"
+    shift 3
+    configure "$configuration"
+    stamped "$programs" with_compilers "$configuration" single "build ($title)" "$PRODUCT_BUILD_SECONDS" \
+        "${SWIFT[@]}" build "${BUILD_OPTIONS[@]}" --quiet "$@" || finish
+    module_times | awk 'NR == 1 || $1 >= 1'
 }
 
-# The optimised builds and their unit tests have no timeouts, so they run while other tests wait for their servers.
-idle=(chrt --idle 0)
-"${idle[@]}" true 2>/dev/null || idle=(nice -n 19)
-
-optimised_builds() {
-    single "build (what computes, optimised)" "$BESIDE_LIMIT" "${idle[@]}" \
-        env SPINE_PART=computing swift build "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --build-tests --quiet || return
-    ! wanted consensus || UNIT_LIMIT="$BESIDE_LIMIT" unit_tests "consensus and simulator (optimised)" "${idle[@]}" \
-        env SPINE_PART=computing swift test "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --skip-build
-    ! wanted planted-bugs || single "build (simulator with planted bugs)" "$BESIDE_LIMIT" "${idle[@]}" \
-        swift build "${RELEASE_OPTIONS[@]}" --product simulate "${PLANTED_OPTIONS[@]}" --quiet
+# stages LANES STAGE...: runs the selected areas of these stages, that many at a time.
+stages() {
+    local count="$1" IFS='|'
+    shift
+    awk -v pattern="^($*)\$" 'NF > 3 && $3 ~ pattern' <<<"$selected" >"$scratch/queue"
+    [ -s "$scratch/queue" ] || return 0
+    "$PYTHON" -P Tests/lanes.py "$count" "$SCRIPT_LIMIT" --quiet --bin="$BIN" --simulator="$TESTED/simulate" \
+        --planted="$PLANTED/simulate" "${whole[@]}" <"$scratch/queue" &
+    child=$!
+    wait "$child" || tally 0 1 0
+    child=
 }
 
-# area NAME FILE PREFIX...: runs the tests of a file behind the prefix command.
-area() {
-    local name="$1" file="$2"
-    shift 2
-    script "$name" "$@" "$PYTHON" -m pytest --quiet --bin="$BIN" --simulator="$COMPUTING_PLACE/release/simulate" \
-        --planted="$PLANTED_PLACE/release/simulate" "${whole[@]}" "$file"
-}
-
-# Takes areas from the queue until it is empty, and prints the output of each in one piece.
-lane() {
-    local name stage file prefix log="$scratch/area.$BASHPID"
-    while read -r name _ stage file < <(flock "$scratch" sed -i -e '1{w /dev/stdout' -e 'd}' "$scratch/queue"); do
-        prefix=()
-        [ "$stage" = online ] || prefix=("${apart[@]}")
-        area "$name" "$file" "${prefix[@]}" >"$log" 2>&1
-        flock "$scratch" cat "$log"
-    done
-}
-
-# stage STAGE: runs its areas one at a time.
-stage() {
-    local name file
-    while read -r name _ _ file; do
-        [ -z "$file" ] || area "$name" "$file"
-    done < <(awk -v stage="$1" '$3 == stage' <<<"$selected")
-}
-
-# unit_group TITLE TARGETS: runs those of the unit test targets that are selected.
+# unit_group TITLE TARGETS PREFIX...: runs those of the unit test targets that are selected, behind the prefix command.
 unit_group() {
-    local pattern
-    pattern="$(grep -xE "$unit_targets" <<<"$2" | grep -vxE "$CONSENSUS_TESTS" | paste -sd '|')"
-    [ -z "$pattern" ] || unit_tests "$1 ($CONFIGURATION)" \
-        env SPINE_PART=rest swift test "${configured[@]}" --skip-build --filter "^($pattern)\\."
+    local title="$1" pattern
+    pattern="$(grep -xE "$unit_targets" <<<"$2" | paste -sd '|')"
+    shift 2
+    # All at once, a client or a node waits for a thread longer than its own time limits.
+    [ -z "$pattern" ] || unit_tests "$title" env SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH="$((3 * $(nproc)))" \
+        "$@" "$TESTED"/*.xctest --testing-library swift-testing --filter "^($pattern)\\."
+}
+
+# These have no timeouts, so they use the processor time that is left while other tests wait for their servers.
+consensus() {
+    local idle=(chrt --idle 0) unit_targets='.*' UNIT_LIMIT=14400
+    "${idle[@]}" true 2>/dev/null || idle=(nice -n 19)
+    unit_group "consensus and simulator" "$(tr '|' '\n' <<<"$CONSENSUS_TESTS")" "${idle[@]}"
 }
 
 # Without these, the tests that need them are skipped and say why.
@@ -124,47 +107,36 @@ tools() {
     ! wanted lint || single "lint" 600 bash Cluster/lint.sh
 }
 
-beside dependencies
 install_packages "${BUILD_PACKAGES[@]}" || exit 1
 beside tools
-joined dependencies
-if wanted unit apart online last simulator idle-groups planted-bugs; then
-    mkdir -p .build
-    touch ".build/built-$CONFIGURATION.begun"
-    with_frontend "$CONFIGURATION" single "build ($CONFIGURATION, warnings are errors)" "$BUILD_LIMIT" \
-        env SPINE_PART=rest swift build "${configured[@]}" --build-tests --quiet || finish
-    # That built the programs too, so `build_binaries` only sets BIN.
-    mv ".build/built-$CONFIGURATION.begun" ".build/built-$CONFIGURATION"
+if wanted unit apart online last alone; then
+    build "$CONFIGURATION, warnings are errors" "$CONFIGURATION" "spined spinectl simulate" --build-tests
+    # That built the programs too, so this only sets BIN.
     build_binaries "$CONFIGURATION" || { tally 0 1 0; finish; }
 fi
-if [[ " $* " == *" --full "* && -z "${SPINE_CONFIGURATION:-}" ]]; then
-    # The long tests run the programs that ship. They need far less CPU, and `demo` shares their build.
-    touch .build/built-release.begun
-    single "build (release)" "$PRODUCT_BUILD_SECONDS" env SPINE_PART=rest swift build "${RELEASE_OPTIONS[@]}" --quiet || finish
-    mv .build/built-release.begun .build/built-release
+if [[ " $* " == *" --full "* && -z "${SPINE_CONFIGURATION:-}" ]] || [ -n "$is_release" ]; then
+    # These tests run the programs that ship, which the optimiser might have miscompiled.
+    build release release "spined spinectl"
     build_binaries release || { tally 0 1 0; finish; }
 fi
+! wanted planted-bugs || build "simulator with planted bugs" planted simulate --product simulate
+configure planted
+PLANTED="$PRODUCTS"
 # Some tests call Cluster/run. After an edit or a commit, that must not replace the programs that others are starting.
 export SPINE_BIN_IN_USE="${BIN:-}"
 joined tools
-! wanted consensus simulator planted-bugs || beside optimised_builds
+! wanted consensus || beside consensus
 
 if wanted unit; then
     # Targets that use event loops or clients have timeouts, so they run apart from the others: a few CPU-bound tests can hold
     # every thread of the task pool for longer than that.
     talking="$(grep -rlE '^(@testable )?import (NIO|SpineFHIR|SpineTesting)' Tests/*Tests | cut -d / -f 2 | sort -u)"
-    unit_group "formats, logs and stores" "$(basename -a Tests/*Tests | grep -vxF "$talking")"
+    unit_group "formats, logs and stores" "$(basename -a Tests/*Tests | grep -vxF "$talking" | grep -vxE "$CONSENSUS_TESTS")"
     unit_group "clients and nodes" "$talking"
 fi
 
-# Some tests use fixed ports, so without networks of their own they run one at a time.
-apart=(unshare --net sh -c 'ip link set lo up && exec "$@"' lane)
-"${apart[@]}" true 2>/dev/null || { apart=(); LANES=1; }
-awk '$3 == "apart" || $3 == "online"' <<<"$selected" >"$scratch/queue"
-together "$LANES" lane
-stage last
-
-if [ -z "${lanes[optimised_builds]:-}" ] || joined optimised_builds; then
-    stage alone
-fi
+stages "$LANES" apart online
+stages 1 last
+[ -z "${lanes[consensus]:-}" ] || joined consensus
+stages 1 alone
 finish

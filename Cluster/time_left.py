@@ -35,9 +35,6 @@ def measure(products: Path, begun: float) -> tuple[int, int]:
 
 def main() -> None:
     products, begun = Path(sys.argv[1]), float(sys.argv[2])
-    # SwiftPM links .build/release to .build/TRIPLE/release only when the first build ends.
-    if not products.exists():
-        products = next(products.parent.glob(f"*-linux-*/{products.name}"), products)
     done, left = measure(products, begun)
     if left and done >= SHARE_MIN * (done + left):
         print(f"about {math.ceil((time.time() - begun) * left / done / 60)} min left")

@@ -32,4 +32,18 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      # SwiftPM recompiles a file whose time has changed, and a checkout gives every file the present time.
+      - name: Give each source file the time of its last commit
+        run: |
+          apt-get update -q
+          apt-get install -qy --no-install-recommends git-restore-mtime zstd
+          git restore-mtime
+          echo "TOOLCHAIN=$(swiftc --version 2>&1 | sha256sum | cut -c 1-16)" >>"$GITHUB_ENV"
+      - uses: actions/cache@v4
+        with:
+          path: |
+            .build/quick
+            .build/compilers
+          key: quick-${{ env.TOOLCHAIN }}-${{ hashFiles('Package.swift', 'Cluster/build.sh', 'Cluster/compilers/*') }}-${{ github.sha }}
+          restore-keys: quick-${{ env.TOOLCHAIN }}-${{ hashFiles('Package.swift', 'Cluster/build.sh', 'Cluster/compilers/*') }}-
       - run: .ci/run

@@ -18,7 +18,7 @@ jobs:
       contents: write
       packages: write
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 240
     container:
       image: swift:6.3-bookworm
       # Buildah mounts file systems.
@@ -37,6 +37,10 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      # This job has no cache. It tests the very programs that it packages, because the optimiser can miscompile.
+      - run: Cluster/run test --release
+        env:
+          SPINE_CI: 1
       - run: Cluster/run package --output dist
       - run: Cluster/run tarball --dir dist
       - run: Cluster/run image --dir dist

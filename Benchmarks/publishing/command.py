@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 
 from lib import processes
+from lib.spinectl import is_unoptimised
 from suites import fhir, load, national, results, stores
 from suites.results import ROOT
 
@@ -29,8 +30,6 @@ from .run import (
 )
 
 BENCH = ROOT / "Benchmarks" / "bench.py"
-# Only unoptimised Swift programs link this library.
-DEBUG_LIBRARY = b"libswiftSwiftOnoneSupport"
 # The directory option that each of these suites gets.
 PASSED_ON = {"size": "keep", "national": "before"}
 # The first of these suites hands its loaded clusters to the second.
@@ -131,7 +130,7 @@ def tree_conditions(options: argparse.Namespace) -> Line:
 
 def conditions(options: argparse.Namespace) -> Line:
     """Under which a suite would run now."""
-    is_debug = any(DEBUG_LIBRARY in (options.bin / name).read_bytes() for name in ("spined", "spinectl"))
+    is_debug = is_unoptimised(options.bin)
     return {"case": FINISHED, **tree_conditions(options), "is_debug": is_debug, "programs": results.programs_digest(options.bin),
             "etcd": results.etcd_version(), "machine": results.machine(options.dir)}
 

@@ -15,10 +15,12 @@ from pathlib import Path
 from typing import Any
 
 from lib import processes
+from lib.spinectl import is_unoptimised
 
 from .progress import say
 from .results import ROOT, Results, table
 
+UNIT_TESTS = ROOT / ".build/quick/release"
 IDLE_GROUPS = "Benchmarks/idle-groups.py"
 # The test file or script of each scenario, and its arguments besides the programs to test.
 SCENARIOS = {
@@ -75,17 +77,17 @@ def run(options: argparse.Namespace, results: Results) -> None:
 def not_built(scenario: str, options: argparse.Namespace) -> str | None:
     if scenario == "simulator" and not (options.tools / "simulate").exists():
         return "simulator: not built; run `Cluster/run simulate --seeds 1` first"
-    if scenario == "log" and not list((ROOT / ".build" / "debug").glob("*.xctest")):
+    if scenario == "log" and not list(UNIT_TESTS.glob("*.xctest")):
         return "log: not built; run `Cluster/run test unit` first"
     return None
 
 
 def command(scenario: str, options: argparse.Namespace) -> list[str | Path]:
     if scenario == "log":
-        return ["env", "SPINE_PART=rest", "swift", "test", "--package-path", ROOT, "--skip-build", *SCENARIOS[scenario]]
+        return [next(UNIT_TESTS.glob("*.xctest")), "--testing-library", "swift-testing", *SCENARIOS[scenario]]
     script, *arguments = SCENARIOS[scenario]
     if script == IDLE_GROUPS:
-        debug = ["--debug-build"] if options.bin.name == "debug" else []
+        debug = ["--debug-build"] if is_unoptimised(options.bin) else []
         return [sys.executable, ROOT / script, "--bin", options.bin, *arguments, *debug]
     return [sys.executable, "-m", "pytest", "--full", "--capture=no", f"--bin={options.bin}",
             f"--simulator={options.tools / 'simulate'}", ROOT / script]

@@ -193,7 +193,8 @@ class LocalCluster:
             health = json.loads(self.get(f"{node.client}/health", 3))
             if str(health.get("health")).lower() != "true":
                 return False
-            return self.is_etcd or bool(self.get(f"{node.fhir}/metadata", 3))
+            # The whole capability statement would make the server compile every search parameter.
+            return self.is_etcd or bool(self.get(f"{node.fhir}/metadata?mode=terminology", 3))
         except (OSError, ValueError):
             return False
 

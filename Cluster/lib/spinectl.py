@@ -11,6 +11,8 @@ from .cluster import ClusterError
 
 # Only bounds a hang: benchmarks restore for many minutes.
 SECONDS = 3600
+# Only unoptimised Swift code links this library.
+UNOPTIMISED_LIBRARY = b"libswiftSwiftOnoneSupport"
 
 
 class Spinectl:
@@ -46,6 +48,11 @@ class Spinectl:
         if result.returncode not in (1, 64) or saying not in result.stdout + result.stderr:
             raise unexpected(result, f"fail, saying {saying!r}" if saying else "fail")
         return result.stdout + result.stderr
+
+
+def is_unoptimised(binaries: Path) -> bool:
+    """Whether these programs are a quick or a debug build. The release build's `spinectl` is unoptimised too."""
+    return UNOPTIMISED_LIBRARY in (binaries / "spined").read_bytes()
 
 
 def unexpected(result: subprocess.CompletedProcess[str], wanted: str) -> ClusterError:

@@ -18,6 +18,7 @@ from xml.etree import ElementTree
 import pytest
 from Docs.docs_test import anchors, links
 from Harness import ROOT
+from lib.spinectl import UNOPTIMISED_LIBRARY
 from publishing import command, estimates, files, pages, readme
 from publishing.markdown import Target
 from publishing.run import SUITES, Refusal, Run, encoded, read_lines
@@ -446,7 +447,7 @@ def test_an_unsound_separate_size_is_refused(repository, fake_suites, phases, ph
 
 
 @pytest.mark.parametrize(("name", "text", "cause"), [
-    ("commit", "abc1234-dirty", "uncommitted"), ("spined", command.DEBUG_LIBRARY.decode(), "debug build")])
+    ("commit", "abc1234-dirty", "uncommitted"), ("spined", UNOPTIMISED_LIBRARY.decode(), "debug build")])
 def test_a_draft_is_refused_before_it_is_measured(fake_suites, name, text, cause):
     (fake_suites / name).write_text(text)
     with pytest.raises(Refusal, match=cause):

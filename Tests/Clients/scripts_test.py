@@ -1,11 +1,10 @@
-"""The scripts behind `Cluster/run`: installing and building (with mock programs), and time limits."""
+"""The scripts behind `Cluster/run`: installing (with mock programs), the test run's lanes, and time limits."""
 
 import json
 import os
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 import pytest
@@ -31,15 +30,6 @@ MOCKS = {
             case "$*" in *unknown) rm "$ROOT/lists" ;; esac
             [ -e "$ROOT/lists" ] || { echo "E: Unable to locate package" >&2; exit 100; } ;;
         esac''',
-    # Ends only once its progress has been shown.
-    "swift": '''
-        echo "[7/9] Compiling $* part=$SPINE_PART"
-        for _ in $(seq 300); do
-            grep -qF -- "[7/9] Compiling ${1} ${2} ${3}" "$ROOT/output" && break
-            sleep 0.1
-        done
-        [ -z "$BROKEN_SOURCE" ] || { echo "error: no such module"; exit 1; }
-        mkdir -p .build/release''',
 }
 
 
@@ -53,7 +43,7 @@ def run(commands, **environment):
         (root / "calls").touch()
         with open(root / "output", "w") as output:
             code = subprocess.run(
-                ["bash", "-euo", "pipefail", "-c", f'. "$0/install.sh"; . "$0/build.sh"; {commands}', CLUSTER],
+                ["bash", "-euo", "pipefail", "-c", f'. "$0/install.sh"; {commands}', CLUSTER],
                 env={**os.environ, "ROOT": folder, "PATH": f"{folder}:{os.environ['PATH']}",
                      "SPINE_PROGRESS_SECONDS": "0.1", **environment},
                 stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=180, check=False).returncode
@@ -77,22 +67,6 @@ def test_installing_packages():
     with check("without root, the suggested command updates the lists first"):
         code, output, calls = run("install_packages one", USER_ID="1000")
         assert (code, calls) == (1, []) and "sudo apt-get update && sudo apt-get install" in output, output
-
-
-def test_building():
-    for command, builds in [("build_binaries release", ["-c release -debug-info-format none part=programs"]),
-                            ("build_simulator", ["--product simulate"]),
-                            ("build_benchmarks", [f"--product {name}" for name in ("loadgenerator", "microbench")])]:
-        with check(f"{command} shows progress without a terminal"):
-            code, output, _ = run(command)
-            assert code == 0, output
-            for build in builds:
-                assert f"[7/9] Compiling build {build}" in output, output
-    with check("the programs of a test run are not built again"):
-        assert run('SPINE_BIN_IN_USE="$ROOT/.build/release" build_binaries release') == (0, "", [])
-    with check("a failed build shows the compiler's error"):
-        code, output, _ = run("build_binaries release", BROKEN_SOURCE="1")
-        assert code == 1 and "no such module" in output and "build of spined and spinectl failed" in output, output
 
 
 def python(source):
@@ -205,23 +179,23 @@ def test_a_word_selects_an_area_or_a_test(word, files):
     assert [row[3] for row in select(word)] == files
 
 
-@pytest.mark.parametrize("place", ["release", "x86_64-unknown-linux-gnu/release"])
-def test_the_progress_line_estimates_the_time_left(folder, place):
-    products, folder = folder / "release", folder / place
-    (folder / "A.build").mkdir(parents=True)
-    sources = [folder / f"with space {number}.swift" for number in range(5)]
-    for source in sources:
-        source.write_text("x" * 1000)
-        os.utime(source, (1, 1))
-    (folder / "A.build/sources").write_text("\n".join(f"'{source}'" for source in sources))
+def test_lanes_count_every_way_in_which_an_area_ends(folder):
+    sources = {
+        "passes": "def test_it():\n    open(os.environ['SPINE_TALLY'], 'a').write('3 0 0\\n')",
+        "fails": "def test_it():\n    open(os.environ['SPINE_TALLY'], 'a').write('1 2 0\\n')\n    assert False",
+        "crashes": "def test_it():\n    os.kill(os.getpid(), 9)",
+        "hangs": "import time\ndef test_it():\n    time.sleep(100)"}
+    for name, source in sources.items():
+        (folder / f"{name}_test.py").write_text(f"import os\n{source}\n")
+    files = {name: folder / name for name in ("SPINE_TALLY", "SPINE_FAILURES", "SPINE_STEPS")}
 
-    def estimate():
-        command = [sys.executable, CLUSTER / "time_left.py", products, str(time.time() - 610)]
-        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    def lanes(seconds, *names):
+        rows = "".join(f"{name} - apart {name}_test.py\n" for name in names)
+        return subprocess.run([sys.executable, "-P", ROOT / "Tests/lanes.py", "2", str(seconds), "--quiet"], input=rows, cwd=folder,
+                              env=os.environ | files, capture_output=True, text=True, timeout=300, check=True).stdout
 
-    assert estimate() == ""
-    # One is from an earlier build, one has taken ten minutes, and three are left.
-    for source in sources[:2]:
-        (folder / f"A.build/{source.name}.o").touch()
-    os.utime(folder / f"A.build/{sources[0].name}.o", (2, 2))
-    assert estimate() in ("about 31 min left\n", "about 32 min left\n")
+    output = lanes(200, "passes", "fails", "crashes") + lanes(1, "hangs")
+    assert sorted(files["SPINE_TALLY"].read_text().splitlines()) == ["0 1 0", "0 1 0", "1 2 0", "3 0 0"], output
+    assert files["SPINE_FAILURES"].read_text() == "FAILED  crashes ended with -9\nFAILED  hangs did not finish within 1 s\n"
+    assert sorted(line.split()[2] for line in files["SPINE_STEPS"].read_text().splitlines()) == sorted(sources)
+    assert "assert False" in output.split("== fails")[1].split("\n== ")[0], "an area's output is in one piece"

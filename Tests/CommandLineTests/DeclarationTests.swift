@@ -4,7 +4,7 @@ import Testing
 @testable import spinectl
 @testable import spined
 
-/// The checks that ArgumentParser makes at each start of a plain debug build. Cluster/frontend.sh turns those off.
+/// The checks that ArgumentParser makes at each start of a plain debug build. The builds of Cluster/run omit them.
 @Suite struct DeclarationTests {
     private struct Clash: ParsableCommand {
         @Flag(name: .short) var force = false

@@ -1,6 +1,6 @@
 """Runs one seed, one written program or new seeds against etcd and a server, and shrinks the first difference.
 
-    /usr/bin/python3 Tests/Differential/replay.py --server .build/debug/spined --seed 6
+    /usr/bin/python3 Tests/Differential/replay.py --server .build/bin/spined --seed 6
 """
 
 import argparse

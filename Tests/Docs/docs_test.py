@@ -110,7 +110,7 @@ def shell_script(markdown, binaries):
         return f"{command} | tee -a /dev/stderr | grep -cF {shlex.quote(found[3])}"
 
     script = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", markdown))
-    script = script.replace("$PWD/.build/release", shlex.quote(str(binaries)))
+    script = script.replace("$PWD/.build/bin", shlex.quote(str(binaries)))
     return re.subn(r"(?m)^(.*?) +# (prints|fails with) (.*)$", expectation, script)
 
 
@@ -138,4 +138,4 @@ def test_first_session_of_the_readme_runs(binaries, folder):
     """The README's first session runs and prints what it says."""
     script, expectations = session_script(binaries)
     assert expectations >= 3, script
-    run_script(script, folder, SPINE_CONFIGURATION=binaries.name)
+    run_script(script, folder, SPINE_BIN_IN_USE=str(binaries))

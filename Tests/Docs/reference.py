@@ -25,7 +25,7 @@ CLI_INTRODUCTION = f"""# Command line
 The commands of `spinectl`, and the flags of [`spined`](#spined). Each command also takes `--help` and `--version`. The
 [tutorial](../tutorial.md) shows them in use, and the [gRPC reference](grpc.md) lists the calls behind them.
 
-`{COMMAND} .build/debug` generates this page from the programs' help."""
+`{COMMAND} .build/bin` generates this page from the programs' help."""
 
 GRPC_INTRODUCTION = f"""# gRPC API
 
@@ -34,7 +34,7 @@ Every member serves these services on its client port. The metadata `spine-keysp
 [differences from etcd](../divergence.md) and the [command line](cli.md).
 
 Each service links to the proto file that defines its messages. [Those of `Records`](#messages-of-records), the API for
-applications, are also listed here. `{COMMAND} .build/debug` generates this page from the proto files."""
+applications, are also listed here. `{COMMAND} .build/bin` generates this page from the proto files."""
 
 
 def inline(text: str) -> str:

@@ -15,7 +15,7 @@ from Harness.cluster import Clusters
 
 def pytest_addoption(parser):
     group = parser.getgroup("spine")
-    group.addoption("--bin", type=Path, default=ROOT / ".build/debug", help="the directory of spined and spinectl")
+    group.addoption("--bin", type=Path, default=ROOT / ".build/bin", help="the directory of spined and spinectl")
     group.addoption("--full", action="store_true", help="add the long tests, and use the large sizes")
     group.addoption("--cores", type=int, help="give every server the thread pools of a machine with this many cores")
     group.addoption("--seed", type=int, help="repeat a test that draws a random seed")
@@ -45,7 +45,7 @@ def pytest_collection_modifyitems(config, items):
 def binaries(pytestconfig):
     path = pytestconfig.option.bin.resolve()
     if not (path / "spined").exists():
-        pytest.exit(f"{path} has no spined: run `swift build`, or pass --bin DIR", pytest.ExitCode.USAGE_ERROR)
+        pytest.exit(f"{path} has no spined: run `Cluster/run test`, or pass --bin DIR", pytest.ExitCode.USAGE_ERROR)
     return path
 
 

@@ -88,7 +88,7 @@ enum Rings {
     static let testing: Set<String> = ["SpineTesting"]
     /// Libraries for services that are built on `SpineClient`.
     static let libraries: Set<String> = ["SpineFHIR", "SpineSigning"]
-    static let executables: Set<String> = ["spined", "spinectl", "simulate"]
+    static let executables: Set<String> = ["spined", "spinectl", "simulate", "Programs"]
 
     /// What a target must not know although its ring would let it.
     static let mustNotKnow: [String: Set<String>] = [

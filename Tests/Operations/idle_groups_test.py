@@ -6,11 +6,12 @@ import sys
 import pytest
 from Harness import ROOT
 from Harness.checks import sized
+from lib.spinectl import is_unoptimised
 
 
 def idle_groups(binaries, seed, *words):
     command = ["setpriv", "--pdeathsig", "TERM", sys.executable, ROOT / "Benchmarks/idle-groups.py", "--bin", binaries,
-               "--seed", seed, *words, *["--debug-build"] * (binaries.name == "debug")]
+               "--seed", seed, *words, *["--debug-build"] * is_unoptimised(binaries)]
     return subprocess.run([str(word) for word in command], check=False).returncode
 
 

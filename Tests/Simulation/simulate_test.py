@@ -229,7 +229,7 @@ FAILS = ("--seed", "15", "--seeds", "60", "--cycles", "1", "--faults", "loss,kil
 def test_failing_run_is_minimised(simulator):
     """A failing run is printed with the few deeds that it needs, and that command fails, too."""
     run = simulate(simulator, *FAILS)
-    smaller = re.search(r"minimised: (?:SPINE_CONFIGURATION=debug )?Cluster/run simulate (.*)\n"
+    smaller = re.search(r"minimised: (?:SPINE_CONFIGURATION=quick )?Cluster/run simulate (.*)\n"
                         r"the minimised run needs (\d+) faults", run.stdout)
     with check("a failing run is made smaller"):
         assert run.returncode == 1 and smaller, told(run)

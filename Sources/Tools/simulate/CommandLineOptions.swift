@@ -25,7 +25,7 @@ struct CommandLineOptions {
     /// Runs this very program again: one with the checks of debug builds finds more.
     static var program: String {
         #if DEBUG
-            return "SPINE_CONFIGURATION=debug Cluster/run simulate"
+            return "SPINE_CONFIGURATION=quick Cluster/run simulate"
         #else
             return "Cluster/run simulate"
         #endif
