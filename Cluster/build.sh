@@ -10,7 +10,7 @@ PRODUCT_BUILD_SECONDS=4500
 # SwiftPM compiles the manifests of all dependencies again, for most of a minute, when any variable of its environment
 # changes. These are the ones that differ between the verbs.
 SWIFT=(env --unset={_,SHLVL,OLDPWD,PACKAGE_LISTS_UPDATED,BUILD_PRODUCTS,PYTHONDONTWRITEBYTECODE,PYTHONPYCACHEPREFIX}
-    --unset=SPINE_{CI,CONFIGURATION,TALLY,FAILURES,SKIPS,TEST_LARGE,TEST_LANES,BIN_IN_USE} swift)
+    --unset=SPINE_{CI,CONFIGURATION,TALLY,STEPS,FAILURES,SKIPS,TEST_LARGE,TEST_LANES,BIN_IN_USE} swift)
 
 # configure CONFIGURATION [DIRECTORY]: sets BUILD_OPTIONS for `swift build`, and PRODUCTS to the directory that it writes.
 # DIRECTORY replaces .build/quick. Every build of a configuration needs the same options, or each recompiles the

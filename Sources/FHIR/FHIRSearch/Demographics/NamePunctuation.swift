@@ -23,7 +23,10 @@ enum NamePunctuation {
         guard name.contains(where: { $0 >= 0x80 || $0 == UInt8(ascii: "`") }) else { return name }
         var name = name
         for (plain, others) in variants {
-            for other in others { name.replace(other, with: [plain]) }
+            // Most marks are absent, and `replace` costs far more than this test.
+            for other in others where other.allSatisfy({ name.contains($0) }) {
+                name.replace(other, with: [plain])
+            }
         }
         return name
     }
