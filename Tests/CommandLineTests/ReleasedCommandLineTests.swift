@@ -11,7 +11,8 @@ import Testing
         "some verbs refuse a current context"))
 struct ReleasedCommandLineTests {
     private func parse(_ words: [String]) throws -> any ParsableCommand {
-        try Spinectl.parseAsRoot(ArgumentOrder.verbFirst(words, of: Spinectl.self))
+        let words = ArgumentOrder.verbFirst(words, of: Spinectl.self)
+        return try Spinectl.root(for: words).parseAsRoot(words)
     }
 
     @Test func everyReleasedCommandLineParses() throws {

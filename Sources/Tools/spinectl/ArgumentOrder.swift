@@ -33,7 +33,7 @@ enum ArgumentOrder {
 }
 
 extension ParsableCommand {
-    fileprivate static func subcommand(named word: String) -> (any ParsableCommand.Type)? {
+    static func subcommand(named word: String) -> (any ParsableCommand.Type)? {
         configuration.subcommands.first {
             $0._commandName == word || $0.configuration.aliases.contains(word)
         }

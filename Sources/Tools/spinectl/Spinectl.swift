@@ -60,7 +60,26 @@ struct Spinectl: AsyncParsableCommand {
         ])
 
     static func main() async {
-        await main(ArgumentOrder.verbFirst(Array(CommandLine.arguments.dropFirst()), of: self))
+        let words = ArgumentOrder.verbFirst(Array(CommandLine.arguments.dropFirst()), of: self)
+        await root(for: words).main(words)
+    }
+
+    /// ArgumentParser searches its whole tree of commands many times in each parse. A command line that starts with a
+    /// verb gets a tree of that verb alone.
+    static func root(for words: [String]) -> any AsyncParsableCommand.Type {
+        func alone<Verb: ParsableCommand>(_: Verb.Type) -> any AsyncParsableCommand.Type {
+            OneVerb<Verb>.self
+        }
+        guard let word = words.first, let verb = subcommand(named: word) else { return self }
+        return alone(verb)
+    }
+}
+
+private struct OneVerb<Verb: ParsableCommand>: AsyncParsableCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: Spinectl._commandName, version: Spinectl.configuration.version,
+            subcommands: [Verb.self])
     }
 }
 
