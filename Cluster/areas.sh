@@ -6,12 +6,19 @@
 # Stages `apart` and `online` run a few at a time, because tests mostly wait for their servers. Each `apart` area has
 # a network of its own; `online` ones download something. Stage `last` follows, because a busy machine starves its
 # backups. Stage `alone` needs every core, and ends the run. The longest areas come first, so that the lanes end together.
+# Tests/lanes.py runs them.
 AREAS="
 lint                      -       lint
 unit                      -       unit
 consensus                 -       alone
 kubernetes                root    apart  Tests/Deployment/rehearsal_test.py
 helm-upgrades             root    apart  Tests/Deployment/upgrades_test.py
+stored-data               -       apart  Tests/Compatibility/stored_data_test.py
+demo,drill                -       apart  Tests/Operations/demo_test.py
+first-level               -       apart  Tests/Durability/first_level_test.py
+secure-restore            -       apart  Tests/Security/restore_test.py
+tutorial                  -       apart  Tests/Docs/tutorial_test.py
+fhir-partitions           -       apart  Tests/Keyspaces/partitions_test.py
 archive                   -       apart  Tests/Recovery/archive_test.py
 live-restore              -       apart  Tests/Recovery/live_restore_test.py
 restore-ingestion         -       apart  Tests/Recovery/ingestion_test.py
@@ -74,7 +81,6 @@ tls                       -       apart  Tests/Clients/tls_test.py
 sample                    -       apart  Tests/Clients/sample_test.py
 up                        -       apart  Tests/Clients/up_test.py
 watches                   -       apart  Tests/Clients/watch_test.py
-stored-data               -       apart  Tests/Compatibility/stored_data_test.py
 command-lines             -       apart  Tests/Compatibility/command_lines_test.py
 release                   -       apart  Tests/Package/release_test.py
 swift-api                 -       apart  Tests/Compatibility/swift_api_test.py
@@ -86,12 +92,10 @@ charts                    -       apart  Tests/Deployment/charts_test.py
 terraform                 -       online Tests/Deployment/terraform_test.py
 differential              -       online Tests/Differential/differential_test.py
 docs                      -       apart  Tests/Docs/docs_test.py
-tutorial                  -       apart  Tests/Docs/tutorial_test.py
 clocks                    -       apart  Tests/Durability/clock_test.py
 damaged-scans             -       apart  Tests/Durability/damaged_scan_test.py
 data-directory            -       apart  Tests/Durability/data_directory_test.py
 failures                  -       apart  Tests/Durability/failures_test.py
-first-level               -       apart  Tests/Durability/first_level_test.py
 integrity,integrity-enc   -       apart  Tests/Durability/integrity_test.py
 lab-history               -       apart  Tests/Durability/lab_history_test.py
 lab                       root    apart  Tests/Durability/lab_test.py
@@ -122,7 +126,6 @@ fhir-upgrade              -       apart  Tests/FHIR/index_upgrade_test.py
 fhir-reindex              -       apart  Tests/FHIR/reindex_test.py
 fhir-hooks                -       apart  Tests/FHIR/subscriptions_test.py
 fhir-rules                -       apart  Tests/Keyspaces/fhir_rules_test.py
-fhir-partitions           -       apart  Tests/Keyspaces/partitions_test.py
 keyspace-access           -       apart  Tests/Keyspaces/access_test.py
 capacity                  -       apart  Tests/Keyspaces/capacity_test.py
 fhir-bases                -       apart  Tests/Keyspaces/fhir_bases_test.py
@@ -157,7 +160,6 @@ openapi                   -       apart  Tests/NHS/openapi_test.py
 pds                       -       apart  Tests/NHS/pds_test.py
 pds-events                -       apart  Tests/NHS/events_test.py
 scr                       -       apart  Tests/NHS/scr_test.py
-demo,drill                -       apart  Tests/Operations/demo_test.py
 changed                   -       apart  Tests/Operations/changed_test.py
 idle-groups               -       alone  Tests/Operations/idle_groups_test.py
 maintenance               -       apart  Tests/Operations/maintenance_test.py
@@ -174,7 +176,6 @@ signers                   -       apart  Tests/Security/signers_test.py
 roles                     -       apart  Tests/Security/matrix_test.py
 patient-record            -       apart  Tests/Security/patient_record_test.py
 peers                     -       apart  Tests/Security/peers_test.py
-secure-restore            -       apart  Tests/Security/restore_test.py
 planted-bugs              build   alone  Tests/Simulation/planted_test.py
 simulator,seeds           -       alone  Tests/Simulation/simulate_test.py
 soak-model                -       apart  Tests/Soak/model_test.py

@@ -35,7 +35,7 @@ lint_workflows() {
 }
 
 install_tools || exit 1
-mapfile -t shell < <(files -name '*.sh' -o -name run)
+mapfile -t shell < <(files -name '*.sh' -o -name run -o -name clang -o -name swift-frontend)
 mapfile -t python < <(files -name '*.py')
 mapfile -t typed < <(files -name '*.py' ! -path 'Tests/*' ! -name conftest.py)
 

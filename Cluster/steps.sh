@@ -1,9 +1,8 @@
 # shellcheck shell=bash
 # Runs the steps of `Cluster/run test` with time limits, and keeps their tally. Sourced by test.sh.
 
-# Limits in seconds, for machines three times slower than two ordinary cores.
+# In seconds, for machines three times slower than two ordinary cores.
 UNIT_LIMIT=2000
-SCRIPT_LIMIT=2400
 
 scratch="$(mktemp -d)"
 export SPINE_TALLY="$scratch/tally"

@@ -10,6 +10,8 @@ cd "$ROOT" || exit 1
 # One configuration for unit tests and servers alike, so that each file is compiled once.
 CONFIGURATION="${SPINE_CONFIGURATION:-quick}"
 
+# For one area, in seconds, on a machine that is three times slower than two ordinary cores.
+SCRIPT_LIMIT=2400
 # Areas at a time.
 LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
 

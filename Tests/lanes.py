@@ -7,6 +7,7 @@ and forks for each area. An area of the stage `apart` or `last` gets a network o
 """
 
 import ctypes
+import gc
 import importlib
 import os
 import signal
@@ -119,6 +120,8 @@ def main():
     for name in PRELOADED:
         with suppress(ImportError):
             importlib.import_module(name)
+    # A child's garbage collections would otherwise write to every page that it shares with this process.
+    gc.freeze()
     # The caller removes the directory of its tally.
     scratch = Path(tempfile.mkdtemp(dir=Path(os.environ["SPINE_TALLY"]).parent))
     queue = [Area(name, stage, tests, scratch / str(number))

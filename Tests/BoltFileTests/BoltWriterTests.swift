@@ -95,7 +95,12 @@ import Testing
             6c65617365 0000000000000000 0000000000000000 0000000000000000 0200 0000 00000000
             """,
         ].map(Self.hex)
-        #expect(file == pages.flatMap { $0 + Bytes(repeating: 0, count: 4096 - $0.count) })
+        var padded = Bytes()
+        for page in pages {
+            padded += page
+            padded += Bytes(repeating: 0, count: 4096 - page.count)
+        }
+        #expect(file == padded)
     }
 
     private static func hex(_ text: String) -> Bytes {

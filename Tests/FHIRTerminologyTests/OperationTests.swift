@@ -31,10 +31,10 @@ private let nameUse = "url=http://hl7.org/fhir/ValueSet/name-use"
     }
 
     @Test(arguments: [
-        ("count=1", TerminologyError.Kind.invalid), (nameUse + "&count=-1", .invalid),
-        (nameUse + "&count=1&count=2", .invalid), (nameUse + "&activeOnly=yes", .invalid),
-        (nameUse + "&date=2020", .notSupported), ("url=urn:none", .notFound),
-        (nameUse + "&valueSetVersion=9", .notFound), ("valueSet=text", .invalid),
+        ("count=1", TerminologyError.Kind.invalid), ("\(nameUse)&count=-1", .invalid),
+        ("\(nameUse)&count=1&count=2", .invalid), ("\(nameUse)&activeOnly=yes", .invalid),
+        ("\(nameUse)&date=2020", .notSupported), ("url=urn:none", .notFound),
+        ("\(nameUse)&valueSetVersion=9", .notFound), ("valueSet=text", .invalid),
     ])
     func expandRejectsBadParameters(text: String, kind: TerminologyError.Kind) {
         #expect(

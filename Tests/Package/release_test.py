@@ -41,7 +41,8 @@ def tree(folder):
     with open(folder / "Cluster/install.sh", "a") as script:
         script.write('PYTHON="$ROOT/mocks/python"\ninstall_packages() { echo install "$@" >&2; }\n')
         script.writelines(f"{name}() {{ :; }}\n" for name in ("install_minio", "install_postgresql", "unpack_etcd_3_5"))
-    (folder / "Cluster/build.sh").write_text("build_binaries() { BIN=.; }\nbuild_benchmarks() { TOOLS=.; }\n")
+    (folder / "Cluster/build.sh").write_text(
+        "".join(f"{name}() {{ BIN=. PRODUCTS=.; }}\n" for name in ("configure", "build_binaries", "build_to_try", "build_program")))
     for name in ("python", "gh", "skopeo", "spined", "spinectl"):
         mock(folder / "mocks" / name, f'echo {name} "$@" >&2')
     return folder
