@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `Cluster/run test [--full | --changed [COMMIT] | AREA... | FILE::TEST...]`: builds and runs the areas of areas.sh. The last line is the tally.
+# `Cluster/run test [--full | --release | --changed [COMMIT] | AREA... | FILE::TEST...]`: builds and runs the areas of areas.sh. The last line is the tally.
 set -uo pipefail
 
 ROOT="${ROOT:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)}"
@@ -14,7 +14,6 @@ CONFIGURATION="${SPINE_CONFIGURATION:-quick}"
 SCRIPT_LIMIT=2400
 # Areas at a time.
 LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
-
 
 . Cluster/install.sh
 . Cluster/build.sh
