@@ -66,8 +66,8 @@ with_compilers() {
     SPINE_TOOLCHAIN="$(swiftc -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/lib/swift".*|\1|p')"
     write_levels "$SPINE_BUILD" || return
     : >"$PRODUCTS/times"
-    rm -rf "$PRODUCTS/precompiled"
-    mkdir "$PRODUCTS/precompiled"
+    mkdir -p "$PRODUCTS/precompiled"
+    rm -f "$PRODUCTS/precompiled"/*.pch
     # The driver looks for the toolchain's libraries beside the frontend.
     install -C -D -t "$place/bin" "$SPINE_COMPILERS"/{swift-frontend,clang,timed.sh} || return
     ln -sfn "$SPINE_TOOLCHAIN/lib" "$place/lib" || return

@@ -129,6 +129,18 @@ def test_modules_get_their_levels(checkout):
         assert not any("DEBUG" in options for options in compiled.values())
 
 
+def test_a_later_build_leaves_what_cpp_objects_depend_on(checkout):
+    """Each object depends on the header that lists the precompiled includes."""
+    (checkout.root / "toolchain/bin/clang").symlink_to(shutil.which("true"))
+    (checkout.root / "a.cc").touch()
+    command = """configure quick; with_compilers quick sh -c '"$CC" -O1 -c "$ROOT/a.cc" -o /RocksDBShim.build/a.o'"""
+    checkout.run(command)
+    [header] = checkout.root.glob(".build/quick/*/release/precompiled/RocksDBShim.h")
+    os.utime(header, (1, 1))
+    checkout.run(command)
+    assert header.stat().st_mtime == 1 and "rocksdb/db.h" in header.read_text()
+
+
 def test_levels_name_real_modules(binaries):
     """A misspelt name would leave its module unoptimised in silence."""
     rows = [line.split() for line in (CLUSTER / "compilers/levels.txt").read_text().splitlines() if line and line[0] != "#"]
