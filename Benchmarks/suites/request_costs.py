@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from lib import etcd
+from lib import etcd, fhir, reindexing
 from lib.cluster import ClusterError, LocalCluster
 from lib.processes import wait_until
 
@@ -87,6 +87,9 @@ class Server:
         self.cluster.start()
         try:
             self.cluster.wait_serving(seconds=SECONDS_MAX)
+            # Compiling the search parameters and building the first index must not fall into the counted requests.
+            self.cluster.get(f"{self.node.fhir}/metadata", SECONDS_MAX)
+            reindexing.wait_complete(fhir.Server(self.node.fhir), SECONDS_MAX)
             self.workload.load(self.node.fhir, None, iter(range(PATIENTS)))
             with closing(etcd.Client(self.node.endpoint)) as client:
                 for key in range(REQUESTS if {"get", "put"} & set(kinds) else 0):
