@@ -32,7 +32,7 @@ bin="$(realpath -m -- "$bin")"
 for program in "${PROGRAMS[@]}"; do
     [ -x "$bin/$program" ] || fail "--bin: $bin has no $program"
 done
-! grep -qF libswiftSwiftOnoneSupport "$bin/spined" ||
+! grep -qF SwiftOnoneSupport "$bin/spined" ||
     echo "Cluster/package.sh: warning: $bin is not a release build, so this package is not for production" >&2
 install_packages "${PACKAGING_PACKAGES[@]}" >&2
 mkdir -p -- "$output"
@@ -56,28 +56,38 @@ trap 'rm -rf "$work" "$target.partial"' EXIT
 tree="$work/debian/$NAME"
 private="$tree/usr/lib/$NAME"
 doc="$tree/usr/share/doc/$NAME"
-mkdir -p "$tree/DEBIAN" "$tree/usr/bin" "$private" "$doc"
+mkdir -p "$tree/DEBIAN" "$tree/usr/bin" "$doc"
 
 # copy_stripped FROM TO RUNPATH. Stripping comes first: strip can damage a file that patchelf has rewritten.
 copy_stripped() {
     strip --strip-unneeded --remove-section=.comment -o "$2" "$1"
-    patchelf --set-rpath "$3" "$2"
+    if [ -n "$3" ]; then patchelf --set-rpath "$3" "$2"; else patchelf --remove-rpath "$2"; fi
 }
 
-# The Swift runtime is every library in the directory of libswiftCore that the programs load.
+# Cluster/run links the Swift runtime into the programs. Those of a plain `swift build` load it, and the package then has
+# every library that they load from the directory of libswiftCore.
 add_programs() {
-    local program library libraries
+    local program library libraries search_path=
+    libraries_of_package=()
     libraries="$(ldd "${PROGRAMS[@]/#/$bin/}" | sed -n 's/^.* => \(.*\) (0x.*$/\1/p' | sort -u)"
-    runtime="$(dirname "$(grep -m1 '/libswiftCore\.so$' <<<"$libraries")")"
-    [ -e "$runtime/libswiftCore.so" ] || fail "$bin/spined does not load a Swift runtime; see ldd $bin/spined"
+    if runtime="$(grep -m1 '/libswiftCore\.so$' <<<"$libraries")"; then
+        runtime="${runtime%/*}" search_path="\$ORIGIN/../lib/$NAME"
+    else
+        ! ldd "${PROGRAMS[@]/#/$bin/}" | grep -F 'not found' >&2 || fail "the programs in $bin need libraries that are missing"
+        command -v swiftc >/dev/null || fail "swiftc is not in PATH, and the package needs its toolchain's licence and version"
+        runtime="$(swiftc -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)".*|\1|p')/linux"
+    fi
     for program in "${PROGRAMS[@]}"; do
-        copy_stripped "$bin/$program" "$tree/usr/bin/$program" "\$ORIGIN/../lib/$NAME"
+        copy_stripped "$bin/$program" "$tree/usr/bin/$program" "$search_path"
     done
     while read -r library; do
-        [ "$(dirname "$library")" != "$runtime" ] || copy_stripped "$library" "$private/${library##*/}" "\$ORIGIN"
+        [ "$(dirname "$library")" = "$runtime" ] || continue
+        mkdir -p "$private"
+        copy_stripped "$library" "$private/${library##*/}" "\$ORIGIN"
+        libraries_of_package+=("$private/${library##*/}")
+        chmod 644 "$private/${library##*/}"
     done <<<"$libraries"
     chmod 755 "$tree"/usr/bin/*
-    chmod 644 "$private"/*
 }
 
 add_documentation() {
@@ -116,7 +126,7 @@ add_control() {
     local depends
     printf 'Source: %s\n\nPackage: %s\nArchitecture: any\n' "$NAME" "$NAME" >"$work/debian/control"
     # It warns of each private library, because their names have no version.
-    depends="$(cd "$work" && dpkg-shlibdeps -O -l"$private" "$tree"/usr/bin/* "$private"/* 2>"$work/shlibdeps.log")" ||
+    depends="$(cd "$work" && dpkg-shlibdeps -O -l"$private" "$tree"/usr/bin/* "${libraries_of_package[@]}" 2>"$work/shlibdeps.log")" ||
         fail "dpkg-shlibdeps failed: $(tail -n 5 "$work/shlibdeps.log")"
     cat - "$FILES/debian/control" >"$tree/DEBIAN/control" <<CONTROL
 Package: $NAME

@@ -32,21 +32,22 @@ ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc", 
 SECONDS_MAX = 600
 SHIM = r"""
 #define _GNU_SOURCE
-#include <dlfcn.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/file.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 // Valgrind 3.19 writes to the mask, and crashes on libdispatch's constant one. Its thread only has to sleep.
 int sigsuspend(const sigset_t *mask) { return pause(); }
 
-// One thread of libdispatch ends every Task.sleep. It waits here while the file TIMERS is locked.
+// One thread of libdispatch ends every Task.sleep. It waits here while the file TIMERS is locked. The other callers are
+// NIO's event loops.
 int epoll_wait(int poll, struct epoll_event *events, int count, int timeout) {
-    static __thread Dl_info caller;
-    if (!caller.dli_fname) dladdr(__builtin_return_address(0), &caller);
-    if (strstr(caller.dli_fname, "libdispatch")) {
+    static __thread char thread[16];
+    if (!thread[0]) prctl(PR_GET_NAME, thread);
+    if (strncmp(thread, "NIO-", 4) != 0) {
         int file = open(TIMERS, O_RDONLY);
         flock(file, LOCK_SH);
         close(file);

@@ -11,8 +11,8 @@ from .cluster import ClusterError
 
 # Only bounds a hang: benchmarks restore for many minutes.
 SECONDS = 3600
-# Only unoptimised Swift code links this library.
-UNOPTIMISED_LIBRARY = b"libswiftSwiftOnoneSupport"
+# Only unoptimised Swift code refers to this library.
+UNOPTIMISED_LIBRARY = b"SwiftOnoneSupport"
 
 
 class Spinectl:

@@ -141,6 +141,16 @@ def test_a_later_build_leaves_what_cpp_objects_depend_on(checkout):
     assert header.stat().st_mtime == 1 and "rocksdb/db.h" in header.read_text()
 
 
+@pytest.mark.parametrize(("configuration", "program", "runtime"), [
+    ("quick", "spined", "swift_static"), ("release", "spinectl", "swift_static"), ("quick", "tests.xctest", "swift"), ("debug", "spined", "swift")])
+def test_the_runtime_that_a_program_links(checkout, configuration, program, runtime):
+    (checkout.root / "toolchain/bin/clang").symlink_to(shutil.which("echo"))
+    (checkout.root / "toolchain/lib/swift_static").mkdir(parents=True)
+    link = f'"$SWIFT_DRIVER_CLANG_EXEC" "$ROOT/.build/compilers/lib/swift/linux/swiftrt.o" -o "$SPINE_PRODUCTS/{program}"'
+    assert checkout.run(f"configure {configuration}; with_compilers {configuration} sh -c '{link}'").startswith(
+        f"{checkout.root}/toolchain/lib/{runtime}/linux/swiftrt.o ")
+
+
 def test_levels_name_real_modules(binaries):
     """A misspelt name would leave its module unoptimised in silence."""
     rows = [line.split() for line in (CLUSTER / "compilers/levels.txt").read_text().splitlines() if line and line[0] != "#"]

@@ -73,11 +73,12 @@ def test_lintian_accepts_the_package(package):
     run("lintian", "--allow-root", "--fail-on", "error,warning", package)
 
 
-def test_programs_load_the_packaged_runtime(tree):
-    """the programs load the package's own Swift runtime, wherever it is unpacked"""
+def test_programs_have_their_own_runtime(tree):
+    """the programs contain the Swift runtime, or load the package's own wherever it is unpacked"""
     for program in ("spined", "spinectl"):
         libraries = run("ldd", tree / "usr/bin" / program)
-        assert f"libswiftCore.so => {tree}/" in libraries and "/swift/" not in libraries, libraries
+        assert "libswiftCore" not in libraries or f"libswiftCore.so => {tree}/" in libraries, libraries
+        assert "/swift/" not in libraries and "not found" not in libraries, libraries
 
 
 def test_manual_pages_are_complete(tree):
