@@ -69,18 +69,14 @@ import Threading
         #expect(await transcript([(1, .logged)]) == ["round 1"])
     }
 
-    @Test(arguments: [false, true])
-    func cancellationEndsTheWait(startsAtOnce: Bool) async {
+    @Test func cancellationEndsTheWait() async {
         let rounds = await Task {
             var rounds = 0
-            if !startsAtOnce { withUnsafeCurrentTask { $0?.cancel() } }
-            let loop = LeaderLoop(every: .seconds(86_400), startsAtOnce: startsAtOnce) { 1 }
-            await loop.run(remembering: ()) { _ in
-                rounds += 1
-                withUnsafeCurrentTask { $0?.cancel() }
-            }
+            withUnsafeCurrentTask { $0?.cancel() }
+            let loop = LeaderLoop(every: .seconds(86_400)) { 1 }
+            await loop.run(remembering: ()) { _ in rounds += 1 }
             return rounds
         }.value
-        #expect(rounds == (startsAtOnce ? 1 : 0))
+        #expect(rounds == 0)
     }
 }

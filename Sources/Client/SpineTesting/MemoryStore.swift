@@ -23,6 +23,8 @@ final class MemoryStore: Store {
     let member = MemoryNode.member
     let takesReads = true
     let takesWrites = true
+    /// Never notified, because no background loop runs on this store.
+    let changes = ChangeSignal()
 
     init(node: MemoryNode, faultsFor: SpineRequests?) {
         self.node = node

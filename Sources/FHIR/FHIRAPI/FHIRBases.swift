@@ -83,11 +83,12 @@ package final class FHIRBases: FHIRBaseDirectory {
 
     /// Starts and stops the background work as replicas come and go, until the task is cancelled.
     package func run() async {
+        var changes = ChangeFollower(store.changes, atMostEvery: Self.interval)
         var scanned: (revision: UInt64, hasBuiltIn: Bool, wanted: Int)?
+        var count: Int { served.withLock { $0?.count ?? 0 } }
         repeat {
             let (revision, hasBuiltIn) = (member.revision(), store.location(of: .fhir) == .here)
             // Fewer are served while a replica opens, and after `restart`.
-            let count = served.withLock { $0?.count ?? 0 }
             if let scanned, scanned == (revision, hasBuiltIn, count) {
                 continue
             }
@@ -102,7 +103,7 @@ package final class FHIRBases: FHIRBaseDirectory {
             for keyspace in partitioned.withLock({ Array($0.keys) }) {
                 _ = partitionedBase(keyspace)
             }
-        } while (try? await Task.sleep(for: Self.interval)) != nil
+        } while await changes.next(isPending: scanned?.wanted != count)
         for ended in (served.withLock { $0.take() } ?? [:]).values { ended.work.cancel() }
     }
 
@@ -112,6 +113,7 @@ package final class FHIRBases: FHIRBaseDirectory {
             for ended in (served ?? [:]).values { ended.work.cancel() }
             served?.removeAll()
         }
+        store.changes.notify()
     }
 
     package func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation {

@@ -33,9 +33,11 @@ package struct OriginDirectory: Sendable {
     package func run() async {
         let context = RequestContext(
             HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
-        var seen: Revision?
+        var changes = ChangeFollower(store.changes, atMostEvery: Self.interval)
+        var (seen, hasFailed) = (Revision?.none, false)
         repeat {
             let revision = store.revision(of: .system)
+            hasFailed = false
             guard revision != seen, store.clusterLevel >= .three else { continue }
             let listed = await store.value(.probe(linearizable: false), context) { reader in
                 Result { try reader.range(RangeRequest(range: .prefix(Self.prefix))).records }
@@ -53,9 +55,10 @@ package struct OriginDirectory: Sendable {
                 }
                 seen = revision
             } catch {
+                hasFailed = true
                 logger.debug(
                     "publishing the FHIR origins will be retried", metadata: ["cause": "\(error)"])
             }
-        } while (try? await Task.sleep(for: Self.interval)) != nil
+        } while await changes.next(isPending: hasFailed)
     }
 }

@@ -4,19 +4,13 @@
 /// by compare-and-swap, or write only what is safe to repeat.
 package struct LeaderLoop<Term: Equatable>: Sendable {
     private let interval: Duration
-    private let startsAtOnce: Bool
     private let ledTerm: @Sendable () -> Term?
 
     /// - Parameters:
     ///   - interval: from the end of one round to the start of the next.
-    ///   - startsAtOnce: do not wait before the first round.
     ///   - ledTerm: the group's term if this member is its leader, and nil otherwise.
-    package init(
-        every interval: Duration, startsAtOnce: Bool = false,
-        ledTerm: @escaping @Sendable () -> Term?
-    ) {
+    package init(every interval: Duration, ledTerm: @escaping @Sendable () -> Term?) {
         self.interval = interval
-        self.startsAtOnce = startsAtOnce
         self.ledTerm = ledTerm
     }
 
@@ -35,7 +29,7 @@ package struct LeaderLoop<Term: Equatable>: Sendable {
         logFailure: (any Error) -> Bool
     ) async {
         var (term, memory, isFailureLogged) = (Term?.none, initial, false)
-        if !startsAtOnce { try? await Task.sleep(for: interval) }
+        try? await Task.sleep(for: interval)
         while !Task.isCancelled {
             let current = ledTerm()
             if current != term { (term, memory, isFailureLogged) = (current, initial, false) }

@@ -85,11 +85,16 @@ package final class AccessController: Sendable {
     private func followPolicy() async {
         var seen: Revision?
         var hasWarned = false
-        while (try? await Task.sleep(for: Self.pollInterval)) != nil {
+        var changes = ChangeFollower(store.changes, atMostEvery: Self.pollInterval)
+        var isPending = true
+        while await changes.next(isPending: isPending) {
             let revision = store.revision(of: .system)
             if revision != seen, await cache.reload() { seen = revision }
-            if isEnabled { renewLeaseOfStreams() }
-            let isOpen = cache.wasConfirmed && !cache.isEnabled
+            let hasLeasedStreams = isEnabled && streams.withLock { !$0.isEmpty }
+            if hasLeasedStreams { renewLeaseOfStreams() }
+            let wasConfirmed = cache.wasConfirmed
+            isPending = revision != seen || hasLeasedStreams || !wasConfirmed
+            let isOpen = wasConfirmed && !cache.isEnabled
             if isOpen, !hasWarned {
                 logger.warning(
                     "authentication is off: any client that can connect may read and change every record (spinectl auth enable)"
@@ -108,7 +113,12 @@ package final class AccessController: Sendable {
     // MARK: Streams
 
     func opened(_ admission: Admission) {
-        streams.withLock { $0[ObjectIdentifier(admission)] = admission }
+        let isFirst = streams.withLock { streams in
+            streams[ObjectIdentifier(admission)] = admission
+            return streams.count == 1
+        }
+        // `followPolicy` sleeps while there is no stream.
+        if isFirst, isEnabled { store.changes.notify() }
         // The policy may have changed since the admission.
         review(admission, under: cache.snapshot)
     }
@@ -119,7 +129,6 @@ package final class AccessController: Sendable {
 
     /// A watch or feed sends without being asked, so it must not outlast the lease for long either.
     private func renewLeaseOfStreams() {
-        guard streams.withLock({ !$0.isEmpty }) else { return }
         if !cache.current().isLeased { cache.confirmUnlessInFlight() }
         guard cache.age > Self.unconfirmedStreamsMax else { return }
         for admission in streams.withLock({ Array($0.values) }) {

@@ -169,7 +169,10 @@ package final class Node: Sendable {
         let host = ReplicaHost(
             context, storage: storage, list: recovered.replicas, stateGuard: stateGuard,
             logTasks: replicator.logTasks, reclaimer: reclaimer,
-            changed: { [placementKeeper] in placementKeeper.wake() })
+            changed: { [placementKeeper, changes = context.board.changes] in
+                placementKeeper.wake()
+                changes.notify()
+            })
         placements = PlacementManager(
             context, membership: membership, host: host, gauge: gauge, keeper: placementKeeper,
             health: peerHealth)
@@ -178,7 +181,10 @@ package final class Node: Sendable {
         prober = PeerProber(
             context: context, clock: clock, level: level, transport: transport, roster: roster,
             health: peerHealth, monitor: membership.monitor,
-            offerChanged: { [keeper = membership.keeper] in keeper.wake() })
+            offerChanged: { [keeper = membership.keeper, changes = context.board.changes] in
+                keeper.wake()
+                changes.notify()
+            })
         sickness = SicknessMonitor(
             context, membership: membership, alarms: alarms, health: peerHealth,
             runs: try RunRecord(directory: directory.path, logger: context.logger),
@@ -245,9 +251,10 @@ package final class Node: Sendable {
             in: threads.repair)
         replicator.startConsensus(
             completions: proposer.completions, clock: prober.clock,
-            membershipChanged: { [keeper = membership.keeper, placementKeeper] in
+            membershipChanged: { [keeper = membership.keeper, placementKeeper, context] in
                 keeper.wake()
                 placementKeeper.wake()
+                context.board.changes.notify()
             },
             mayRebuild: { [membership] in membership.mayRebuild }, in: threads.consensus)
         await replicator.replayed()
@@ -305,6 +312,7 @@ package final class Node: Sendable {
     package func stopWaiting() {
         activator.giveUp()
         membership.keeper.hurry()
+        context.board.changes.notify()
     }
 
     /// Reads the master key again, and rotates to it if it has changed. Logs the outcome. Blocks while a key command
@@ -348,6 +356,7 @@ package final class Node: Sendable {
         guard context.beginStopping() else { return }
         membership.keeper.stop()
         membership.keeper.hurry()
+        context.board.changes.notify()
         for task in periodicTasks.withLock(\.self) { task.cancel() }
         // First, because a snapshot that is being installed needs the other threads until it is done.
         placements.host.close()

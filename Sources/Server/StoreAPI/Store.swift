@@ -34,6 +34,9 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
     func watchableRevision(of keyspace: KeyspaceID) -> Revision?
     /// False while this member's replica is damaged or differs from the others.
     func isTrusted(_ keyspace: KeyspaceID) -> Bool
+    /// Notified when the revision or the leader of keyspace `system`, the cluster level, a member's offered level, a
+    /// placement, or the set of replicas that this member serves may have changed.
+    var changes: ChangeSignal { get }
 
     // MARK: Writes
 

@@ -84,14 +84,12 @@ package final class BackupScheduler: Sendable {
             }
             disabledAt = records.settings == nil ? revision : nil
         }
-        let loop = LeaderLoop(every: Self.pollInterval, startsAtOnce: true) { [store] in
-            store.status(of: .system)?.ledTerm
-        }
-        await loop.run(remembering: ()) { _ in
-            await reconcile(isLeader: true)
-        } whileFollowing: {
-            await reconcile(isLeader: false)
-        }
+        var changes = ChangeFollower(store.changes, atMostEvery: Self.pollInterval)
+        // While backups are enabled, the status depends on the time.
+        repeat {
+            await reconcile(isLeader: store.status(of: .system)?.ledTerm != nil)
+        } while await changes.next(
+            isPending: disabledAt == nil || disabledAt != store.revision(of: .system))
         await stopArchiver()
     }
 

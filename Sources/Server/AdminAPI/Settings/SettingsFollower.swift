@@ -70,6 +70,8 @@ package final class SettingsFollower: Sendable {
     /// - Parameter changed: receives `used` after each change.
     package func run(changed: (ClusterSettings) -> Void) async {
         var seen: (revision: Revision?, level: ClusterLevel?)
+        var changes = ChangeFollower(store.changes, atMostEvery: Self.interval)
+        var isPending: Bool
         repeat {
             do {
                 let (revision, level) = (store.revision(of: .system), store.clusterLevel)
@@ -81,12 +83,15 @@ package final class SettingsFollower: Sendable {
                     seen = (revision, level)
                 }
                 try await forgetOpened()
+                // A keyspace opens without a change in `system`.
+                isPending = !notRestored.isEmpty
             } catch {
+                isPending = true
                 logger.debug(
                     "following the cluster's settings will be retried",
                     metadata: ["cause": "\(error)"])
             }
-        } while (try? await Task.sleep(for: Self.interval)) != nil
+        } while await changes.next(isPending: isPending)
     }
 
     private func follow(_ cluster: SettingsState) {

@@ -56,17 +56,18 @@ package final class Resharder: Sendable {
 
     /// Returns after the task is cancelled, once nothing uses the store any more.
     package func run() async {
-        let loop = LeaderLoop(every: Self.pollInterval) { [store] in
-            store.status(of: .system)?.ledTerm
-        }
         await withDiscardingTaskGroup { group in
-            await loop.run(remembering: Revision?.none) { seen in
-                guard let revision = store.revision(of: .system), revision != seen,
+            var changes = ChangeFollower(store.changes, atMostEvery: Self.pollInterval)
+            var (seen, isPending) = (Revision?.none, true)
+            while await changes.next(isPending: isPending) {
+                let revision = store.revision(of: .system)
+                isPending = store.status(of: .system)?.ledTerm != nil && revision != seen
+                guard isPending,
                     let report = try? await store.keyspaces(linearizable: false, .system).get()
-                else { return }
+                else { continue }
                 let maps = report.shardMaps.filter { !$0.isPartitionedBase }
                 // A task that is about to end must be started again.
-                seen = maps.isEmpty ? revision : nil
+                (seen, isPending) = maps.isEmpty ? (revision, false) : (nil, true)
                 for keyspace in maps.map(\.keyspace)
                 where tended.withLock({ $0.insert(keyspace.name).inserted }) {
                     group.addTask { [self] in

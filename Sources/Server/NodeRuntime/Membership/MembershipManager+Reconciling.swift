@@ -196,6 +196,7 @@ extension MembershipManager {
     /// This member is none any more: it says so, now and at every later start, and stops.
     func leave() {
         guard keeper.leave() else { return }
+        board.changes.notify()
         let why = "member \(id) (\(configuration.name)) has been removed from the cluster"
         logger.notice("\(why)")
         Task {

@@ -124,7 +124,8 @@ final class PlacementManager: NodeComponent {
             if onlyIfNew, announced.withLock({ $0 == records.revision }) { return records }
             membership.roster.learn(records)
             host.follow(records)
-            announced.withLock { $0 = records.revision }
+            let before = announced.withLock { exchange(&$0, with: records.revision) }
+            if before != records.revision { board.changes.notify() }
             return records
         }
     }

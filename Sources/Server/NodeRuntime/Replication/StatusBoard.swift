@@ -7,6 +7,8 @@ import Synchronization
 /// Where consensus posts how its groups stand, for everybody else to read.
 final class StatusBoard: Sendable {
     let freshness = FreshnessBoard()
+    /// See `Store.changes`.
+    let changes = ChangeSignal()
     private let groups = Mutex<[GroupID: GroupStatus]>([:])
     private let requests = Mutex<[GroupID: Int]>([:])
     private let quarantinedGroups = Mutex<Set<GroupID>>([])
@@ -23,7 +25,10 @@ final class StatusBoard: Sendable {
     func requests(of group: GroupID) -> Int { requests.withLock { $0[group] ?? 0 } }
 
     func update(_ status: GroupStatus, of group: GroupID) {
-        groups.withLock { $0[group] = status }
+        let before = groups.withLock { $0.updateValue(status, forKey: group) }
+        if group == .system, before?.leader != status.leader || before?.ledTerm != status.ledTerm {
+            changes.notify()
+        }
     }
 
     func remove(_ group: GroupID) {

@@ -23,6 +23,7 @@ package final class NodeStore: Store {
     package var leaseSecondsMin: Int64 { node.leases.leaseSecondsMin }
     package var takesReads: Bool { node.reads.takesReads }
     package var takesWrites: Bool { node.proposer.takesWrites }
+    package var changes: ChangeSignal { node.context.board.changes }
 
     package func status(of keyspace: KeyspaceID) -> GroupStatus? {
         node.context.board.status(of: keyspace.group)

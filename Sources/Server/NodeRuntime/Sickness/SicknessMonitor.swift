@@ -134,6 +134,7 @@ final class SicknessMonitor: NodeComponent {
         let conditions = context.conditions
         let (previous, wasPaused) = (conditions.sickness, conditions.isolation.paused)
         conditions.post(sick: sick, own: own, isolation: isolation)
+        if isolation.paused != wasPaused { board.changes.notify() }
         for group in isolation.paused.subtracting(wasPaused) { paused(group) }
         guard own != previous else { return }
         if let sickness = own {

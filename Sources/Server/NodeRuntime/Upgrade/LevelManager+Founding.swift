@@ -13,7 +13,7 @@ extension LevelManager {
     /// How long a founder without a leader keeps its client ports closed. A script may wait for them before it starts
     /// the next founder.
     private static let leaderWait: Duration = .seconds(10)
-    private static let pollInterval: Duration = .milliseconds(10)
+    private static let retryInterval: Duration = .milliseconds(100)
 
     /// Stores the highest level that the connected founders offer. Called on the leader of group 0 until it succeeds.
     func storeFirstLevel() async {
@@ -39,8 +39,16 @@ extension LevelManager {
     }
 
     /// Returns once this member may register in group 0, or `mayWait` returns false.
-    func awaitFounding(mayWait: () -> Bool) async {
-        while mayWait(), await isNew() { try? await Task.sleep(for: Self.pollInterval) }
+    ///
+    /// - Parameter deadline: when the result of `mayWait` may change without a notification.
+    func awaitFounding(checkingAt deadline: ContinuousClock.Instant? = nil, mayWait: () -> Bool)
+        async
+    {
+        while !Task.isCancelled {
+            let (seen, began) = (board.changes.count, ContinuousClock.now)
+            guard mayWait(), await isNew() else { return }
+            await board.changes.wait(after: seen, until: deadline.flatMap { began < $0 ? $0 : nil })
+        }
     }
 
     /// Returns once a member that has not served before uses the cluster's level, or `mayWait` returns false, or
@@ -53,10 +61,10 @@ extension LevelManager {
             logger.notice("clients will be served once a majority of the members has started")
         }
         defer { notice.cancel() }
-        let began = ContinuousClock.now
-        await awaitFounding {
+        let leaderDeadline = ContinuousClock.now + Self.leaderWait
+        await awaitFounding(checkingAt: leaderDeadline) {
             let hasLeader = board.status(of: .system)?.leader != nil
-            return mayWait() && (hasLeader || ContinuousClock.now - began < Self.leaderWait)
+            return mayWait() && (hasLeader || ContinuousClock.now < leaderDeadline)
         }
         if mayWait(), await isNew() {
             logger.warning(
@@ -65,7 +73,7 @@ extension LevelManager {
             return
         }
         let deadline = ContinuousClock.now + context.requestTimeout
-        while mayWait() {
+        while case let seen = board.changes.count, mayWait(), !Task.isCancelled {
             // A late founder's replica may be behind the level.
             if case .success(let state) = await upgradeState(linearizable: isFirstStart) {
                 adopt(state.record.level)
@@ -74,7 +82,8 @@ extension LevelManager {
             } else if !isFirstStart {
                 return
             }
-            try? await Task.sleep(for: Self.pollInterval)
+            // Nothing announces that a failed read would now succeed, or that a peer's offer has expired.
+            await board.changes.wait(after: seen, until: .now + Self.retryInterval)
         }
     }
 

@@ -38,7 +38,7 @@ struct LevelManager: NodeComponent {
     /// - Returns: false when a member is older or unreachable, or the level is held.
     func awaitLevel(_ level: ClusterLevel) async -> Bool {
         let deadline = ContinuousClock.now + context.requestTimeout
-        while clusterLevel < level {
+        while case let seen = board.changes.count, clusterLevel < level {
             if case .success(let state) = await upgradeState(linearizable: false),
                 state.record.level < level,
                 state.record.isHeld
@@ -46,9 +46,8 @@ struct LevelManager: NodeComponent {
             {
                 return false
             }
-            guard ContinuousClock.now < deadline,
-                (try? await Task.sleep(for: .milliseconds(20))) != nil
-            else { return false }
+            guard ContinuousClock.now < deadline, !Task.isCancelled else { return false }
+            await board.changes.wait(after: seen, until: deadline)
         }
         return true
     }
@@ -163,7 +162,8 @@ struct LevelManager: NodeComponent {
                     + "\(ClusterLevel.latest): start this member with the other members' release")
         }
         guard let level = levels.learn(committed) else { return }
-        _ = DedicatedThread(name: "spine-level") { [directory, levels, logger, configuration] in
+        _ = DedicatedThread(name: "spine-level") {
+            [directory, levels, logger, configuration, board] in
             do throws(ConfigurationError) {
                 try directory.persist(level)
             } catch {
@@ -171,6 +171,7 @@ struct LevelManager: NodeComponent {
                 return logger.error("failed to persist the cluster level: \(error)")
             }
             levels.persisted(level)
+            board.changes.notify()
             logger.notice(
                 "cluster level raised; older releases can no longer run this member",
                 metadata: ["level": "\(level)"])

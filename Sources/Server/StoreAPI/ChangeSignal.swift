@@ -1,0 +1,83 @@
+import Synchronization
+
+/// Wakes the tasks that wait for a state to change, so that they need not poll it. Any thread.
+///
+/// A waiter reads `count` before it reads the state. A change between that and its wait is then not missed.
+package final class ChangeSignal: Sendable {
+    private struct State {
+        var count: UInt64 = 0
+        var waiters: [UInt64: CheckedContinuation<Void, Never>] = [:]
+    }
+
+    private let state = Mutex(State())
+    private let lastID = Atomic<UInt64>(0)
+
+    package init() {}
+
+    /// The number of notifications so far.
+    package var count: UInt64 { state.withLock { $0.count } }
+
+    /// Call it after the change can be read.
+    package func notify() {
+        let waiters = state.withLock { state in
+            state.count += 1
+            return exchange(&state.waiters, with: [:])
+        }
+        for waiter in waiters.values { waiter.resume() }
+    }
+
+    /// Returns once `count` is above `seen`, the deadline has passed, or the task is cancelled.
+    package func wait(after seen: UInt64, until deadline: ContinuousClock.Instant? = nil) async {
+        let id = lastID.add(1, ordering: .relaxed).newValue
+        var timer: Task<Void, any Error>?
+        await withTaskCancellationHandler {
+            await withCheckedContinuation { continuation in
+                let hasChanged = state.withLock { state in
+                    state.waiters[id] = continuation
+                    return state.count > seen
+                }
+                // The handler may have run before the waiter was added.
+                guard !hasChanged, !Task.isCancelled else { return resume(id) }
+                guard let deadline else { return }
+                timer = Task {
+                    try await Task.sleep(until: deadline)
+                    resume(id)
+                }
+            }
+        } onCancel: {
+            resume(id)
+        }
+        timer?.cancel()
+    }
+
+    private func resume(_ id: UInt64) {
+        state.withLock { $0.waiters.removeValue(forKey: id) }?.resume()
+    }
+}
+
+/// Paces a background loop that runs one round after each change. Create it before the first round.
+package struct ChangeFollower {
+    private let signal: ChangeSignal
+    private let interval: Duration
+    private var seen: UInt64
+
+    /// - Parameter interval: the least time from the end of one round to the start of the next. With auditing on,
+    ///   keyspace `system` changes many times a second.
+    package init(_ signal: ChangeSignal, atMostEvery interval: Duration) {
+        self.signal = signal
+        self.interval = interval
+        seen = signal.count
+    }
+
+    /// Waits until the next round is due.
+    ///
+    /// - Parameter isPending: the round must be repeated even without a change, for example because it failed.
+    /// - Returns: false if the task is cancelled.
+    package mutating func next(isPending: Bool) async -> Bool {
+        let due = ContinuousClock.now + interval
+        if !isPending { await signal.wait(after: seen) }
+        if .now < due { try? await Task.sleep(until: due) }
+        seen = signal.count
+        return !Task.isCancelled
+    }
+}

@@ -1,0 +1,67 @@
+import RecordModel
+import StoreAPI
+import Testing
+
+@testable import NodeRuntime
+
+/// A lost notification leaves a test waiting until its time limit.
+@Suite(.timeLimit(.minutes(2))) struct ChangeSignalTests {
+    private let signal = ChangeSignal()
+
+    @Test func noWaiterMissesAChange() async {
+        for _ in 0..<200 {
+            let seen = signal.count
+            await withDiscardingTaskGroup { [signal] group in
+                group.addTask { await signal.wait(after: seen) }
+                group.addTask { signal.notify() }
+                group.addTask { await signal.wait(after: seen) }
+            }
+        }
+        #expect(signal.count == 200 && !Task.isCancelled)
+    }
+
+    @Test func aWaitWithoutAChangeEndsAtItsDeadline() async {
+        signal.notify()
+        let deadline = ContinuousClock.now + .milliseconds(20)
+        await signal.wait(after: signal.count, until: deadline)
+        #expect(ContinuousClock.now >= deadline)
+    }
+
+    @Test func aFollowerRunsOneRoundForManyChangesAndThenSleeps() async throws {
+        let (rounds, round) = AsyncStream<UInt64>.makeStream()
+        let follower = Task { [signal] in
+            defer { round.finish() }
+            var changes = ChangeFollower(signal, atMostEvery: .zero)
+            for _ in 0..<3 { signal.notify() }
+            var isPending = true
+            while await changes.next(isPending: false) {
+                round.yield(signal.count)
+                if isPending, await changes.next(isPending: true) { round.yield(0) }
+                isPending = false
+            }
+        }
+        var seen: [UInt64] = []
+        for await count in rounds {
+            seen.append(count)
+            if count == 0 { signal.notify() }
+            guard count == 4 else { continue }
+            try await Task.sleep(for: .milliseconds(20))
+            follower.cancel()
+        }
+        #expect(seen == [3, 0, 4])
+    }
+
+    @Test func aNodeAnnouncesAWriteToKeyspaceSystem() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let store = NodeStore(try #require(cluster.running["n1"]?.node))
+            let context = RequestContext(
+                HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
+            for key in UInt8(1)...3 {
+                let (seen, put) = (store.changes.count, PutRequest(key: [0, key], value: []))
+                _ = try await store.submit(.operation(.put(put)), context).get()
+                await store.changes.wait(after: seen)
+                #expect(store.changes.count > seen)
+            }
+        }
+    }
+}
