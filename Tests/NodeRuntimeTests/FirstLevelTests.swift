@@ -1,4 +1,5 @@
 import RecordModel
+import StoreAPI
 import Testing
 
 @testable import NodeRuntime
@@ -19,6 +20,19 @@ import Testing
         } catch {
             Issue.record(error)
         }
+        await cluster.remove()
+    }
+
+    /// Members register only after the level has been stored.
+    @Test func aKeyspaceThatIsCreatedAtOnceGetsItsReplica() async throws {
+        let cluster = try TestCluster(nodes: 1)
+        try await cluster.start("n1")
+        let store = NodeStore(try #require(cluster.running["n1"]?.node))
+        let keyspace = try #require(KeyspaceID(name: "early"))
+        let context = RequestContext(
+            HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
+        let result = await store.change(.create(keyspace, replicas: 1, allowsFewer: false), context)
+        #expect(throws: Never.self) { try result.get() }
         await cluster.remove()
     }
 }

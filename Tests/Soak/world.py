@@ -100,6 +100,9 @@ class World:
             location = self.s3.url(BUCKET, "soak")
         deployment.boot(deployment.voters)
         deployment.await_serving(deployment.nodes)
+        first = self.insist("upgrade", "status")
+        if first["level"] != max(member.get("supportedLevel", 0) for member in first["members"]):
+            self.problems.append(f"the new cluster serves below the level that its founders support: {first}")
         deployment.add_storage_member()
         deployment.verify_signatures()
         deployment.enable_access_control({USER: [ROLE], REVIEWER: []}, self.auditing, two_person=False)

@@ -29,7 +29,7 @@ extension PlacementManager {
         let deadline = ContinuousClock.now + context.requestTimeout
         do throws(EtcdError) {
             while true {
-                let records = try await refresh(linearizable: true).mapError { EtcdError($0) }.get()
+                let records = try await currentRecords(for: request, until: deadline)
                 // A restore skips the revisions of earlier keyspaces by itself.
                 let start: Start =
                     request.creation?.restoring != nil
@@ -56,6 +56,28 @@ extension PlacementManager {
             }
         } catch {
             return .failure(error)
+        }
+    }
+
+    /// A member gets no replica before it has registered its zone. In a new cluster that follows the first level, so a
+    /// request that places replicas waits briefly for the members that are connected.
+    private func currentRecords(for request: KeyspaceRequest, until limit: ContinuousClock.Instant)
+        async throws(EtcdError) -> PlacementRecords
+    {
+        var deadline: ContinuousClock.Instant?
+        while true {
+            let seen = board.changes.count
+            let records = try await refresh(linearizable: true).mapError { EtcdError($0) }.get()
+            let (cluster, zones) = (records.cluster, records.cluster.zones)
+            let isRegistering = (cluster.membership ?? membership.founding).members.contains {
+                ($0.role == .voter || $0.isStorage) && zones[$0.node] == nil
+                    && membership.monitor.isReachable($0.node)
+            }
+            deadline = deadline ?? min(limit, .now + context.requestTimeout / 2)
+            guard request.addsReplicas, isRegistering, let deadline, .now < deadline,
+                !Task.isCancelled
+            else { return records }
+            await board.changes.wait(after: seen, until: deadline)
         }
     }
 
@@ -324,6 +346,15 @@ extension PlacementManager {
                 : !nodes.contains(id) || board.status(of: placement.group)?.leader != nil
             if isDone { return }
             try? await Task.sleep(for: Self.pollInterval)
+        }
+    }
+}
+
+extension KeyspaceRequest {
+    fileprivate var addsReplicas: Bool {
+        switch self {
+        case .create, .createSharded, .setReplicas: true
+        case .delete, .endRestore, .replace: false
         }
     }
 }
