@@ -81,6 +81,30 @@ extension TestPartitions {
 }
 
 @Suite struct PartitionMomentTests {
+    /// Partition 2 is reached through encoded calls.
+    @Test(arguments: [2, 3], [(refusals: 2, status: 200), (refusals: 3, status: 410)])
+    func aFirstPageGetsAnotherMomentIfOneIsRefused(
+        partition: Int, outcome: (refusals: Int, status: Int)
+    ) async throws {
+        @Sendable func refuse(_ count: Int, reads store: TestRecordService) {
+            guard count > 0 else { return }
+            store.beforeRead.withLock {
+                $0 = {
+                    store.fail(.refused(.compacted(floor: .initial)))
+                    refuse(count - 1, reads: store)
+                }
+            }
+        }
+        try await withPartitions { fhir, parts in
+            try await fhir.store("Patient/\(parts.id("p", in: partition))")
+            try #require(try await fhir.get("Patient").entries.count == 1)
+            refuse(outcome.refusals, reads: parts.stores[partition - 1])
+            let reply = try await fhir.get("Patient")
+            #expect(reply.status == outcome.status)
+            #expect(reply.entries.count == (outcome.status == 200 ? 1 : 0))
+        }
+    }
+
     @Test func onlyTheReadsThatAPreparedWriteChangesWait() async throws {
         try await withPartitions { fhir, parts in
             let (patient, flag, other) = (

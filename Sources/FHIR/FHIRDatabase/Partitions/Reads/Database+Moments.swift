@@ -42,16 +42,27 @@ extension Database {
                 if isValid(value, snapshot) { return (value, snapshot) }
                 needed = Set(snapshot.contentReadings.keys)
             }
+            var retriesLeft = 2
             while true {
-                let (value, snapshot) = try await partitioned.groups.atOneMoment(
-                    of: needed.sorted().map { UInt32($0) }, notBefore: floor,
-                    endsMillisecond: endsMillisecond
-                ) {
-                    try await read(self.snapshot(of: needed, at: Int(clamping: $0)))
+                do {
+                    let (value, snapshot) = try await partitioned.groups.atOneMoment(
+                        of: needed.sorted().map { UInt32($0) }, notBefore: floor,
+                        endsMillisecond: endsMillisecond
+                    ) {
+                        try await read(self.snapshot(of: needed, at: Int(clamping: $0)))
+                    }
+                    let further = snapshot.contentReadings.keys
+                    if further.isEmpty { return (value, snapshot) }
+                    needed.formUnion(further)
+                } catch {
+                    // A partition refuses the moment if retention has passed it, or if its base was created again and
+                    // has had its first write since. The client did not choose the moment, so a new one will do.
+                    let failure = FHIRFailure(wrapping: error)
+                    guard failure.status == 410, failure.code == .notFound, retriesLeft > 0 else {
+                        throw error
+                    }
+                    retriesLeft -= 1
                 }
-                let further = snapshot.contentReadings.keys
-                if further.isEmpty { return (value, snapshot) }
-                needed.formUnion(further)
             }
         } catch let lost as GroupUnavailable {
             throw FHIRFailure(
