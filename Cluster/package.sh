@@ -101,7 +101,10 @@ add_documentation() {
         "$tree/usr/bin/$program" --generate-completion-script zsh >"$share/zsh/vendor-completions/_$program"
         "$tree/usr/bin/$program" --generate-completion-script fish >"$share/fish/vendor_completions.d/$program.fish"
     done
-    "$PYTHON" "$FILES/notices.py" "$ROOT/.build/checkouts" "$runtime/../../../share/swift/LICENSE.txt" \
+    # Each build directory has its own copy of the dependencies.
+    local checkouts="$ROOT/.build/checkouts"
+    [ -d "$checkouts" ] || [ ! -d "$ROOT/.build/quick/checkouts" ] || checkouts="$ROOT/.build/quick/checkouts"
+    "$PYTHON" "$FILES/notices.py" "$checkouts" "$runtime/../../../share/swift/LICENSE.txt" \
         >"$doc/THIRD-PARTY-NOTICES"
     mkdir "$share/$NAME"
     "$PYTHON" "$FILES/components.py" "$ROOT/Package.resolved" "$runtime/../../../bin/swiftc" >"$share/$NAME/Package.resolved"
