@@ -21,4 +21,14 @@ import Testing
         try validate(Spinectl.self)
         #expect(throws: (any Error).self) { try validate(Clash.self) }
     }
+
+    @Test func aLineThatStartsWithAVerbIsParsedByThatVerbAlone() {
+        let root = Spinectl.root(for: ["get", "key"])
+        #expect(root.configuration.subcommands.map { $0._commandName } == ["get"])
+        #expect(
+            root.helpMessage(for: GetCommand.self) == Spinectl.helpMessage(for: GetCommand.self))
+        for words in [[], ["--help"], ["gte"]] {
+            #expect(ObjectIdentifier(Spinectl.root(for: words)) == ObjectIdentifier(Spinectl.self))
+        }
+    }
 }
