@@ -39,7 +39,6 @@ let asn1: Target.Dependency = .product(name: "SwiftASN1", package: "swift-asn1")
 let protobuf: Target.Dependency = .product(name: "SwiftProtobuf", package: "swift-protobuf")
 let arguments: Target.Dependency = .product(
     name: "ArgumentParser", package: "swift-argument-parser")
-let hummingbird: Target.Dependency = .product(name: "Hummingbird", package: "hummingbird")
 let lifecycle: Target.Dependency = .product(
     name: "ServiceLifecycle", package: "swift-service-lifecycle")
 let lifecycleTesting: Target.Dependency = .product(
@@ -52,8 +51,7 @@ let metricsTesting: Target.Dependency = .product(name: "MetricsTestKit", package
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
 let memoryTracing: Target.Dependency = .product(
     name: "InMemoryTracing", package: "swift-distributed-tracing")
-let hummingbirdTesting: Target.Dependency = .product(
-    name: "HummingbirdTesting", package: "hummingbird")
+let httpTypes: Target.Dependency = .product(name: "HTTPTypes", package: "swift-http-types")
 
 let package = Package(
     name: "spine-record-store",
@@ -80,8 +78,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-collections", from: "1.1.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-        .package(
-            url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
+        .package(url: "https://github.com/apple/swift-http-types", from: "1.3.0"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.0.0"),
         .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
@@ -358,7 +355,7 @@ let package = Package(
                 "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
-                "OutgoingHTTP", "RPC", "WireProtocol", httpClient, hummingbird, lifecycle, nioCore,
+                "OutgoingHTTP", "RPC", "WireProtocol", httpClient, nioCore,
                 nioHTTP1, nioPosix, log, protobuf, "Telemetry",
             ],
             swiftSettings: strict),
@@ -522,7 +519,8 @@ let package = Package(
                 "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
-                "Primitives", "NHSRecords", "RPC", "Transfers", hummingbirdTesting, "AccessModel",
+                "Primitives", "NHSRecords", "RPC", "Transfers", httpTypes, httpClient, nioHTTP1,
+                "AccessModel",
                 "NHSAPI", "TimeZones", nioCore,
                 nioPosix,
                 log,
@@ -545,7 +543,7 @@ let package = Package(
             "RPCTests",
             [
                 "RPC", "ResourceLimits", "Gzip", "CZlib", nioCore, nioPosix, nioEmbedded, nioHTTP1,
-                nioHTTP2, nioHPACK, log, "TransportSecurity", "Telemetry",
+                nioHTTP2, nioHPACK, log, "TransportSecurity", "Telemetry", "Primitives",
             ]),
         test("ResourceLimitsTests", ["ResourceLimits", nioCore, nioEmbedded, log]),
         test(

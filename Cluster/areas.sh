@@ -117,6 +117,7 @@ fhir-cli                  -       apart  Tests/FHIR/cli_test.py
 fhir-clients              -       online Tests/FHIR/clients_test.py
 fhir-export               -       apart  Tests/FHIR/export_test.py
 fhir-http                 -       apart  Tests/FHIR/http_test.py
+fhir-http2                -       apart  Tests/FHIR/http2_test.py
 fhir-index-size           -       apart  Tests/FHIR/index_size_test.py
 fhir-load                 -       apart  Tests/FHIR/load_test.py
 fhir-migrate              -       apart  Tests/FHIR/migrate_test.py

@@ -1,6 +1,6 @@
-import Hummingbird
 import NIOCore
 import Synchronization
+import RPC
 import Testing
 
 @testable import FHIRDatabase
@@ -78,20 +78,17 @@ import Testing
 
     /// Only the time can end this: the body never does.
     @Test func bodyThatDoesNotEndIsGivenUp() async throws {
-        let (pieces, sender) = AsyncStream<ByteBuffer>.makeStream()
+        let (pieces, sender) = AsyncThrowingStream<ByteBuffer, any Error>.makeStream()
         sender.yield(ByteBuffer(string: "{"))
-        await #expect(throws: BodyCollection.TooSlow.self) {
-            try await BodyCollection.collect(
-                RequestBody(asyncSequence: pieces), upTo: 100, within: .milliseconds(1))
-        }
+        let result = await BodyCollection.collect(pieces, upTo: 100, within: .milliseconds(1))
+        #expect(result == .failure(.tooSlow))
     }
 
     @Test func bodyThatEndsIsWhole() async throws {
-        let (pieces, sender) = AsyncStream<ByteBuffer>.makeStream()
+        let (pieces, sender) = AsyncThrowingStream<ByteBuffer, any Error>.makeStream()
         for piece in ["{", "}", " "] { sender.yield(ByteBuffer(string: piece)) }
         sender.finish()
-        let body = RequestBody(asyncSequence: pieces)
-        let whole = try await BodyCollection.collect(body, upTo: 3, within: .seconds(600))
+        let whole = try await BodyCollection.collect(pieces, upTo: 3, within: .seconds(600)).get()
         #expect(String(buffer: whole) == "{} ")
     }
 }

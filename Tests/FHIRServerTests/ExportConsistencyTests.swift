@@ -1,8 +1,6 @@
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
-import Hummingbird
-import HummingbirdTesting
 import JSON
 import Logging
 import Primitives
@@ -25,12 +23,9 @@ import Testing
         _ fhir: FHIRClient, beforeRead: @escaping @Sendable (Int) async throws -> Void,
         _ test: @Sendable (FHIRClient) async throws -> Void
     ) async throws {
-        let application = try makeFHIRApplication(
-            service: InterruptedService(fhir.service, beforeRead), settings: fhir.settings,
-            logger: Logger(label: "test"), newID: randomResourceID)
-        try await application.test(.router) { client in
-            try await test(FHIRClient(client: client, service: fhir.service))
-        }
+        let client = DirectClient(
+            InterruptedService(fhir.service, beforeRead), settings: fhir.settings)
+        try await test(FHIRClient(client: client, service: fhir.service))
     }
 
     /// With `changesMax` 10, the index is given up in the middle of the file.

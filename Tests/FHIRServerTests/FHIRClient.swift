@@ -2,8 +2,6 @@ import FHIRCore
 import FHIRDatabase
 import FHIRServer
 import HTTPTypes
-import Hummingbird
-import HummingbirdTesting
 import JSON
 import Logging
 import NIOCore
@@ -43,7 +41,7 @@ struct FHIRClient: Sendable {
     static let origin = "http://localhost"
     static let base = origin + "/fhir"
 
-    var client: any TestClientProtocol
+    var client: DirectClient
     var service: TestRecordService
     var settings = FHIRServerSettings()
     /// The `Authorization` header of every request.
@@ -167,14 +165,11 @@ func withFHIR(_ settings: FHIRServerSettings, _ test: @Sendable (FHIRClient) asy
     let service = try TestRecordService()
     let ids = IDCounter()
     let partitions = try TestPartitions.count.map { try TestPartitions($0, settings) }
-    let application = try makeFHIRApplication(
-        service: service, settings: partitions?.settings ?? settings, logger: Logger(label: "test"),
-        newID: { partitions == nil && settings.bases == nil ? ids.next() : randomResourceID() })
-    try await application.test(.router) { client in
-        try await test(
-            FHIRClient(client: client, service: service, settings: settings, partitions: partitions)
-        )
+    let client = DirectClient(service, settings: partitions?.settings ?? settings) {
+        partitions == nil && settings.bases == nil ? ids.next() : randomResourceID()
     }
+    try await test(
+        FHIRClient(client: client, service: service, settings: settings, partitions: partitions))
 }
 
 private final class IDCounter: Sendable {

@@ -1,8 +1,9 @@
+import AsyncHTTPClient
+import NIOHTTP1
 import FHIRCore
 import FHIRDatabase
 import FHIRServer
 import HTTPTypes
-import HummingbirdTesting
 import JSON
 import Logging
 import NIOCore
@@ -256,17 +257,12 @@ import Testing
 
     @Test func baseComesFromTheSettingsWhenTheyNameOne() async throws {
         let settings = FHIRServerSettings(baseURL: "https://fhir.example.org/fhir")
-        let application = try makeFHIRApplication(
-            service: try TestRecordService(), settings: settings, logger: Logger(label: "test"),
-            newID: { "one" })
-        try await application.test(.router) { client in
-            let response = try await client.executeRequest(
-                uri: "/fhir/Patient", method: .post, headers: [.contentType: "application/json"],
-                body: ByteBuffer(bytes: patient().serialized()))
-            #expect(
-                response.headers[.location]
-                    == "https://fhir.example.org/fhir/Patient/one/_history/2")
-        }
+        let client = DirectClient(try TestRecordService(), settings: settings) { "one" }
+        let response = try await client.executeRequest(
+            uri: "/fhir/Patient", method: .post, headers: [.contentType: "application/json"],
+            body: ByteBuffer(bytes: patient().serialized()))
+        #expect(
+            response.headers[.location] == "https://fhir.example.org/fhir/Patient/one/_history/2")
     }
 
     @Test func serverStartsServesAndStops() async throws {
@@ -275,15 +271,13 @@ import Testing
             service: service, settings: FHIRServerSettings(), logger: Logger(label: "test"))
         let port = try await server.start()
         #expect(port > 0)
-        let client = TestClient(host: "127.0.0.1", port: port)
-        client.connect()
-        let reply = try await client.execute(
-            .init(
-                "/fhir/Patient", method: .post, authority: "127.0.0.1:\(port)",
-                headers: [.contentType: "application/json"],
-                body: ByteBuffer(bytes: patient().serialized())))
+        let client = HTTPClient()
+        var request = HTTPClientRequest(url: "http://127.0.0.1:\(port)/fhir/Patient")
+        (request.method, request.body) = (.POST, .bytes(patient().serialized()))
+        request.headers.add(name: "Content-Type", value: "application/json")
+        let reply = try await client.execute(request, timeout: .seconds(600))
         #expect(reply.status == .created)
-        let location = try #require(reply.headers[.location])
+        let location = try #require(reply.headers.first(name: "Location"))
         let parts = location.split(separator: "/").map(String.init)
         #expect(parts[1] == "127.0.0.1:\(port)")
         #expect(ResourceID.isValid(parts[4]) && parts[4].count == 36)

@@ -1,8 +1,6 @@
 import Gzip
-import HTTPTypes
-import Hummingbird
 import NIOCore
-import NIOEmbedded
+import RPC
 import ResourceLimits
 import Synchronization
 import Testing
@@ -18,7 +16,6 @@ import Testing
         struct State {
             var body = ByteBuffer()
             var reserved: [Int] = []
-            var isFinished = false
         }
 
         let memory = MemoryBudget()
@@ -32,20 +29,13 @@ import Testing
                 $0.reserved.append(reserved)
             }
         }
-
-        func finish(_ trailingHeaders: HTTPFields?) async throws {
-            recorded.withLock { $0.isFinished = true }
-        }
     }
 
     private static let chunks: [[UInt8]] = [
         Array(repeating: 1, count: 128 << 10), [], [], Array(repeating: 2, count: 32 << 10),
     ]
 
-    private func send(
-        to client: Client, on channel: any Channel = NIOAsyncTestingChannel(),
-        isGzip: Bool = false, fails: Bool = false
-    ) async throws {
+    private func send(to client: Client, isGzip: Bool = false, fails: Bool = false) async throws {
         let rest = Mutex(Self.chunks[...])
         let stream = FHIRStream(contentType: "application/fhir+ndjson") {
             let chunk = rest.withLock { $0.popFirst() }
@@ -53,8 +43,8 @@ import Testing
             return chunk
         }
         try await stream.body(
-            isGzip: isGzip, memory: client.memory, client: SocketConnection(channel: channel)
-        ).write(client)
+            isGzip: isGzip, memory: client.memory, client: TestConnection()
+        ).write(to: client)
     }
 
     @Test func aChunkIsReservedUntilItIsWritten() async throws {
@@ -62,7 +52,6 @@ import Testing
         try await send(to: client)
         #expect(client.state.body == ByteBuffer(bytes: Self.chunks.joined()))
         #expect(client.state.reserved == [128 << 10, 128 << 10, 32 << 10])
-        #expect(client.state.isFinished)
         #expect(client.memory.statistics.bytes.isEmpty)
     }
 
@@ -73,14 +62,8 @@ import Testing
         #expect(inflated == ByteBuffer(bytes: Self.chunks.joined()))
     }
 
-    @Test(.timeLimit(.minutes(1))) func anErrorClosesTheConnectionWithoutEndingTheBody()
-        async throws
-    {
-        let (client, channel) = (Client(), NIOAsyncTestingChannel())
-        try await channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).get()
-        await #expect(throws: Broken.self) { try await send(to: client, on: channel, fails: true) }
-        await channel.testingEventLoop.run()
-        #expect(!channel.isActive)
-        #expect(!client.state.isFinished)
+    /// `HTTPServiceTests` checks that such an error leaves the response incomplete.
+    @Test func anErrorReachesTheTransport() async throws {
+        await #expect(throws: Broken.self) { try await send(to: Client(), fails: true) }
     }
 }

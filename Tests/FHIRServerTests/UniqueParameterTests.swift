@@ -2,8 +2,6 @@ import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import HTTPTypes
-import Hummingbird
-import HummingbirdTesting
 import JSON
 import Logging
 import Primitives
@@ -64,21 +62,17 @@ import Testing
         try await withIndexedFHIR({ $0.validation = .off }) { first in
             var settings = first.settings
             settings.caches = FHIRCaches()
-            let application = try makeFHIRApplication(
-                service: first.service, settings: settings, logger: Logger(label: "test"),
-                newID: randomResourceID)
-            try await application.test(.router) { client in
-                let second = FHIRClient(client: client, service: first.service)
-                try await second.expect("201 " + Self.put("a", "1"))
-                try await first.expect("201 " + Self.define())
-                try await second.expect("409 " + Self.put("b", "1"))
-                try await first.expect("204 DELETE SearchParameter/u")
-                try await second.expect("201 " + Self.put("b", "1"))
-                let refused = try await first.run(Self.define())
-                #expect(
-                    refused.status == 409
-                        && refused.issue.diagnostics?.contains("Patient/a and Patient/b") == true)
-            }
+            let client = DirectClient(first.service, settings: settings)
+            let second = FHIRClient(client: client, service: first.service)
+            try await second.expect("201 " + Self.put("a", "1"))
+            try await first.expect("201 " + Self.define())
+            try await second.expect("409 " + Self.put("b", "1"))
+            try await first.expect("204 DELETE SearchParameter/u")
+            try await second.expect("201 " + Self.put("b", "1"))
+            let refused = try await first.run(Self.define())
+            #expect(
+                refused.status == 409
+                    && refused.issue.diagnostics?.contains("Patient/a and Patient/b") == true)
         }
     }
 

@@ -103,7 +103,7 @@ enum Rings {
             "StorageEngine",
         ],
         "FHIRDatabase": [
-            "Consensus", "ReplicatedLog", "StorageEngine", "Hummingbird", "HTTPTypes", "NIOHTTP1",
+            "Consensus", "ReplicatedLog", "StorageEngine", "NIOHTTP1",
             "OutgoingHTTP",
         ],
         "FHIRServer": ["Consensus", "ReplicatedLog", "StorageEngine"],

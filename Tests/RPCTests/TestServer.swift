@@ -35,11 +35,13 @@ struct TestServer: Sendable {
     static func with<Result: Sendable>(
         _ methods: [String: RPCMethod] = TestMethods.all, gates: [String: RPCGate] = [:],
         settings: RPCServerSettings = .init(), http1: HTTP1Handler? = nil,
+        service: (any HTTPService)? = nil,
         _ body: (TestServer) async throws -> Result
     ) async throws -> Result {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
         let server = RPCServer(
             settings: Self.patient(settings), methods: methods, gates: gates, http1: http1,
+            service: service,
             group: group, logger: logger)
         let address = try await server.start(host: "127.0.0.1", port: 0)
         let test = TestServer(

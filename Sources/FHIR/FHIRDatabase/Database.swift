@@ -1,3 +1,4 @@
+import Synchronization
 import AccessModel
 import FHIRSearch
 import FHIRValidation
@@ -22,15 +23,27 @@ package struct Database: Sendable {
         }
     }
 
+    /// Whom the database acts for.
+    private final class Principal: Sendable {
+        static let server = Principal(.unrestricted, nil)
+
+        let access: FHIRAccess
+        let audit: RequestAudit?
+
+        init(_ access: FHIRAccess, _ audit: RequestAudit?) {
+            (self.access, self.audit) = (access, audit)
+        }
+    }
+
+    /// Most requests validate nothing, so the budgets are made when they are first needed.
+    private final class Budgets: Sendable {
+        let made = Mutex<(all: ValidationBudget, implied: ValidationBudget)?>(nil)
+    }
+
     private let base: Base
-    package private(set) var access = FHIRAccess.unrestricted
-    /// nil unless a gatekeeper has admitted the request.
-    package private(set) var audit: RequestAudit?
+    private var principal = Principal.server
+    private var budgets: Budgets?
     var holdMode = HoldMode.enforced
-    /// Shared by all the work of one request; nil for background work.
-    package var validationBudget: ValidationBudget?
-    /// For the checks that only warn. The entries of a batch share it.
-    package var impliedRulesBudget: ValidationBudget?
 
     package init(
         records: any RecordService, settings: DatabaseSettings,
@@ -40,7 +53,10 @@ package struct Database: Sendable {
     }
 
     package var settings: DatabaseSettings { _read { yield base.settings } }
-    package var limits: FHIRLimits { settings.limits }
+    package var access: FHIRAccess { _read { yield principal.access } }
+    /// nil unless a gatekeeper has admitted the request.
+    package var audit: RequestAudit? { principal.audit }
+    package var limits: FHIRLimits { _read { yield base.settings.limits } }
     package var clusterLevel: ClusterLevel { base.records.status.clusterLevel }
     package var newID: @Sendable () -> String { base.newID }
 
@@ -53,8 +69,30 @@ package struct Database: Sendable {
 
     package func acting(for access: FHIRAccess, audit: RequestAudit? = nil) -> Database {
         var other = self
-        (other.access, other.audit) = (access, audit)
+        other.principal = Principal(access, audit)
         return other
+    }
+
+    /// For one request, all of whose work shares the budgets.
+    package var withValidationBudgets: Database {
+        var other = self
+        other.budgets = Budgets()
+        return other
+    }
+
+    mutating func dropValidationBudgets() { budgets = nil }
+
+    /// nil for background work.
+    package var validationBudget: ValidationBudget? { validationBudgets?.all }
+    /// For the checks that only warn.
+    package var impliedRulesBudget: ValidationBudget? { validationBudgets?.implied }
+
+    private var validationBudgets: (all: ValidationBudget, implied: ValidationBudget)? {
+        let limit: Int = limits.validationStepsMax
+        return budgets?.made.withLock { made in
+            made = made ?? (ValidationBudget(limit: limit), ValidationBudget(limit: limit))
+            return made
+        }
     }
 
     /// For the server's own lookups, which are neither confined nor audited.

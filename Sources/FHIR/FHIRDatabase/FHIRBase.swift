@@ -18,6 +18,7 @@ package struct FHIRBase: Sendable {
     package var directRecords: any RecordService
     /// Finds the cluster's other bases.
     package var directory: (any FHIRBaseDirectory)?
+    package let derived = DerivedValues()
 
     package init(
         name: String, records: any RecordService, gatekeeper: (any FHIRGatekeeper)?,
@@ -84,9 +85,17 @@ package enum FHIRBaseLocation: Sendable {
 extension FHIRBase {
     /// The URL below which `/fhir`, the other bases and the facades are mounted: the base without `/fhir`, or else its origin.
     package static func root(of base: String, mount: String = FHIRBase.builtInName) -> String {
-        let parts = base.split(separator: "/", omittingEmptySubsequences: false)
-        let isMounted = parts.count > 3 && parts[parts.count - 1] == mount
-        return parts.prefix(isMounted ? parts.count - 1 : 3).joined(separator: "/")
+        let slash = UInt8(ascii: "/")
+        var (base, mount): (String, String) = (base, mount)
+        return base.withUTF8 { url in
+            // The first two slashes follow the scheme.
+            var (slashes, third, last): (Int, Int, Int) = (0, url.count, 0)
+            for index in url.indices where url[index] == slash {
+                (slashes, last) = (slashes + 1, index)
+                if slashes == 3 { third = index }
+            }
+            let isMounted: Bool = slashes >= 3 && mount.withUTF8(url[(last + 1)...].elementsEqual)
+            return String(decoding: url[..<(isMounted ? last : third)], as: UTF8.self)
+        }
     }
-
 }

@@ -1,15 +1,15 @@
 import NIOCore
 
-/// The HTTP client of the request that the current task serves. A `RecordService` passes it to the store.
-package struct FHIRCaller: Sendable {
+/// The HTTP client of a request. A `RecordService` passes it to the store.
+package final class FHIRCaller: Sendable {
     /// nil in background work: the indexer and the Subscription dispatcher.
-    @TaskLocal package static var current: FHIRCaller?
+    package static var current: FHIRCaller? { FHIRContext.current?.values.caller }
 
-    package var peer: SocketAddress?
+    package let peer: SocketAddress?
     /// The `X-Request-Id` header.
-    package var requestID: String?
+    package let requestID: String?
     /// nil without a gatekeeper, and for a public endpoint.
-    package var admission: FHIRAdmission?
+    package let admission: FHIRAdmission?
 
     package init(
         peer: SocketAddress? = nil, requestID: String? = nil, admission: FHIRAdmission? = nil
@@ -18,4 +18,9 @@ package struct FHIRCaller: Sendable {
     }
 
     package var ticket: (any AnyObject & Sendable)? { admission?.ticket }
+
+    /// Runs `body` with this as the current caller.
+    package func run<Value>(_ body: () async throws -> Value) async rethrows -> Value {
+        try await FHIRContext { $0.caller = self }.run(body)
+    }
 }

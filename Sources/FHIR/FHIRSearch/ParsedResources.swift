@@ -7,9 +7,6 @@ package final class ParsedResources: Sendable {
     /// Of stored JSON. Further resources are parsed each time.
     private static let bytesMax = 512 << 10
 
-    /// nil unless the request shares one among all its views.
-    @TaskLocal package static var current: ParsedResources?
-
     private let state = Mutex((resources: [Bytes: Resource](), bytes: 0))
 
     package init() {}

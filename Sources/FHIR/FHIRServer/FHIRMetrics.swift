@@ -1,4 +1,5 @@
 import FHIRDatabase
+import NIOCore
 import Primitives
 import Synchronization
 import Threading
@@ -54,11 +55,11 @@ package final class FHIRMetrics: Sendable {
 
     init(_ database: DatabaseMetrics) { self.database = database }
 
-    func record(_ interaction: FHIRInteraction?, status: Int, duration: Duration) {
+    func record(_ interaction: FHIRInteraction?, status: Int, duration: TimeAmount) {
         record(in: interaction.flatMap { requests[$0] } ?? otherRequests, status, duration)
     }
 
-    func record(facadeOperation name: String, status: Int, duration: Duration) {
+    func record(facadeOperation name: String, status: Int, duration: TimeAmount) {
         let row = facadeRequests.withLock { rows in
             if let row = rows[name] { return row }
             let row = Requests()
@@ -68,10 +69,10 @@ package final class FHIRMetrics: Sendable {
         record(in: row, status, duration)
     }
 
-    private func record(in row: Requests, _ status: Int, _ duration: Duration) {
+    private func record(in row: Requests, _ status: Int, _ duration: TimeAmount) {
         let status = Requests.statuses.contains(status) ? status : 500
         row.byStatus[status - Requests.statuses.lowerBound].wrappingAdd(1, ordering: .relaxed)
-        let microseconds = Int(duration / .microseconds(1))
+        let microseconds = Int(duration.nanoseconds / 1_000)
         let bucket = Requests.bounds.firstIndex { microseconds <= $0 } ?? Requests.bounds.count
         row.buckets[bucket].add()
         row.microseconds.add(microseconds)

@@ -78,9 +78,4 @@ package struct FHIRServerSettings: Sendable {
         settings.facades = facades.filter { $0.base == base.name }
         return settings
     }
-
-    /// The base that the path names, or the one that its facade is bound to.
-    func baseName(of head: RequestHead) -> String {
-        facades.first { head.isUnder($0.mount) }?.base ?? head.baseName
-    }
 }

@@ -14,8 +14,21 @@ struct FHIRService: Sendable {
 
     private final class SharedSettings: Sendable {
         let settings: FHIRServerSettings
+        let facades: [MountedFacade]
 
-        init(_ settings: FHIRServerSettings) { self.settings = settings }
+        init(_ settings: FHIRServerSettings) {
+            (self.settings, facades) = (settings, settings.facades.map(MountedFacade.init))
+        }
+    }
+
+    /// A base's service, with the settings that it was derived from.
+    private final class Derived: Sendable {
+        let source: SharedSettings
+        let service: FHIRService
+
+        init(_ service: FHIRService, from source: SharedSettings) {
+            (self.service, self.source) = (service, source)
+        }
     }
 
     init(
@@ -30,6 +43,25 @@ struct FHIRService: Sendable {
     var settings: FHIRServerSettings {
         _read { yield shared.settings }
 
+    }
+
+    /// The facade under whose mount the path is.
+    func facade(of head: RequestHead) -> MountedFacade? {
+        shared.facades.first { head.isUnder($0.mountBytes) }
+    }
+
+    /// The service of another base. The base keeps one for each owner until the settings change, because deriving it
+    /// copies them all.
+    func serving(_ base: FHIRBase, for owner: AnyObject) -> FHIRService {
+        let key = ObjectIdentifier(owner)
+        if let known = base.derived[key].map({ unsafeDowncast($0, to: Derived.self) }),
+            known.source === shared
+        {
+            return known.service
+        }
+        let made = FHIRService(records: base.records, settings: settings.of(base), newID: db.newID)
+        base.derived[key] = Derived(made, from: shared)
+        return made
     }
 
     var limits: FHIRLimits { db.limits }

@@ -5,13 +5,18 @@ import Synchronization
 package final class SettingsUpdates: Sendable {
     package typealias Update = @Sendable (inout FHIRServerSettings) -> Void
 
-    private let latest = Mutex<Update?>(nil)
+    private let latest = Mutex<(generation: Int, update: Update)?>(nil)
 
-    /// It replaces every earlier update.
-    package func publish(_ update: @escaping Update) { latest.withLock { $0 = update } }
+    /// It replaces every earlier update, and must give the same result each time.
+    package func publish(_ update: @escaping Update) {
+        latest.withLock { $0 = (($0?.generation ?? 0) + 1, update) }
+    }
+
+    /// nil before the first update.
+    fileprivate var generation: Int? { latest.withLock { $0?.generation } }
 
     fileprivate func applied(to settings: FHIRServerSettings) -> FHIRServerSettings? {
-        guard let update = latest.withLock({ $0 }) else { return nil }
+        guard let update = latest.withLock({ $0?.update }) else { return nil }
         var changed = settings
         update(&changed)
         return changed
@@ -24,13 +29,18 @@ extension FHIRServerSettings {
 }
 
 extension FHIRResponder {
+    /// Only for the responder that a listener was made with.
     var current: FHIRResponder {
-        guard let settings = service.settings.updates.applied(to: service.settings) else {
-            return self
-        }
+        guard let generation = service.settings.updates.generation else { return self }
         var responder = self
-        responder.service = FHIRService(
-            records: service.db.replica.records, settings: settings, newID: service.db.newID)
+        responder.service = listener.updated.withLock { known in
+            if let known, known.generation >= generation { return known.service }
+            let updated = FHIRService(
+                records: service.db.replica.records, settings: service.settings.current,
+                newID: service.db.newID)
+            known = (generation, updated)
+            return updated
+        }
         return responder
     }
 }

@@ -4,9 +4,6 @@ import Synchronization
 
 /// One request on this member, from its headers to its response. Any thread.
 package final class RequestTrace: Sendable {
-    /// The FHIR request that the current task serves.
-    @TaskLocal package static var current: RequestTrace?
-
     /// Further steps of a request get no span.
     package static let stepsMax = 256
 

@@ -229,7 +229,7 @@ struct Spined: AsyncParsableCommand {
         // Who offers both is no gRPC client: curl, Prometheus and browsers find /health and the gateway where
         // they are served.
         let clientPort = try security(["http/1.1", "h2"])
-        let fhirPort = try security(["http/1.1"])
+        let fhirPort = try security(["http/1.1", "h2"])
         let verifier = try fhirOptions.makeVerifier(logger: logger)
         let (monitor, requestLog, exporter) = try telemetry.make(
             resource: [

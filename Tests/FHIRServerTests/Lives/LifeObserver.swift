@@ -2,7 +2,6 @@ import FHIRDatabase
 import FHIRServer
 import Foundation
 import HTTPTypes
-import HummingbirdTesting
 import JSON
 import Logging
 import NIOCore

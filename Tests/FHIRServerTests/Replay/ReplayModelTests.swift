@@ -180,7 +180,7 @@ import Testing
             let key = Bytes("Basic/b".utf8)
             admin.service.interfere { _ in }
             admin.service.interfere { store in
-                FHIRCaller.$current.withValue(nil) {
+                FHIRContext.$current.withValue(nil) {
                     _ = try? store.apply(
                         TxnRequest(success: [.put(PutRequest(key: key, value: [1]))]))
                 }

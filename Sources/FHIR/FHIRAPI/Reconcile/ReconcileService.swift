@@ -92,7 +92,7 @@ package struct ReconcileService: StoreService {
         let caller = FHIRCaller(
             peer: context.caller.socketAddress, requestID: context.requestID, admission: admission)
         let db = Database(records: base.directRecords, settings: settings.current.database.of(base))
-        return try await FHIRCaller.$current.withValue(caller) {
+        return try await caller.run {
             let audit = base.gatekeeper.map { RequestAudit($0, admission, on: db) }
             return try await db.acting(for: .unrestricted, audit: audit).writing(
                 as: Authorship(author: context.actor, context.isRevert ? .revert : .direct), body)

@@ -17,7 +17,7 @@ extension Database {
         {
             let caller = FHIRCaller(
                 peer: request.peer, requestID: request.requestID, admission: admission)
-            let found = await FHIRCaller.$current.withValue(caller) { [admission] in
+            let found = await caller.run { [admission] in
                 await patient(numbered: number, request, admission, gatekeeper)
             }
             admission.grant.identifyPatient(as: try found.get())
@@ -32,10 +32,9 @@ extension Database {
                 let denial = FHIRAuditEvent(
                     interaction: "emergency", isWrite: false, isDenied: true, status: error.status,
                     resources: [], patients: request.patients())
-                await FHIRCaller.$current.withValue(
-                    FHIRCaller(
-                        peer: request.peer, requestID: request.requestID, admission: admission)
-                ) { [admission] in
+                await FHIRCaller(
+                    peer: request.peer, requestID: request.requestID, admission: admission
+                ).run { [admission] in
                     _ = await gatekeeper.record(denial, admission)
                 }
                 throw error

@@ -7,9 +7,11 @@ extension Database {
         async rethrows -> Value
     {
         let actor = authorship.stored
-        var caller = FHIRCaller.current ?? FHIRCaller()
-        caller.admission = FHIRAdmission(actor: actor, grant: .unrestricted, ticket: caller.ticket)
-        return try await FHIRCaller.$current.withValue(caller) {
+        let known: FHIRCaller? = FHIRCaller.current
+        let caller = FHIRCaller(
+            peer: known?.peer, requestID: known?.requestID,
+            admission: FHIRAdmission(actor: actor, grant: .unrestricted, ticket: known?.ticket))
+        return try await caller.run {
             try await body(
                 acting(for: FHIRAccess(grant: .unrestricted, actor: actor), audit: audit))
         }

@@ -92,7 +92,8 @@ struct ViewRunner: Sendable {
         defer { memory?.forceResize(to: 0) }
         var (work, bytes) = (0, 0)
         let parsed =
-            ParsedResources.current ?? (base == nil && registry == nil ? nil : ParsedResources())
+            FHIRContext.current?.values.parsed
+            ?? (base == nil && registry == nil ? nil : ParsedResources())
         bytes += try await fetchByLocalClaim(options.hints, into: &known, &snapshot)
         for round in 0..<db.limits.lookupRoundsMax {
             let run: Run<Value>

@@ -15,38 +15,52 @@ package struct RequestTarget {
     package var query: [QueryItem]
 
     package init(_ text: String) throws(FHIRFailure) {
-        // Most targets are a plain path, which is several times as fast to split by bytes.
-        let bytes = Array(text.utf8)
-        if !bytes.contains(where: {
-            $0 >= 0x80 || $0 == UInt8(ascii: "?") || $0 == UInt8(ascii: "%")
-        }) {
-            path = bytes.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map {
-                String(decoding: $0, as: UTF8.self)
+        var text: String = text
+        (path, query) = try text.withBytes { bytes throws(FHIRFailure) in
+            let mark: Int = bytes.firstIndex(of: UInt8(ascii: "?")) ?? bytes.count
+            var (path, start): ([String], Int) = ([], 0)
+            path.reserveCapacity(8)
+            while start <= mark {
+                let end: Int = bytes[start..<mark].firstIndex(of: UInt8(ascii: "/")) ?? mark
+                path.append(try PercentCoding.decode(bytes[start..<end], plusIsSpace: false))
+                start = end + 1
             }
-            query = []
-            return
+            return (path, try Self.items(bytes[min(mark + 1, bytes.count)...]))
         }
-        let mark = text.firstIndex(of: "?") ?? text.endIndex
-        path = []
-        for segment in text[..<mark].split(separator: "/", omittingEmptySubsequences: false) {
-            path.append(try PercentCoding.decode(segment, plusIsSpace: false))
-        }
-        query = mark == text.endIndex ? [] : try Self.items(text[text.index(after: mark)...])
     }
 
     /// `a=1&b=2` (application/x-www-form-urlencoded). Parts without a name are dropped.
     package static func items(_ text: some StringProtocol) throws(FHIRFailure) -> [QueryItem] {
-        var items: [QueryItem] = []
-        for part in text.split(separator: "&") {
-            let equals = part.firstIndex(of: "=") ?? part.endIndex
-            let name = try PercentCoding.decode(part[..<equals], plusIsSpace: true)
-            if name.isEmpty { continue }
-            let value = equals == part.endIndex ? "" : part[part.index(after: equals)...]
-            items.append(
-                QueryItem(
-                    name: name, value: try PercentCoding.decode(value, plusIsSpace: true)))
+        var text: String = String(text)
+        return try text.withBytes { bytes throws(FHIRFailure) in try items(bytes[...]) }
+    }
+
+    private static func items(_ bytes: Slice<UnsafeBufferPointer<UInt8>>) throws(FHIRFailure)
+        -> [QueryItem]
+    {
+        var (items, start): ([QueryItem], Int) = ([], bytes.startIndex)
+        while start < bytes.endIndex {
+            let end: Int = bytes[start...].firstIndex(of: UInt8(ascii: "&")) ?? bytes.endIndex
+            let equals: Int = bytes[start..<end].firstIndex(of: UInt8(ascii: "=")) ?? end
+            let name: String = try PercentCoding.decode(bytes[start..<equals], plusIsSpace: true)
+            if !name.isEmpty {
+                let value = bytes[min(equals + 1, end)..<end]
+                items.append(
+                    QueryItem(name: name, value: try PercentCoding.decode(value, plusIsSpace: true))
+                )
+            }
+            start = end + 1
         }
         return items
+    }
+}
+
+extension String {
+    /// `withUTF8`, with a typed error.
+    fileprivate mutating func withBytes<Value>(
+        _ body: (UnsafeBufferPointer<UInt8>) throws(FHIRFailure) -> Value
+    ) throws(FHIRFailure) -> Value {
+        try withUTF8 { bytes in Result { () throws(FHIRFailure) in try body(bytes) } }.get()
     }
 }
 
@@ -55,11 +69,21 @@ package enum PercentCoding {
     package static func decode(
         _ text: some StringProtocol, plusIsSpace: Bool
     ) throws(FHIRFailure) -> String {
-        let text = String(text)
-        guard text.utf8.contains(where: { $0 == UInt8(ascii: "%") || $0 == UInt8(ascii: "+") })
-        else { return text }
+        var text: String = String(text)
+        return try text.withBytes { bytes throws(FHIRFailure) in
+            try decode(bytes[...], plusIsSpace: plusIsSpace)
+        }
+    }
+
+    fileprivate static func decode(_ text: Slice<UnsafeBufferPointer<UInt8>>, plusIsSpace: Bool)
+        throws(FHIRFailure) -> String
+    {
+        guard text.contains(where: { $0 == UInt8(ascii: "%") || $0 == UInt8(ascii: "+") }) else {
+            return String(decoding: UnsafeBufferPointer(rebasing: text), as: UTF8.self)
+        }
         var bytes: [UInt8] = []
-        var rest = Array(text.utf8)[...]
+        bytes.reserveCapacity(text.count)
+        var rest = text
         while let byte = rest.popFirst() {
             if byte == UInt8(ascii: "+") && plusIsSpace {
                 bytes.append(0x20)
@@ -77,10 +101,12 @@ package enum PercentCoding {
                 bytes.append(byte)
             }
         }
-        guard let text = String(validating: bytes, as: UTF8.self) else {
+        // Decoding replaces the bytes that are not UTF-8.
+        var decoded = String(decoding: bytes, as: UTF8.self)
+        guard decoded.withUTF8({ $0.elementsEqual(bytes) }) else {
             throw .notUTF8("A percent-encoded value")
         }
-        return text
+        return decoded
     }
 
     private static func hexadecimal(_ byte: UInt8) -> UInt8? {

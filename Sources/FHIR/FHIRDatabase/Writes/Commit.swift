@@ -18,9 +18,7 @@ struct Commit: Sendable {
         let (sent, first, broken) = try await prepared(writes)
         var validating = db.unscreened
         // The same resources are validated again.
-        if writes.ids?.isRenewal == true {
-            (validating.validationBudget, validating.impliedRulesBudget) = (nil, nil)
-        }
+        if writes.ids?.isRenewal == true { validating.dropValidationBudgets() }
         try await subscriptions.check(sent, base: base, db)
         let findings: [Findings] =
             try await writes.wasValidated

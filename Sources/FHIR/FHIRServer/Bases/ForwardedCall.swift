@@ -1,9 +1,8 @@
 import struct Foundation.Data
 import FHIRDatabase
-import HTTPTypes
-import Hummingbird
 import NIOCore
 import RPC
+import ResourceLimits
 import SwiftProtobuf
 import Synchronization
 import WireProtocol
@@ -32,36 +31,36 @@ final class ForwardedCall: RPCStreamHandler, FHIRConnection {
                 call.writer.write(ResponsePart.with { $0.body = bytes }.encodedPart)
             }
         }
-
-        func finish(_ trailingHeaders: HTTPFields?) {}
     }
 
     private let writer: RPCStreamWriter
-    private let start: @Sendable (Request, ForwardedCall) -> Void
+    private let start: @Sendable (ServerRequest, ForwardedCall) -> Void
     private let state = Mutex(State())
     private let body = AsyncThrowingStream<ByteBuffer, any Error>.makeStream()
     /// Wakes `wait`, and ends when the call is over.
     private let changes = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
 
     /// - Parameter start: called on the event loop, with the head of the request.
-    init(_ writer: RPCStreamWriter, start: @escaping @Sendable (Request, ForwardedCall) -> Void) {
+    init(
+        _ writer: RPCStreamWriter, start: @escaping @Sendable (ServerRequest, ForwardedCall) -> Void
+    ) {
         self.writer = writer
         self.start = start
     }
 
     func refuse() { writer.finish(RPCStatus(.notFound, "this member does not serve the base")) }
 
-    func send(_ response: Response) async {
+    func send(_ response: ServerResponse) async {
         var head = ResponsePart.Head()
         var headers = response.headers
         // A member of release 0.3.0 passes the headers on, and does not add this one.
         headers[.cacheControl] = FHIRResponder.cacheControl
-        (head.status, head.headers) = (UInt32(response.status.code), headers.forwarded)
-        head.isStreamed = response.body.contentLength == nil
-        head.bodyBytes = UInt64(response.body.contentLength ?? 0)
+        (head.status, head.headers) = (UInt32(response.status), headers.forwarded)
+        head.isStreamed = response.body.length == nil
+        head.bodyBytes = UInt64(response.body.length ?? 0)
         writer.write(ResponsePart.with { $0.head = head }.encodedPart)
         do {
-            try await response.body.write(BodyWriter(call: self))
+            try await response.body.write(to: BodyWriter(call: self))
             // An earlier end would reset the stream, and too many resets close a connection that many clients share.
             try await wait { state.withLock { $0.isHalfClosed } }
             writer.finish()
@@ -86,7 +85,7 @@ final class ForwardedCall: RPCStreamHandler, FHIRConnection {
                 return abort()
             }
             state.withLock { ($0.hasHead, $0.peer, $0.isSecure) = (true, head.peer, head.isSecure) }
-            start(Request(head: request, body: RequestBody(asyncSequence: body.stream)), self)
+            start(request, self)
         case .body(let bytes):
             let isAllowed = state.withLock { state in
                 state.allowedBytes -= bytes.count
@@ -124,13 +123,14 @@ final class ForwardedCall: RPCStreamHandler, FHIRConnection {
     var peer: SocketAddress? { state.withLock { $0.peer } }
     var isSecure: Bool { state.withLock { $0.isSecure } }
 
-    func requestBody(bytesMax: Int, isAwaited: Bool) {
+    func receiveBody(bytesMax: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
+        async -> Result<ByteBuffer, BodyFailure>
+    {
         state.withLock { $0.allowedBytes = bytesMax }
         writer.write(ResponsePart.with { $0.bodyBytesMax = UInt64(bytesMax) }.encodedPart)
+        return await BodyCollection.collect(
+            body.stream, upTo: bytesMax, within: time, memory: memory)
     }
-
-    /// The member that has the client's socket does it.
-    func discardBody() {}
 
     func whileConnected<Value: Sendable>(_ body: @escaping @Sendable () async -> Value) async
         -> Value

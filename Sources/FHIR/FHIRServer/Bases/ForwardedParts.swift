@@ -1,5 +1,5 @@
+import RPC
 import struct Foundation.Data
-import HTTPTypes
 import NIOCore
 import SwiftProtobuf
 import WireProtocol
@@ -16,41 +16,40 @@ extension ByteBuffer {
     }
 }
 
-extension HTTPFields {
+extension MessageHeaders {
     init(_ headers: [Spine_V1_ForwardedHeader]) {
         self.init()
         for header in headers {
-            guard let name = HTTPField.Name(header.name) else { continue }
-            append(HTTPField(name: name, value: header.value))
+            guard let name = MessageHeaders.Name(header.name) else { continue }
+            append(name, String(decoding: header.value, as: UTF8.self))
         }
     }
 
     var forwarded: [Spine_V1_ForwardedHeader] {
-        map { field in
+        fields.map { field in
             var header = Spine_V1_ForwardedHeader()
-            header.name = field.name.rawName
-            header.value = field.withUnsafeBytesOfValue { Data($0) }
+            header.name = field.name.text
+            header.value = Data(field.value.utf8)
             return header
         }
     }
 }
 
 extension RequestPart.Head {
-    init(_ request: HTTPRequest, from client: any FHIRConnection) {
+    init(_ request: ServerRequest, from client: any FHIRConnection) {
         self.init()
         (method, authority, path) = (
-            request.method.rawValue, request.authority ?? "", request.path ?? "/"
+            request.method, request.authority ?? "", request.target
         )
-        (headers, isSecure) = (request.headerFields.forwarded, client.isSecure)
+        (headers, isSecure) = (request.headers.forwarded, client.isSecure)
         (clientAddress, clientPort) = (client.peer?.ipAddress ?? "", UInt32(client.peer?.port ?? 0))
     }
 
-    var request: HTTPRequest? {
-        HTTPRequest.Method(method).map {
-            HTTPRequest(
-                method: $0, scheme: nil, authority: authority, path: path,
-                headerFields: HTTPFields(headers))
-        }
+    /// nil unless the method is a token, as a header's name is.
+    var request: ServerRequest? {
+        guard MessageHeaders.Name(method) != nil else { return nil }
+        return ServerRequest(
+            method: method, target: path, authority: authority, headers: MessageHeaders(headers))
     }
 
     var peer: SocketAddress? {

@@ -1,7 +1,5 @@
 import struct Foundation.Data
 import FHIRDatabase
-import HTTPTypes
-import Hummingbird
 import NIOCore
 import RPC
 import SwiftProtobuf
@@ -44,7 +42,7 @@ package final class ForwardedRequests: Sendable {
             },
             MethodPath.FHIRForwarding.partition: .unary { [self] message, call, reply in
                 let task = Task {
-                    await RequestTrace.$current.withValue(call.trace) {
+                    await FHIRContext { $0.trace = call.trace }.run {
                         await serve(partitionCall: message, reply)
                     }
                 }
@@ -68,19 +66,20 @@ package final class ForwardedRequests: Sendable {
         }
     }
 
-    private func serve(_ request: Request, _ call: ForwardedCall) async {
-        let arrival = RequestArrival(forwarded: request.headers)
+    private func serve(_ request: ServerRequest, _ call: ForwardedCall) async {
+        let arrival = RequestArrival(stated: request.headers[.arrival].flatMap { UInt64($0) })
+        let head = RequestHead(request)
         guard let server = server.withLock({ $0 }), case let common = server.responder.current,
+            case let facade = common.service.facade(of: head),
             case .here(let base) = await server.bases.locate(
-                common.service.settings.baseName(of: RequestHead(request.head)),
-                confirming: true)
+                facade?.base ?? head.baseName, confirming: true)
         else { return call.refuse() }
-        let responder = common.serving(base)
-        await call.send(
-            await responder.monitoring(request, from: call) {
-                await RequestArrival.$current.withValue(arrival) {
-                    await responder.respond(to: request, from: call)
-                }
-            })
+        let trace: RequestTrace? = common.beginTrace(of: head)
+        let response: ServerResponse = await FHIRContext {
+            ($0.trace, $0.arrival) = (trace, arrival)
+        }
+        .run { await common.serving(base).serve(head, facade, from: call) }
+        trace?.end(with: response, to: head, from: call)
+        await call.send(response)
     }
 }

@@ -1,7 +1,5 @@
 import struct Foundation.Data
 import FHIRDatabase
-import HTTPTypes
-import Hummingbird
 import NIOCore
 import RPC
 import ResourceLimits
@@ -16,14 +14,14 @@ struct RequestForwarder {
     /// What the connection to the other member buffers of one response.
     private static let bufferedBytesMax = 2 * RPCClientSettings().streamWindowBytes
 
-    private let request: HTTPRequest
+    private let request: ServerRequest
     private let head: RequestHead
     private let limits: FHIRLimits
     private let memory: MemoryBudget
 
-    init(_ request: HTTPRequest, limits: FHIRLimits, memory: MemoryBudget) {
+    init(_ request: ServerRequest, limits: FHIRLimits, memory: MemoryBudget) {
         var dated = request
-        dated.headerFields[RequestArrival.header] = RequestArrival.current.map { "\($0.earliest)" }
+        dated.headers[.arrival] = RequestArrival.current.map { "\($0.earliest)" }
         self.request = dated
         head = RequestHead(request)
         self.limits = limits
@@ -32,7 +30,7 @@ struct RequestForwarder {
 
     /// - Returns: nil if no member served the request, and it may be sent again.
     func send(_ upload: inout Upload, toOneOf members: [RPCClient]) async throws(FHIRFailure)
-        -> Response?
+        -> ServerResponse?
     {
         let outcome = await Failover.run(over: members) { member throws(AttemptFailure) in
             try await send(&upload, to: member)
@@ -56,7 +54,7 @@ struct RequestForwarder {
     }
 
     private func send(_ upload: inout Upload, to member: RPCClient) async throws(AttemptFailure)
-        -> Response
+        -> ServerResponse
     {
         let client = upload.client
         let (requests, responses) = member.bidirectional(MethodPath.FHIRForwarding.exchange)
@@ -112,18 +110,18 @@ struct RequestForwarder {
 
     private func response(
         _ start: ResponsePart.Head, _ responses: RPCMessageStream, to client: any FHIRConnection
-    ) async throws(RPCClientError) -> Response {
+    ) async throws(RPCClientError) -> ServerResponse {
         guard 200...599 ~= start.status else { throw Self.malformed }
-        var response = Response(status: .init(code: Int(start.status)))
+        var response = ServerResponse(status: Int(start.status))
         let length = start.isStreamed ? nil : Int(clamping: start.bodyBytes)
         if let length, length <= SlicingWriter.sliceBytes {
             var body = ByteBuffer()
             while let bytes = try await Self.nextBody(of: responses) { body.writeBytes(bytes) }
-            if length > 0 { response.body = ResponseBody(byteBuffer: body) }
+            if length > 0 { response.body = .bytes(body) }
         } else {
             let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
             reservation.forceResize(to: min(length ?? .max, Self.bufferedBytesMax))
-            response.body = ResponseBody(contentLength: length) { writer in
+            response.body = .written(length: length) { writer in
                 defer { reservation.forceResize(to: 0) }
                 do {
                     while let bytes = try await Self.nextBody(of: responses) {
@@ -134,11 +132,9 @@ struct RequestForwarder {
                     client.abort()
                     throw error
                 }
-                try await writer.finish(nil)
             }
         }
-        // After the body, which would replace the Content-Length of a response to HEAD.
-        response.headers = HTTPFields(start.headers)
+        response.headers = MessageHeaders(start.headers)
         return response
     }
 

@@ -1,6 +1,6 @@
+import RPC
 import AccessModel
 import FHIRDatabase
-import HTTPTypes
 import JSON
 
 /// An API on the FHIR port that has its own routes, errors and access rules, over the resources of one base.
@@ -42,11 +42,11 @@ package struct FacadeRequest: Sendable {
     package let grant: SMARTGrant
     /// nil while authentication is off.
     package let actor: String?
-    let fields: HTTPFields
+    let fields: MessageHeaders
 
     /// Repeated fields are joined by commas.
     package func header(_ name: String) -> String? {
-        HTTPField.Name(name).flatMap { fields.value(of: $0) }
+        MessageHeaders.Name(name).flatMap { fields[$0] }
     }
 
     /// The body's media type in lower case; nil if it is missing or its charset is not UTF-8.

@@ -1,7 +1,7 @@
+import RPC
 import FHIRDatabase
-import HTTPTypes
-import Hummingbird
 import JSON
+import NIOCore
 import Telemetry
 
 extension FHIRResponder {
@@ -9,6 +9,18 @@ extension FHIRResponder {
         case openapi = "/openapi.json"
         case ping = "/_ping"
         case metadata = "/metadata"
+
+        private static let suffixes: [(kind: Self, bytes: [UInt8])] = allCases.map {
+            ($0, Array($0.rawValue.utf8))
+        }
+
+        static func named(by path: UnsafeBufferPointer<UInt8>) -> (Self, parent: String)? {
+            for (kind, bytes) in suffixes
+            where path.last == bytes.last && path.suffix(bytes.count).elementsEqual(bytes) {
+                return (kind, String(decoding: path.dropLast(bytes.count), as: UTF8.self))
+            }
+            return nil
+        }
     }
 
     /// The response to a GET of a facade's `openapi.json`, `_ping` or `metadata`; nil for any other request. They
@@ -16,29 +28,25 @@ extension FHIRResponder {
     ///
     /// - Parameter namesNoBase: `/fhir-dispensing/metadata` belongs to a base of that name, unless there is none.
     func openAPIResponse(
-        to request: Request, from client: any FHIRConnection, namesNoBase: Bool = false
-    ) -> Response? {
-        guard request.method == .get || request.method == .head,
-            let path = request.head.path?.utf8.prefix(while: { $0 != UInt8(ascii: "?") }),
-            let kind = Description.allCases.first(where: {
-                path.reversed().starts(with: $0.rawValue.utf8.reversed())
-            })
+        to head: RequestHead, from client: any FHIRConnection, namesNoBase: Bool = false
+    ) -> ServerResponse? {
+        guard head.method == .get, let (kind, parent) = head.withBarePath(Description.named(by:))
         else { return nil }
+        let start = NIODeadline.now()
         // The national APIs have `_ping` and `metadata` above `/FHIR/R4`.
-        let parent = String(decoding: path.dropLast(kind.rawValue.utf8.count), as: UTF8.self)
-        let (head, start) = (RequestHead(request.head), ContinuousClock.now)
         let takesRoot = kind != .metadata || namesNoBase || head.baseName == FHIRBase.builtInName
         guard
             let facade = service.settings.facades.first(where: {
                 $0.mount == parent || takesRoot && $0.mount == parent + "/FHIR/R4"
             }), kind != .metadata || facade.capabilities != nil
         else { return nil }
-        var response: Response
+        var response: ServerResponse
         do throws(FHIRFailure) {
-            let url = FHIRBase.root(of: try baseURL(request.head, client)) + facade.mount
+            let url = FHIRBase.root(of: try baseURL(head, client)) + facade.mount
             var body = document(kind, of: facade, url: .string(url))
-            var headers: HTTPFields = [.contentType: "application/json"]
-            headers[Self.correlationID] = head.fields[Self.correlationID]
+            var headers = MessageHeaders()
+            headers[.contentType] = "application/json"
+            headers[.correlationID] = head.fields[.correlationID]
             if kind == .metadata {
                 let isFHIR = facade.mount == parent
                 headers[.contentType] =
@@ -50,11 +58,11 @@ extension FHIRResponder {
         } catch {
             response = ResponseEncoder(head).response(error)
         }
-        Upload(request, from: client).conclude(&response, to: head)
+        Upload(head, from: client).conclude(&response)
         addCommonHeaders(to: &response, head, requestID: head.requestID ?? randomResourceID())
         let name = kind == .metadata ? "api-metadata" : "\(kind)"
         service.settings.metrics.record(
-            facadeOperation: name, status: response.status.code, duration: .now - start)
+            facadeOperation: name, status: response.status, duration: .now() - start)
         RequestTrace.current?.note { $0.operation = name }
         return response
     }

@@ -3,6 +3,8 @@ import Synchronization
 
 /// The body of a request to a facade. The handler and the audit log share one parse of it.
 package final class FacadeBody: Sendable {
+    static let empty = FacadeBody([])
+
     package let bytes: [UInt8]
     private let parsed = Mutex<Result<JSONValue, JSONParseError>?>(nil)
 

@@ -50,8 +50,7 @@ package final class AdmissionGate: Sendable {
     /// Runs the body once there is room for its weight; one above the capacity counts as all of
     /// it. false: the queue is full, and the body did not run.
     package func withAdmission(weight: Int, _ body: () async -> Void) async -> Bool {
-        let weight = min(max(weight, 1), capacity)
-        guard await enter(weight) else { return false }
+        if !enterAtOnce(weight), await !enter(weight) { return false }
         await body()
         leave(weight)
         return true
@@ -59,7 +58,21 @@ package final class AdmissionGate: Sendable {
 
     private enum Entry { case admitted, refused, waiting }
 
-    private func enter(_ weight: Int) async -> Bool {
+    private func bounded(_ weight: Int) -> Int { min(max(weight, 1), capacity) }
+
+    /// False if it would have to wait. After true from this or `enter`, call `leave` with the same weight.
+    func enterAtOnce(_ weight: Int) -> Bool {
+        let weight = bounded(weight)
+        return state.withLock { state in
+            guard state.waiting == 0, state.available >= weight else { return false }
+            state.available -= weight
+            return true
+        }
+    }
+
+    /// False if the queue is full.
+    func enter(_ weight: Int) async -> Bool {
+        let weight = bounded(weight)
         var isAdmitted = true
         await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
             let entry: Entry = state.withLock { state in
@@ -77,7 +90,8 @@ package final class AdmissionGate: Sendable {
         return isAdmitted
     }
 
-    private func leave(_ weight: Int) {
+    func leave(_ weight: Int) {
+        let weight = bounded(weight)
         let ready = state.withLock { state in
             state.available += weight
             return state.takeReady()

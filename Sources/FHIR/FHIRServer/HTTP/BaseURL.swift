@@ -1,5 +1,5 @@
+import RPC
 import FHIRDatabase
-import HTTPTypes
 
 /// The URL at which a client reaches the service, which links and `Location` start with.
 package enum BaseURL {
@@ -17,10 +17,16 @@ package enum BaseURL {
 
     /// From `Forwarded` (RFC 7239), else `X-Forwarded-*`, else `Host`. Of several values the first
     /// counts: the proxy nearest to the client wrote it.
-    static func of(_ head: HTTPRequest, isSecure: Bool, mount: String) throws(FHIRFailure) -> String
+    static func of(_ head: ServerRequest, isSecure: Bool, mount: String) throws(FHIRFailure)
+        -> String
     {
-        func first(_ name: HTTPField.Name) -> String? {
-            head.headerFields[name].flatMap { HeaderElement.split($0, at: ",").first }
+        if let host = head.authority, isPlain(host),
+            !forwardingFields.contains(where: head.headers.contains)
+        {
+            return (isSecure ? "https://" : "http://") + host + "/" + mount
+        }
+        func first(_ name: MessageHeaders.Name) -> String? {
+            head.headers[name].flatMap { HeaderElement.split($0, at: ",").first }
                 .flatMap { $0.isEmpty ? nil : $0 }
         }
         let forwarded = first(.forwarded).map { HeaderElement($0).parameters } ?? [:]
@@ -47,6 +53,25 @@ package enum BaseURL {
         }
         let port = authority.port.map { ":\($0)" } ?? ""
         return "\(scheme)://\(authority.host)\(port)\(prefix)/\(mount)"
+    }
+
+    private static let forwardingFields: [MessageHeaders.Name] = [
+        .forwarded, .forwardedProto, .forwardedHost, .forwardedPort, .forwardedPrefix,
+    ]
+
+    /// Whether it is a name or an IPv4 address, with or without a port, that `split` would not change.
+    private static func isPlain(_ authority: String) -> Bool {
+        var authority: String = authority
+        return authority.withUTF8 { bytes in
+            let end: Int = bytes.firstIndex(of: UInt8(ascii: ":")) ?? bytes.count
+            guard 1...255 ~= end, bytes[..<end].allSatisfy({ $0.isAlphanumeric(or: "-._") })
+            else { return false }
+            if end == bytes.count { return true }
+            let digits: Slice<UnsafeBufferPointer<UInt8>> = bytes[(end + 1)...]
+            return 1...5 ~= digits.count && digits.first != 0x30
+                && digits.allSatisfy { 0x30...0x39 ~= $0 }
+                && digits.reduce(0) { $0 * 10 + Int($1 - 0x30) } <= 65_535
+        }
     }
 
     private static func invalid(_ subject: String, _ form: String) -> FHIRFailure {
@@ -81,13 +106,4 @@ package enum BaseURL {
         }
         return isValid && segments.first == "" && path.utf8.count <= 255 ? path : nil
     }
-}
-
-extension HTTPField.Name {
-    fileprivate static let forwarded = Self("Forwarded")!
-    static let forwardedFor = Self("X-Forwarded-For")!
-    fileprivate static let forwardedProto = Self("X-Forwarded-Proto")!
-    fileprivate static let forwardedHost = Self("X-Forwarded-Host")!
-    fileprivate static let forwardedPort = Self("X-Forwarded-Port")!
-    fileprivate static let forwardedPrefix = Self("X-Forwarded-Prefix")!
 }

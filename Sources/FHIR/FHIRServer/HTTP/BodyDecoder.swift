@@ -1,7 +1,7 @@
+import RPC
 import FHIRDatabase
 import FHIRValidation
 import Gzip
-import HTTPTypes
 import JSON
 import NIOCore
 import ResourceLimits
@@ -21,10 +21,11 @@ struct BodyDecoder {
     private let kind: Kind
     private let valuesMax: Int
     private let isGzip: Bool
-    private let fields: HTTPFields
+    private let fields: MessageHeaders
 
     /// Checks `Content-Type` and `Content-Encoding`, so that a refused body need not be received.
-    init(_ fields: HTTPFields, _ request: FHIRRequest, memory: MemoryBudget) throws(FHIRFailure) {
+    init(_ fields: MessageHeaders, _ request: FHIRRequest, memory: MemoryBudget) throws(FHIRFailure)
+    {
         valuesMax = memory.limitBytes / Self.valueBytes
         self.fields = fields
         let codings = HeaderElement.list(fields[.contentEncoding]).map(\.name)
@@ -95,14 +96,12 @@ struct BodyDecoder {
 
     /// A body's weight at the admission gate, which expects a parsed body to take four times its
     /// weight. A body of many short values weighs more than its size.
-    static func weight(of body: ByteBuffer) -> Int {
-        let values = body.withUnsafeReadableBytes { bytes in
-            bytes.count {
-                $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "{")
-                    || $0 == UInt8(ascii: "<")
-            }
+    static func weight(of body: UnsafeRawBufferPointer) -> Int {
+        let values = body.count {
+            $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "{")
+                || $0 == UInt8(ascii: "<")
         }
-        return max(body.readableBytes, values * valueBytes / 4)
+        return max(body.count, values * valueBytes / 4)
     }
 
     func decode(_ bytes: ByteBufferView) throws(FHIRFailure) -> FHIRRequest.Body {

@@ -1,6 +1,5 @@
+import RPC
 import Gzip
-import HTTPTypes
-import Hummingbird
 import NIOCore
 
 /// Puts bytes into a response, in the content coding that the request accepts.
@@ -13,23 +12,24 @@ struct BodyEncoder {
 
     init(_ head: RequestHead) {
         isHead = head.methodName == "HEAD"
-        let codings = HeaderElement.list(head.fields.value(of: .acceptEncoding))
+        let codings = HeaderElement.list(head.fields[.acceptEncoding])
         let gzip =
             codings.first { $0.name == "gzip" || $0.name == "x-gzip" }
             ?? codings.first { $0.name == "*" }
         acceptsGzip = (gzip?.quality ?? 0) > 0
     }
 
-    func response(_ status: Int, _ headers: HTTPFields, _ bytes: [UInt8]) -> Response {
-        var headers = headers
+    func response(_ status: Int, _ headers: consuming MessageHeaders, _ bytes: [UInt8])
+        -> ServerResponse
+    {
         var bytes = bytes
         if acceptsGzip, bytes.count >= Self.compressedBytesMin {
             bytes = Gzip.compress(bytes)
             headers[.contentEncoding] = "gzip"
         }
         headers[.contentLength] = String(bytes.count)
-        return Response(
-            status: .init(code: status), headers: headers,
-            body: isHead ? ResponseBody() : ResponseBody(byteBuffer: ByteBuffer(bytes: bytes)))
+        let body: ByteBuffer =
+            isHead ? ByteBuffer() : bytes.withUnsafeBytes(ByteBuffer.init(bytes:))
+        return ServerResponse(status: status, headers: headers, body: .bytes(body))
     }
 }

@@ -1,6 +1,5 @@
+import RPC
 import FHIRDatabase
-import HTTPTypes
-import Hummingbird
 
 /// The web origins whose scripts may use the service (Fetch Standard, "CORS protocol").
 package struct CORSPolicy: Sendable {
@@ -38,21 +37,21 @@ package struct CORSPolicy: Sendable {
     }
 
     /// The response to a preflight request; nil for other requests, and while CORS is off.
-    func preflight(_ head: RequestHead) throws(FHIRFailure) -> Response? {
+    func preflight(_ head: RequestHead) throws(FHIRFailure) -> ServerResponse? {
         guard isEnabled, head.methodName == "OPTIONS", let origin = head.fields[.origin],
             head.fields[.accessControlRequestMethod] != nil
         else { return nil }
         guard allows(origin) else { throw Self.forbidden }
-        var headers = HTTPFields()
+        var headers = MessageHeaders()
         headers[.accessControlAllowMethods] = "GET, HEAD, POST, PUT, PATCH, DELETE"
         headers[.accessControlMaxAge] = String(Self.preflightCacheSeconds)
         let names = HeaderElement.list(head.fields[.accessControlRequestHeaders]).map(\.name)
-            .filter { HTTPField.Name($0) != nil }
+            .filter { MessageHeaders.Name($0) != nil }
         if !names.isEmpty { headers[.accessControlAllowHeaders] = names.joined(separator: ", ") }
-        return Response(status: .noContent, headers: headers)
+        return ServerResponse(status: 204, headers: headers)
     }
 
-    func addHeaders(to response: inout HTTPFields, for request: HTTPFields) {
+    func addHeaders(to response: inout MessageHeaders, for request: MessageHeaders) {
         guard isEnabled else { return }
         response[.vary] = response[.vary].map { $0 + ", Origin" } ?? "Origin"
         guard let origin = request[.origin], allows(origin) else { return }

@@ -1,20 +1,19 @@
 import NIOCore
+import RPC
 import ResourceLimits
+import Synchronization
 
 /// The way to the client of a request: its socket, or the call in which another member forwards the request.
-protocol FHIRConnection: Sendable {
+protocol FHIRConnection: AnyObject, Sendable {
     var peer: SocketAddress? { get }
     /// Whether the client uses TLS.
     var isSecure: Bool { get }
 
-    /// Called once, before the body is read.
+    /// The whole body, which is reserved in `memory` until this returns. It is called at most once.
     ///
     /// - Parameter isAwaited: the client waits for `100 Continue`.
-    func requestBody(bytesMax: Int, isAwaited: Bool)
-
-    /// Reads and drops the unread part of the last request of a connection. Hummingbird would leave
-    /// it unread, and a client that sends everything before it reads would never see the response.
-    func discardBody()
+    func receiveBody(bytesMax: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
+        async -> Result<ByteBuffer, BodyFailure>
 
     /// Runs `body` in a task that is cancelled when the client goes away.
     func whileConnected<Value: Sendable>(_ body: @escaping @Sendable () async -> Value) async
@@ -22,38 +21,46 @@ protocol FHIRConnection: Sendable {
 
     /// Ends the response so that it does not look complete.
     func abort()
-
-    /// Returns once the transport has seen all earlier writes, so that the next one waits if the client is behind.
-    func settleWrites() async
 }
 
-extension FHIRConnection {
-    /// For a transport whose writes wait by themselves.
-    func settleWrites() async {}
-}
+final class SocketConnection: FHIRConnection {
+    let peer: SocketAddress?
+    let isSecure: Bool
+    private let exchange: ServerExchange
 
-struct SocketConnection: FHIRConnection {
-    let channel: any Channel
-    var isSecure = false
-    var peer: SocketAddress?
-
-    func requestBody(bytesMax: Int, isAwaited: Bool) {
-        if isAwaited { channel.triggerUserOutboundEvent(ContinueEvent(), promise: nil) }
+    init(_ exchange: ServerExchange, peer: SocketAddress?, isSecure: Bool) {
+        (self.exchange, self.peer, self.isSecure) = (exchange, peer, isSecure)
     }
 
-    func discardBody() { channel.triggerUserOutboundEvent(DiscardBodyEvent(), promise: nil) }
+    /// The server has the same memory budget.
+    func receiveBody(bytesMax: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
+        async -> Result<ByteBuffer, BodyFailure>
+    {
+        await withUnsafeContinuation { continuation in
+            exchange.receiveBody(bytesMax: bytesMax, isAwaited: isAwaited, within: time) {
+                continuation.resume(returning: $0)
+            }
+        }
+    }
 
     func whileConnected<Value: Sendable>(_ body: @escaping @Sendable () async -> Value) async
         -> Value
     {
-        await DisconnectMonitor.run(on: channel, body)
+        // The connection may keep the task after the request, so the task must not keep the value: a streamed response
+        // holds the caller's admission.
+        let result = Mutex<Value?>(nil)
+        let task = Task {
+            let value: Value = await body()
+            result.withLock { $0 = value }
+        }
+        exchange.onDisconnect { task.cancel() }
+        defer { exchange.onDisconnect(nil) }
+        await task.value
+        guard let value = result.withLock({ $0.take() }) else {
+            preconditionFailure("a task ended without its value")
+        }
+        return value
     }
 
-    func abort() { channel.abort() }
-
-    /// A task can queue any number of writes before the event loop reports that the socket is full.
-    func settleWrites() async {
-        // It fails only if the event loop has shut down, and so does the next write.
-        try? await channel.eventLoop.submit {}.get()
-    }
+    func abort() { exchange.abort() }
 }

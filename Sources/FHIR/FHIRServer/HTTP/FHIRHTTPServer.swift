@@ -1,111 +1,122 @@
+import FHIRCore
 import FHIRDatabase
-import Hummingbird
-import HummingbirdCore
+import JSON
 import Logging
 import NIOCore
+import NIOPosix
+import RPC
 import ResourceLimits
-import ServiceLifecycle
-import TransportSecurity
+import Synchronization
+import Threading
 
-/// The HTTP application that serves FHIR at `/fhir`, and at the paths of `settings.bases`.
-///
-/// - Parameter newID: ids of resources that the server names; each a valid FHIR id, never the same
-///   twice.
-package func makeFHIRApplication(
-    service: any RecordService, settings: FHIRServerSettings, logger: Logger,
-    newID: @escaping @Sendable () -> String,
-    onServerRunning: @escaping @Sendable (any Channel) async -> Void = { _ in }
-) throws -> some ApplicationProtocol {
-    let limits = settings.limits
-    let responder = FHIRResponder(service, settings: settings, newID: newID)
-    let limiter =
-        settings.limiter
-        ?? ConnectionLimiter(name: "fhir", connectionsMax: limits.connectionsMax, logger: logger)
-    return Application(
-        responder: responder,
-        server: HTTPServerBuilder { responder in
-            FHIRChannel(
-                http1: HTTP1Channel(
-                    responder: responder,
-                    configuration: .init(
-                        additionalChannelHandlers: [DisconnectMonitor()],
-                        idleTimeout: .seconds(Int64(limits.idleTimeoutSeconds)),
-                        httpDecoderConfiguration: .init(
-                            maxHeaderFieldSize: RequestHead.bytesMax,
-                            maxHeaderListSize: RequestHead.bytesMax,
-                            maxHeaderFieldCount: RequestHead.fieldsMax))),
-                security: settings.security, limiter: limiter, metrics: settings.metrics)
-        },
-        configuration: ApplicationConfiguration(
-            address: settings.socketPath.map { .unixDomainSocket(path: $0) }
-                ?? .hostname(settings.host, port: settings.port)),
-        onServerRunning: { channel in
-            // Fails only when the listener is closed.
-            try? await channel.eventLoop.submit { try limiter.attach(toListener: channel) }.get()
-            await onServerRunning(channel)
-        }, logger: logger)
-}
-
-/// The FHIR server as a program runs it: started once, stopped once.
-package actor FHIRHTTPServer {
-    private enum State {
-        case initial
-        case running(ServiceGroup, Task<Void, any Error>)
-        case stopped
-    }
-
-    private let service: any RecordService
+/// Serves FHIR at `/fhir`, and at the paths of `settings.bases`. It is started once and stopped once.
+package final class FHIRHTTPServer: Sendable {
     private let settings: FHIRServerSettings
-    private let logger: Logger
-    private let newID: @Sendable () -> String
-    private var state = State.initial
+    private let service: FHIRPort
+    private let server: RPCServer
 
+    /// - Parameter newID: ids of resources that the server names; each a valid FHIR id, never the same twice.
     package init(
-        service: any RecordService, settings: FHIRServerSettings, logger: Logger,
+        service records: any RecordService, settings: FHIRServerSettings, logger: Logger,
         newID: @escaping @Sendable () -> String = randomResourceID
     ) {
-        self.service = service
+        var transport = RPCServerSettings()
+        (transport.memory, transport.isShuttingDown) = (settings.memory, settings.isShuttingDown)
         self.settings = settings
-        self.logger = logger
-        self.newID = newID
+        service = FHIRPort(FHIRResponder(records, settings: settings, newID: newID))
+        server = RPCServer(
+            settings: transport, methods: [:], service: service, security: settings.security,
+            limiter: settings.limiter
+                ?? ConnectionLimiter(
+                    name: "fhir", connectionsMax: settings.limits.connectionsMax, logger: logger),
+            group: MultiThreadedEventLoopGroup.singleton, logger: logger)
     }
 
-    /// Listens. Throws what stood in the way, such as a port in use.
-    ///
-    /// - Returns: the port it listens on.
-    package func start() async throws -> Int {
-        guard case .initial = state else { preconditionFailure("a FHIR server started twice") }
-        let (ports, continuation) = AsyncStream<Int>.makeStream()
-        let application = try makeFHIRApplication(
-            service: service, settings: settings, logger: logger, newID: newID
-        ) { channel in
-            continuation.yield(channel.localAddress?.port ?? 0)
+    /// - Returns: the port that it listens on.
+    package func start() async throws(RPCServerError) -> Int {
+        if let path = settings.socketPath {
+            return try await server.start(socketPath: path).port ?? 0
         }
-        var configuration = ServiceGroupConfiguration(services: [application], logger: logger)
-        configuration.maximumGracefulShutdownDuration = .seconds(settings.limits.stopSecondsMax)
-        let group = ServiceGroup(configuration: configuration)
-        let task = Task {
-            defer { continuation.finish() }
-            try await group.run()
-        }
-        state = .running(group, task)
-        for await port in ports { return port }
-        state = .stopped
-        try await task.value
-        throw CancellationError()
+        return try await server.start(host: settings.host, port: settings.port).port ?? 0
     }
 
-    /// Takes no further requests and lets those under way finish, for `stopSecondsMax` at most.
+    /// Takes no further requests and lets those in flight finish, for `stopSecondsMax` at most.
     package func stop() async {
-        guard case .running(let group, let task) = state else { return }
-        state = .stopped
-        await group.triggerGracefulShutdown()
-        do {
-            try await task.value
-        } catch {
-            logger.error(
-                "fhir server ended with an error",
-                metadata: ["error": "\(ErrorText.describe(error))"])
+        let grace: Duration = .seconds(settings.limits.stopSecondsMax)
+        let end: ContinuousClock.Instant = .now + grace
+        await server.stop(within: grace)
+        // A write runs to its end and is audited, even if its client has gone.
+        while service.running.load(ordering: .relaxed) > 0, .now < end, !Task.isCancelled {
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+    }
+}
+
+/// Gives each request a task on its connection's event loop.
+private final class FHIRPort: HTTPService {
+    let options: HTTPServiceOptions
+    let running: Atomic<Int> = Atomic(0)
+    private let responder: FHIRResponder
+    private let isSecure: Bool
+    private let date: Mutex<(second: UInt64, text: String)> = Mutex((0, ""))
+
+    init(_ responder: FHIRResponder) {
+        let idle: Duration = .seconds(responder.limits.idleTimeoutSeconds)
+        var options = HTTPServiceOptions(idleTimeout: idle)
+        options.headLimits = (RequestHead.bytesMax, RequestHead.fieldsMax)
+        // A client may need long to send a refused body. The memory budget ends a response that is not read.
+        (options.lingerTime, options.endsStalledResponses) = (idle, false)
+        options.isOnlyService = true
+        (self.options, self.responder) = (options, responder)
+        isSecure = responder.service.settings.security != nil
+    }
+
+    func serve(_ exchange: ServerExchange) {
+        running.wrappingAdd(1, ordering: .relaxed)
+        // Detached, because a pipelined request starts within the task of the previous one.
+        Task.detached(executorPreference: EventLoopExecutor(exchange.eventLoop)) { [self] in
+            let peer: SocketAddress? = responder.service.settings.proxies.client(
+                behind: exchange.peer, forwardedFor: exchange.request.headers[.forwardedFor])
+            var response: ServerResponse = await responder.respond(
+                to: exchange.request,
+                from: SocketConnection(exchange, peer: peer, isSecure: isSecure),
+                on: exchange.eventLoop)
+            response.headers[.date] = now
+            if case .bytes(let body) = response.body {
+                exchange.send(status: response.status, headers: response.headers, body: body)
+            } else {
+                await exchange.send(response)
+            }
+            running.wrappingSubtract(1, ordering: .relaxed)
+        }
+    }
+
+    func response(to refusal: HTTPRefusal) -> ServerResponse? {
+        let failure: FHIRFailure =
+            switch refusal {
+            case .malformed(let error, let bytes):
+                FHIRFailure(parsing: error, requestLineBytes: bytes)
+            case .connectionLimit(let cause):
+                FHIRFailure(503, .throttled, cause, retryAfterSeconds: 1)
+            }
+        var headers = MessageHeaders()
+        headers[.connection] = "close"
+        headers[.contentType] = ResourceFormat.json.contentType
+        headers[.cacheControl] = FHIRResponder.cacheControl
+        headers[.retryAfter] = failure.retryAfterSeconds.map { String($0) }
+        responder.service.settings.metrics.record(nil, status: failure.status, duration: .zero)
+        return ServerResponse(
+            status: failure.status, headers: headers,
+            body: .bytes(ByteBuffer(bytes: failure.operationOutcome.serialized())))
+    }
+
+    private var now: String {
+        let second: UInt64 = wallClockMicroseconds() / 1_000_000
+        return date.withLock { date in
+            if date.second != second {
+                date = (second, Moment.httpDate(microseconds: second * 1_000_000))
+            }
+            return date.text
         }
     }
 }

@@ -1,39 +1,34 @@
+import RPC
 import FHIRDatabase
-import HTTPTypes
-import Hummingbird
 import JSON
 import NIOCore
 import Telemetry
 
-extension HTTPField.Name {
-    static let traceparent = Self(TraceContext.headerName)!
+extension FHIRResponder {
+    /// nil if requests are neither logged nor traced.
+    func beginTrace(of head: RequestHead) -> RequestTrace? {
+        service.settings.monitor?.begin(
+            parent: head.fields[.traceparent].flatMap(TraceContext.init))
+    }
 }
 
-extension FHIRResponder {
-    /// Logs and traces the request that `serve` responds to.
-    func monitoring(
-        _ request: Request, from client: any FHIRConnection, _ serve: () async -> Response
-    ) async -> Response {
-        guard let monitor = service.settings.monitor else { return await serve() }
-        let trace = monitor.begin(parent: request.headers[.traceparent].flatMap(TraceContext.init))
-        let response = await RequestTrace.$current.withValue(trace) { await serve() }
-        let status = response.status.code
+extension RequestTrace {
+    func end(with response: ServerResponse, to head: RequestHead, from client: any FHIRConnection) {
         let outcome: RequestSummary.Outcome =
-            switch status {
+            switch response.status {
             case ..<400, 404, 410: .served
             case 429, 500...: .serverError
             default: .clientError
             }
-        trace.end(outcome) { summary in
-            let method = RequestHead(request.head).method?.rawValue ?? "HTTP"
+        end(outcome) { summary in
+            let method = head.method?.rawValue ?? "HTTP"
             summary.operation =
                 "FHIR/" + (summary.operation == "unknown" ? method : summary.operation)
-            summary.resourceType = RequestHead(request.head).typeName
+            summary.resourceType = head.typeName
             summary.requestID = response.headers[.requestID]
             summary.address = client.peer?.ipAddress
-            return .http(status)
+            return .http(response.status)
         }
-        return response
     }
 }
 

@@ -1,39 +1,50 @@
+import RPC
 import AccessModel
 import FHIRCore
 import FHIRDatabase
 import FHIRSearch
 import FHIRValidation
-import HTTPTypes
-import Hummingbird
 import NIOCore
 import OutgoingHTTP
 import ResourceLimits
+import Synchronization
 import Telemetry
 
 /// HTTP's side of the FHIR service: content negotiation, bodies, headers and status codes (FHIR R4
 /// "RESTful API"). Paths outside the bases and the facades are 404.
-struct FHIRResponder: HTTPResponder {
-    typealias Context = FHIRRequestContext
-
+struct FHIRResponder: Sendable {
     /// Of every response. A cache would serve stale records, without access checks or audit (RFC 9111 §5.2.2.5).
     static let cacheControl = "no-store"
 
+    /// What the responders of one listener share.
+    final class Listener: Sendable {
+        let gate: AdmissionGate
+        let memory: MemoryBudget
+        /// For the settings of one generation.
+        let updated = Mutex<(generation: Int, service: FHIRService)?>(nil)
+
+        init(_ settings: FHIRServerSettings) {
+            gate = AdmissionGate(
+                // Parsed JSON takes several times the bytes of its text.
+                capacity: min(settings.limits.admittedBytesMax, settings.memory.limitBytes / 4),
+                waitersMax: settings.limits.waitingRequestsMax)
+            memory = settings.memory
+        }
+    }
+
     var service: FHIRService
-    let gate: AdmissionGate
-    let memory: MemoryBudget
+    let listener: Listener
 
     init(
         _ records: any RecordService, settings: FHIRServerSettings,
         newID: @escaping @Sendable () -> String
     ) {
         service = FHIRService(records: records, settings: settings, newID: newID)
-        gate = AdmissionGate(
-            // Parsed JSON takes several times the bytes of its text.
-            capacity: min(settings.limits.admittedBytesMax, settings.memory.limitBytes / 4),
-            waitersMax: settings.limits.waitingRequestsMax)
-        memory = settings.memory
+        listener = Listener(settings)
     }
 
+    var gate: AdmissionGate { listener.gate }
+    var memory: MemoryBudget { listener.memory }
     var limits: FHIRLimits { service.limits }
 
     private var cors: CORSPolicy { service.settings.cors }
@@ -45,78 +56,67 @@ struct FHIRResponder: HTTPResponder {
             retryAfterSeconds: 1)
     }
 
-    func respond(to request: Request, context: Context) async throws -> Response {
-        var response = await RequestArrival.$current.withValue(RequestArrival()) {
-            await current.dispatch(request, context: context)
+    /// Serves a request that has reached this member from its client.
+    ///
+    /// - Parameter loop: of the connection.
+    func respond(
+        to request: ServerRequest, from client: any FHIRConnection, on loop: (any EventLoop)?
+    ) async -> ServerResponse {
+        let (head, responder) = (RequestHead(request), current)
+        let trace: RequestTrace? = responder.beginTrace(of: head)
+        let context = FHIRContext {
+            ($0.trace, $0.arrival, $0.loop) = (trace, RequestArrival(), loop)
         }
+        var response: ServerResponse = await FHIRContext.$current.withValue(context) {
+            if head.isSmall { return await responder.route(head, from: client) }
+            return await EventLoopExecutor.leave { await responder.route(head, from: client) }
+        }
+        trace?.end(with: response, to: head, from: client)
         response.headers[.cacheControl] = Self.cacheControl
-        if service.settings.isShuttingDown() { response.headers[.connection] = "close" }
         return response
     }
 
-    private func dispatch(_ request: Request, context: Context) async -> Response {
-        let client = SocketConnection(
-            channel: context.channel, isSecure: service.settings.security != nil,
-            peer: service.settings.proxies.client(
-                behind: context.channel.remoteAddress, forwardedFor: request.headers[.forwardedFor])
-        )
-        return await EventLoopExecutor.leave(unless: RequestHead(request.head).isSmall) {
-            await monitoring(request, from: client) {
-                if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
-                if let description = openAPIResponse(to: request, from: client) {
-                    return description
-                }
-                guard let bases = service.settings.bases else {
-                    return await respond(to: request, from: client)
-                }
-                return await route(request, among: bases, from: client)
-            }
-        }
+    func addCommonHeaders(to response: inout ServerResponse, _ head: RequestHead, requestID: String)
+    {
+        response.headers[.requestID] = requestID
+        response.headers[.vary] = "Accept, Accept-Encoding"
+        service.settings.cors.addHeaders(to: &response.headers, for: head.fields)
     }
 
     /// Serves a request for this responder's base.
-    func respond(to request: Request, from client: any FHIRConnection) async -> Response {
-        let head = RequestHead(request.head)
-        let requestID = head.requestID ?? randomResourceID()
+    ///
+    /// - Parameter facade: the one under whose mount the path is.
+    func serve(_ head: RequestHead, _ facade: MountedFacade?, from client: any FHIRConnection) async
+        -> ServerResponse
+    {
         var metered = self
-        metered.service.db.validationBudget = ValidationBudget(limit: limits.validationStepsMax)
-        metered.service.db.impliedRulesBudget = ValidationBudget(limit: limits.validationStepsMax)
-        var response = await EventLoopExecutor.leave(unless: service.db.runsViewsOnReadThreads) {
-            await metered.serve(request, head, requestID: requestID, client)
-        }
-        addCommonHeaders(to: &response, head, requestID: requestID)
-        return response
+        metered.service.db = service.db.withValidationBudgets
+        if service.db.runsViewsOnReadThreads { return await metered.measure(head, facade, client) }
+        return await EventLoopExecutor.leave { await metered.measure(head, facade, client) }
     }
 
-    func addCommonHeaders(to response: inout Response, _ head: RequestHead, requestID: String) {
-        response.headers[.requestID] = requestID
-        response.headers[.vary] = "Accept, Accept-Encoding"
-        cors.addHeaders(to: &response.headers, for: head.fields)
-    }
-
-    private func serve(
-        _ request: Request, _ head: RequestHead, requestID: String, _ client: any FHIRConnection
-    ) async -> Response {
-        var upload = Upload(request, from: client)
-        var response: Response
+    private func measure(
+        _ head: RequestHead, _ facade: MountedFacade?, _ client: any FHIRConnection
+    ) async -> ServerResponse {
+        let requestID = head.requestID ?? randomResourceID()
+        var upload = Upload(head, from: client)
+        var response: ServerResponse
         var interaction: FHIRInteraction?
-        let (metrics, start) = (service.settings.metrics, ContinuousClock.now)
+        let (metrics, start) = (service.settings.metrics, NIODeadline.now())
         metrics.inFlight.add()
         defer { metrics.inFlight.add(-1) }
         var facadeOperation: String?
-        if let facade = service.settings.facades.first(where: { head.isUnder($0.mount) }) {
-            (response, facadeOperation) = await serve(
-                facade, head, &upload, http: request.head, requestID: requestID)
+        if let facade {
+            (response, facadeOperation) = await serve(facade, head, &upload, requestID: requestID)
         } else {
-            response = await serveBase(request, head, &upload, requestID: requestID, &interaction)
+            response = await serveBase(head, &upload, requestID: requestID, &interaction)
         }
-        if facadeOperation != nil || interaction == .expunge, head.fields[.provenance] != nil {
+        if facadeOperation != nil || interaction == .expunge, head.fields.contains(.provenance) {
             response.headers.append(
-                HTTPField(
-                    name: .warning, value: #"299 - "This operation does not store X-Provenance""#))
+                .warning, #"299 - "This operation does not store X-Provenance""#)
         }
-        upload.conclude(&response, to: head)
-        let (status, duration) = (response.status.code, ContinuousClock.now - start)
+        upload.conclude(&response)
+        let (status, duration) = (response.status, NIODeadline.now() - start)
         if let facadeOperation {
             metrics.record(facadeOperation: facadeOperation, status: status, duration: duration)
         } else {
@@ -124,8 +124,9 @@ struct FHIRResponder: HTTPResponder {
         }
         RequestTrace.current?.note {
             $0.operation = facadeOperation ?? interaction?.rawValue ?? $0.operation
-            $0.keyspace = service.settings.mount
+            $0.keyspace = service.db.settings.mount
         }
+        addCommonHeaders(to: &response, head, requestID: requestID)
         return response
     }
 
@@ -133,9 +134,9 @@ struct FHIRResponder: HTTPResponder {
     ///
     /// - Parameter interaction: set if the request names one.
     private func serveBase(
-        _ request: Request, _ head: RequestHead, _ upload: inout Upload, requestID: String,
+        _ head: RequestHead, _ upload: inout Upload, requestID: String,
         _ interaction: inout FHIRInteraction?
-    ) async -> Response {
+    ) async -> ServerResponse {
         let client = upload.client
         var encoder = ResponseEncoder(head)
         do throws(FHIRFailure) {
@@ -148,7 +149,7 @@ struct FHIRResponder: HTTPResponder {
                 let target = try head.target()
                 encoder.apply(target.query)
                 try head.checkEncoding()
-                return try parse(head, target, base: try baseURL(request.head, client))
+                return try parse(head, target, base: try baseURL(head, client))
             }
             interaction = try? parsed.get().interaction
             // A malformed request needs credentials too, so that it is throttled and logged.
@@ -157,7 +158,7 @@ struct FHIRResponder: HTTPResponder {
             let valid = try parsed.get()
             let caller = FHIRCaller(
                 peer: peer, requestID: requestID, admission: admitted.service.audit?.admission)
-            return await FHIRCaller.$current.withValue(caller) {
+            return await caller.run {
                 await EventLoopExecutor.leave(unless: valid.isOfOneResource) {
                     await admitted.audited(valid, head, &upload, &encoder)
                 }
@@ -173,7 +174,7 @@ struct FHIRResponder: HTTPResponder {
     func admit(
         _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
     ) async throws(FHIRFailure) -> FHIRResponder {
-        guard let gatekeeper = service.settings.gatekeeper else { return self }
+        guard let gatekeeper = service.db.settings.gatekeeper else { return self }
         var admitted = self
         if request?.requirement == .isPublic {
             admitted.service.db = service.db.acting(for: FHIRAccess(grant: .nothing, actor: nil))
@@ -187,7 +188,7 @@ struct FHIRResponder: HTTPResponder {
         asked.emergencyReason = head.fields[.emergencyReason]
         asked.statedRole = head.fields[.sessionRole]
         asked.statedOrganisation = head.fields[.endUserOrganisation]
-        asked.isConsole = head.fields[.console] != nil
+        asked.isConsole = head.fields.contains(.console)
         admitted.service.db = try await service.db.admitting(
             asked, through: gatekeeper, findsPatient: request != nil)
         return admitted
@@ -197,8 +198,8 @@ struct FHIRResponder: HTTPResponder {
     private func audited(
         _ request: FHIRRequest, _ head: RequestHead, _ upload: inout Upload,
         _ encoder: inout ResponseEncoder
-    ) async -> Response {
-        let response: Response
+    ) async -> ServerResponse {
+        let response: ServerResponse
         do throws(FHIRFailure) {
             // Before the body is received. `perform` repeats both, with the body and for the entries of a bundle.
             service.audit?.noteRequest(request)
@@ -208,24 +209,25 @@ struct FHIRResponder: HTTPResponder {
             service.audit?.noteFailure(error, of: request)
             response = encoder.response(error)
         }
-        let withheld = await service.audit?.flush(request, status: response.status.code)
+        let withheld = await service.audit?.flush(request, status: response.status)
         return withheld.map { encoder.response($0) } ?? response
     }
 
-    func baseURL(_ head: HTTPRequest, _ client: any FHIRConnection) throws(FHIRFailure) -> String {
-        if let configured = service.settings.baseURL { return configured }
-        return try BaseURL.of(head, isSecure: client.isSecure, mount: service.settings.mount)
+    func baseURL(_ head: RequestHead, _ client: any FHIRConnection) throws(FHIRFailure) -> String {
+        if let configured = service.db.settings.baseURL { return configured }
+        return try BaseURL.of(
+            head.request, isSecure: client.isSecure, mount: service.db.settings.mount)
     }
 
     /// The request without its body.
     private func parse(
         _ head: RequestHead, _ target: RequestHead.Target, base: String
     ) throws(FHIRFailure) -> FHIRRequest {
-        guard target.path.first == service.settings.mount else {
+        guard target.path.first == service.db.settings.mount else {
             let others = service.settings.facades.map(\.mount).joined(separator: ", ")
             throw FHIRFailure(
                 404, .notFound,
-                "The FHIR service is at /\(service.settings.mount)"
+                "The FHIR service is at /\(service.db.settings.mount)"
                     + (others.isEmpty ? "" : "; other APIs are at \(others)"))
         }
         let route = try FHIRRoute(Array(target.path.dropFirst()))
@@ -252,7 +254,7 @@ struct FHIRResponder: HTTPResponder {
     private func answer(
         _ request: FHIRRequest, _ head: RequestHead, _ upload: inout Upload,
         _ encoder: inout ResponseEncoder
-    ) async throws(FHIRFailure) -> Response {
+    ) async throws(FHIRFailure) -> ServerResponse {
         let (method, route) = (request.method, request.route)
         try encoder.checkAcceptable(request)
         let processing = MemoryReservation(.processing, in: memory)
@@ -269,10 +271,10 @@ struct FHIRResponder: HTTPResponder {
             body = (bytes, decoder)
         }
         processing.forceResize(to: body?.bytes.readableBytes ?? 0)
-        let weight = body.map { BodyDecoder.weight(of: $0.bytes) } ?? 0
+        let weight = body?.bytes.withUnsafeReadableBytes(BodyDecoder.weight(of:)) ?? 0
 
         let client = upload.client
-        var response: Response?
+        var response: ServerResponse?
         _ = await gate.withAdmission(weight: max(limits.requestBytesMin, weight)) {
             do throws(FHIRFailure) {
                 var request = request
@@ -309,16 +311,5 @@ extension FHIRRequest {
         case .type: method == .post && ifNoneExist == nil
         default: false
         }
-    }
-}
-
-/// Gives the responder access to the request's connection.
-struct FHIRRequestContext: RequestContext {
-    var coreContext: CoreRequestContextStorage
-    let channel: any Channel
-
-    init(source: ApplicationRequestContextSource) {
-        coreContext = CoreRequestContextStorage(source: source)
-        channel = source.channel
     }
 }

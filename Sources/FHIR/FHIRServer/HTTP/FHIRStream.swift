@@ -1,6 +1,6 @@
+import RPC
 import FHIRDatabase
 import Gzip
-import Hummingbird
 import NIOCore
 import ResourceLimits
 
@@ -14,34 +14,25 @@ struct FHIRStream: Sendable {
     /// Each chunk is reserved in `memory` until the client has read it. If the budget evicts it,
     /// the connection is closed.
     func body(isGzip: Bool, memory: MemoryBudget, client: any FHIRConnection) -> ResponseBody {
-        // The body is written after the responder has returned, outside its task-local values.
-        let caller = FHIRCaller.current
-        return ResponseBody { writer in
+        // The body is written after the responder has returned, outside its context.
+        let context = FHIRContext { ($0.trace, $0.arrival) = (nil, nil) }
+        return .written(length: nil) { writer in
             let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
             defer { reservation.forceResize(to: 0) }
-            var slicing = SlicingWriter(base: writer, client: client, reservation: reservation)
+            let slicing = SlicingWriter(base: writer, reservation: reservation)
             let compressor = isGzip ? GzipCompressor() : nil
             let overhead = isGzip ? GzipCompressor.stateBytes : 0
-            do {
-                try await EventLoopExecutor.leave {
-                    while let chunk = try await FHIRCaller.$current.withValue(
-                        caller, operation: next)
-                    {
-                        reservation.forceResize(to: chunk.count + overhead)
-                        try await slicing.write(
-                            ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))
-                        reservation.forceResize(to: 0)
-                    }
-                }
-                if let compressor {
+            try await EventLoopExecutor.leave {
+                while let chunk = try await context.run(next) {
+                    reservation.forceResize(to: chunk.count + overhead)
                     try await slicing.write(
-                        ByteBuffer(bytes: compressor.compress([], isLast: true)))
+                        ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))
+                    reservation.forceResize(to: 0)
                 }
-            } catch {
-                client.abort()
-                throw error
             }
-            try await slicing.finish(nil)
+            if let compressor {
+                try await slicing.write(ByteBuffer(bytes: compressor.compress([], isLast: true)))
+            }
         }
     }
 }

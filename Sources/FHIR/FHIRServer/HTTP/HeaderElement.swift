@@ -66,12 +66,16 @@ struct HeaderElement: Sendable {
 
 extension StringProtocol {
     /// Whether the text is not empty, and has only ASCII letters, digits and `punctuation`.
-    func isAlphanumeric(or punctuation: String) -> Bool {
-        !isEmpty
-            && utf8.allSatisfy {
-                (UInt8(ascii: "a")...UInt8(ascii: "z")).contains($0 | 0x20)
-                    || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0)
-                    || punctuation.utf8.contains($0)
-            }
+    func isAlphanumeric(or punctuation: StaticString) -> Bool {
+        var text: String = String(self)
+        return text.withUTF8 { !$0.isEmpty && $0.allSatisfy { $0.isAlphanumeric(or: punctuation) } }
+    }
+}
+
+extension UInt8 {
+    @inline(__always)
+    func isAlphanumeric(or punctuation: StaticString) -> Bool {
+        (self | 0x20) &- UInt8(ascii: "a") < 26 || self &- UInt8(ascii: "0") < 10
+            || punctuation.withUTF8Buffer { $0.contains(self) }
     }
 }

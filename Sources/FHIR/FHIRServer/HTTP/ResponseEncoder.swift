@@ -1,8 +1,7 @@
+import RPC
 import FHIRCore
 import FHIRDatabase
 import FHIRValidation
-import HTTPTypes
-import Hummingbird
 import JSON
 import NIOCore
 import Primitives
@@ -23,9 +22,9 @@ struct ResponseEncoder {
 
     init(_ head: RequestHead) {
         coding = BodyEncoder(head)
-        accept = HeaderElement.list(head.fields.value(of: .accept))
+        accept = HeaderElement.list(head.fields[.accept])
         let sent =
-            head.hasBody ? head.fields.value(of: .contentType).map { HeaderElement($0) } : nil
+            head.hasBody ? head.fields[.contentType].map { HeaderElement($0) } : nil
         format = ResourceFormat(
             accept: accept, fallback: sent.flatMap { ResourceFormat($0) } ?? .json)
     }
@@ -55,14 +54,15 @@ struct ResponseEncoder {
     func response(
         _ answer: FHIRAnswer, to request: FHIRRequest, memory: MemoryBudget,
         client: any FHIRConnection
-    ) throws(FHIRFailure) -> Response {
+    ) throws(FHIRFailure) -> ServerResponse {
         var headers = Self.headers(of: answer, base: request.base)
         if let stream = answer.stream {
             headers[.contentType] = stream.contentType
             if coding.acceptsGzip { headers[.contentEncoding] = "gzip" }
-            var response = Response(status: .init(code: answer.status), headers: headers)
+            var response = ServerResponse(status: answer.status, headers: headers)
             if coding.isHead {
-                // NIO writes the last chunk even after HEAD, where it would precede the next response.
+                // A forwarding member of release 0.4.0 or earlier writes the last chunk even after HEAD, where it
+                // would precede the next response.
                 response.headers[.connection] = "close"
             } else {
                 response.body = stream.body(
@@ -76,7 +76,7 @@ struct ResponseEncoder {
             return coding.response(answer.status, headers, text)
         }
         guard let body = answer.body else {
-            return Response(status: .init(code: answer.status), headers: headers)
+            return ServerResponse(status: answer.status, headers: headers)
         }
         if let contentType = answer.contentType {
             headers[.contentType] = contentType
@@ -100,17 +100,16 @@ struct ResponseEncoder {
                         "The response has no XML form; ask for application/fhir+json. \(error)")
                 }
                 // An error status would tell the client that its write was not applied.
-                headers.append(
-                    HTTPField(name: .warning, value: #"299 - "The response has no XML form""#))
+                headers.append(.warning, #"299 - "The response has no XML form""#)
             }
         }
         headers[.contentType] = ResourceFormat.json.contentType
         return coding.response(answer.status, headers, json(body))
     }
 
-    func response(_ failure: FHIRFailure) -> Response {
+    func response(_ failure: FHIRFailure) -> ServerResponse {
         failure.noteAsCause()
-        var headers = HTTPFields()
+        var headers = MessageHeaders()
         if let version = failure.version { headers[.eTag] = EntityTag.text(version) }
         if let seconds = failure.retryAfterSeconds { headers[.retryAfter] = String(seconds) }
         headers[.wwwAuthenticate] = failure.challenge
@@ -124,16 +123,16 @@ struct ResponseEncoder {
         return coding.response(failure.status, headers, json(outcome))
     }
 
-    private static func headers(of answer: FHIRAnswer, base: String) -> HTTPFields {
-        var headers = HTTPFields()
+    private static func headers(of answer: FHIRAnswer, base: String) -> MessageHeaders {
+        var headers = MessageHeaders()
         if let version = answer.version { headers[.eTag] = EntityTag.text(version) }
         if let lastModified = answer.lastModified {
             headers[.lastModified] = Moment.httpDate(microseconds: lastModified.microseconds)
         }
         if let location = answer.location { headers[.location] = "\(base)/\(location)" }
         if let warning = answer.warning { headers[.warning] = "299 - \"\(warning)\"" }
-        for (name, value) in answer.headers where HTTPField.isValidValue(value) {
-            if let name = HTTPField.Name(name) { headers[name] = value }
+        for (name, value) in answer.headers where MessageHeaders.isValid(value) {
+            if let name = MessageHeaders.Name(name) { headers[name] = value }
         }
         return headers
     }
@@ -143,8 +142,8 @@ struct ResponseEncoder {
     }
 
     private func xmlResponse(
-        _ status: Int, _ headers: HTTPFields, _ body: JSONValue
-    ) throws(FHIRXMLError) -> Response {
+        _ status: Int, _ headers: MessageHeaders, _ body: JSONValue
+    ) throws(FHIRXMLError) -> ServerResponse {
         var headers = headers
         headers[.contentType] = ResourceFormat.xml.contentType
         return coding.response(status, headers, try FHIRXML.write(body, pretty: isPretty))

@@ -1,9 +1,7 @@
 import FHIRDatabase
-import HTTPTypes
-import Hummingbird
 import NIOCore
 import NIOHTTP1
-import NIOPosix
+import RPC
 import ResourceLimits
 
 /// The body of a request, which the client may not have sent yet.
@@ -12,23 +10,21 @@ struct Upload {
     let expectation: HTTPExpectation
     /// The client waits for `100 Continue`, or its body was refused.
     private(set) var isIncomplete: Bool
-    private let body: RequestBody
     private let declaredBytes: Int
 
-    init(_ request: Request, from client: any FHIRConnection) {
+    init(_ head: RequestHead, from client: any FHIRConnection) {
         self.client = client
-        body = request.body
-        expectation = HTTPExpectation(request.headers[values: .expect])
+        expectation =
+            head.fields.contains(.expect)
+            ? HTTPExpectation(head.fields.values(of: .expect)) : .absent
         isIncomplete = expectation != .absent
-        // The decoder has checked the digits, so only an overflow fails here.
-        declaredBytes = request.headers[.contentLength].map { Int($0) ?? .max } ?? 0
+        declaredBytes = head.declaredBodyBytes ?? 0
     }
 
     /// Deals with a body that has not been read when the response is ready.
-    func conclude(_ response: inout Response, to head: RequestHead) {
+    func conclude(_ response: inout ServerResponse) {
         // The client may or may not send the body now (RFC 9110 §10.1.1).
         if isIncomplete { response.headers[.connection] = "close" }
-        if head.hasBody, head.fields[.connection] == "close" { client.discardBody() }
     }
 
     /// Asks the client for the body if it waits for that, and reads all of it.
@@ -36,71 +32,48 @@ struct Upload {
         limits: FHIRLimits, memory: MemoryBudget
     ) async throws(FHIRFailure) -> ByteBuffer {
         isIncomplete = true
-        let tooLarge = FHIRFailure(
-            413, .tooLong, "The body is larger than \(limits.bodyBytesMax) bytes")
-        guard declaredBytes <= limits.bodyBytesMax else { throw tooLarge }
-        client.requestBody(bytesMax: limits.bodyBytesMax, isAwaited: expectation == .continueFirst)
-        do {
-            let bytes = try await BodyCollection.collect(
-                body, upTo: limits.bodyBytesMax, within: .seconds(limits.bodySecondsMax),
-                memory: memory)
+        let received: Result<ByteBuffer, BodyFailure> =
+            declaredBytes > limits.bodyBytesMax
+            ? .failure(.tooLarge)
+            : await client.receiveBody(
+                bytesMax: limits.bodyBytesMax, isAwaited: expectation == .continueFirst,
+                within: .seconds(limits.bodySecondsMax), memory: memory)
+        switch received {
+        case .success(let bytes):
             isIncomplete = false
             return bytes
-        } catch is BodyCollection.TooLarge {
-            throw tooLarge
-        } catch is BodyCollection.OutOfMemory {
+        case .failure(.tooLarge):
+            throw FHIRFailure(413, .tooLong, "The body is larger than \(limits.bodyBytesMax) bytes")
+        case .failure(.outOfMemory):
             throw FHIRFailure(
                 503, .throttled, "Not done: \(memory.exhaustedMessage)", retryAfterSeconds: 1)
-        } catch is BodyCollection.TooSlow {
+        case .failure(.tooSlow):
             throw FHIRFailure(
                 408, .timeout, "The body took longer than \(limits.bodySecondsMax) seconds")
-        } catch let error as HTTPParserError where error != .invalidEOFState {
-            throw FHIRFailure(parsing: error)
-        } catch {
-            throw FHIRFailure(400, .incomplete, "The body ended early")
+        case .failure(.malformed(let error)): throw FHIRFailure(parsing: error)
+        case .failure(.endedEarly): throw FHIRFailure(400, .incomplete, "The body ended early")
         }
     }
 }
 
-enum BodyCollection {
-    struct TooSlow: Error {}
-    struct TooLarge: Error {}
-    /// The memory budget refused or evicted the body.
-    struct OutOfMemory: Error {}
-
-    /// The whole body. Its bytes are reserved in `memory` until this returns.
-    static func collect(
-        _ body: RequestBody, upTo bytesMax: Int, within time: Duration,
-        memory: MemoryBudget = MemoryBudget()
-    ) async throws -> ByteBuffer {
-        let (interruptions, interrupt) = AsyncStream<any Error>.makeStream()
-        let reservation = MemoryReservation(.receiving, in: memory) {
-            interrupt.yield(OutOfMemory())
-        }
-        defer { reservation.forceResize(to: 0) }
-        // The timer of a cancelled `Task.sleep` stays, and wakes two threads when it expires.
-        let timer = MultiThreadedEventLoopGroup.singleton.any().scheduleTask(in: TimeAmount(time)) {
-            _ = interrupt.yield(TooSlow())
-        }
-        defer { timer.cancel() }
-        return try await withThrowingTaskGroup(of: ByteBuffer.self) { group in
-            group.addTask {
-                var bytes = ByteBuffer()
-                for try await part in body {
-                    let count = bytes.readableBytes + part.readableBytes
-                    guard count <= bytesMax else { throw TooLarge() }
-                    guard reservation.resize(to: count) else { throw OutOfMemory() }
-                    bytes.writeImmutableBuffer(part)
-                }
-                return bytes
-            }
-            group.addTask {
-                for await cause in interruptions { throw cause }
-                throw CancellationError()
-            }
-            defer { group.cancelAll() }
-            guard let bytes = try await group.next() else { throw TooSlow() }
-            return bytes
+extension FHIRFailure {
+    init(parsing error: HTTPParserError, requestLineBytes: Int = 0) {
+        let limit = "the URL and headers together may have \(RequestHead.bytesMax) bytes"
+        switch error {
+        case .headerOverflow where requestLineBytes > RequestHead.bytesMax / 2:
+            self.init(
+                414, .tooLong,
+                "The URL is too long: \(limit). Send a long search as a form, with POST to _search")
+        case .headerOverflow:
+            self.init(
+                431, .tooLong,
+                "The headers are too large: \(limit), in at most \(RequestHead.fieldsMax) fields")
+        case .invalidVersion, .paused:
+            self.init(505, .notSupported, "The HTTP version is not supported. Use HTTP/1.1")
+        default:
+            self.init(
+                400, .structure,
+                error.explanation ?? "The connection ended before the request was complete")
         }
     }
 }

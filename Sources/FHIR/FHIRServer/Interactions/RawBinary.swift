@@ -1,5 +1,5 @@
+import RPC
 import FHIRDatabase
-import HTTPTypes
 import JSON
 import NIOCore
 
@@ -10,7 +10,9 @@ enum RawBinary {
     private static let unknownType = "application/octet-stream"
 
     /// The Binary that holds a request's body.
-    static func resource(_ content: ByteBufferView, id: String?, fields: HTTPFields) -> JSONValue {
+    static func resource(_ content: ByteBufferView, id: String?, fields: MessageHeaders)
+        -> JSONValue
+    {
         var binary = JSONObject(["resourceType": "Binary"])
         if let id { binary["id"] = .string(id) }
         binary["contentType"] = .string(fields[.contentType] ?? unknownType)
@@ -44,7 +46,7 @@ enum RawBinary {
 
     /// The content, with headers that keep a browser from running it under the service's origin.
     static func content(
-        of binary: JSONValue, headers: inout HTTPFields
+        of binary: JSONValue, headers: inout MessageHeaders
     ) throws(FHIRFailure) -> [UInt8] {
         let text = (binary["data"] ?? "").string
         guard let text, let data = Data(base64Encoded: Data(text.utf8.filter { $0 > 0x20 })) else {
@@ -67,7 +69,7 @@ enum RawBinary {
     /// nil unless the value is printable ASCII of a length that clients accept in a header.
     private static func headerValue(_ value: JSONValue?) -> String? {
         guard let text = value?.string, (1...2048).contains(text.utf8.count),
-            text.utf8.allSatisfy({ (0x20...0x7E).contains($0) }), HTTPField.isValidValue(text)
+            text.utf8.allSatisfy({ (0x20...0x7E).contains($0) }), MessageHeaders.isValid(text)
         else { return nil }
         return text
     }

@@ -60,7 +60,7 @@ package struct FHIRReader: Sendable {
                         asked, through: gatekeeper, findsPatient: true)
                     let caller = FHIRCaller(
                         peer: peer, requestID: requestID, admission: service.audit?.admission)
-                    return await FHIRCaller.$current.withValue(caller) {
+                    return await caller.run {
                         await audited(
                             target, service, base: service.settings.baseURL ?? mount + name)
                     }

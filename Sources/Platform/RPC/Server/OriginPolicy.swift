@@ -6,24 +6,28 @@ package struct OriginPolicy: Sendable {
     /// The parts of an HTTP request that tell who sent it.
     package struct Request: Sendable {
         fileprivate let isSafe: Bool
-        fileprivate let authority: String
+        private let sentAuthority: String
         private let origin: String?
         private let fetchSite: String?
         private let userAgent: String
 
-        /// - Parameter header: the value of a header, by its name in lower case.
-        package init(method: String, authority: String?, header: (String) -> String?) {
+        package init(
+            method: String, authority: String?, origin: String?, fetchSite: String?,
+            userAgent: String?
+        ) {
             isSafe = method == "GET" || method == "HEAD" || method == "OPTIONS"
-            self.authority = authority?.lowercased() ?? ""
-            origin = header("origin")?.lowercased()
-            fetchSite = header("sec-fetch-site")
-            userAgent = header("user-agent") ?? ""
+            (sentAuthority, self.origin) = (authority ?? "", origin?.lowercased())
+            (self.fetchSite, self.userAgent) = (fetchSite, userAgent ?? "")
         }
 
         package init(_ request: HTTP1Request) {
             self.init(
-                method: request.method, authority: request.header("host"), header: request.header)
+                method: request.method, authority: request.header("host"),
+                origin: request.header("origin"), fetchSite: request.header("sec-fetch-site"),
+                userAgent: request.header("user-agent"))
         }
+
+        fileprivate var authority: String { sentAuthority.lowercased() }
 
         /// Browsers send `Sec-Fetch-Site` only to HTTPS and loopback origins.
         fileprivate var isCrossOrigin: Bool {

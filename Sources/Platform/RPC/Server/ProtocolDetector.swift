@@ -13,17 +13,30 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler {
 
     private let configure: (any Channel, Detected) throws -> Void
     private let failed: (any Error) -> Void
+    private let closesAtStop: Bool
     private var first: ByteBuffer?
     private var isDone = false
 
-    /// - Parameter failed: what went wrong before the connection had said what it speaks: with TLS,
-    ///   why there is none.
+    /// - Parameters:
+    ///   - closesAtStop: a stopping server does not wait for the first bytes.
+    ///   - failed: what went wrong before the connection had said what it speaks: with TLS,
+    ///     why there is none.
     init(
+        closesAtStop: Bool = false,
         configure: @escaping (any Channel, Detected) throws -> Void,
         failed: @escaping (any Error) -> Void
     ) {
         self.configure = configure
         self.failed = failed
+        self.closesAtStop = closesAtStop
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        let isOver: Bool =
+            closesAtStop && event is ChannelShouldQuiesceEvent
+            || event as? ChannelEvent == .inputClosed
+        if isOver, !isDone { return context.close(promise: nil) }
+        context.fireUserInboundEventTriggered(event)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

@@ -1,6 +1,5 @@
 import Logging
 import NIOCore
-import NIOHTTP1
 import NIOPosix
 import ResourceLimits
 import Synchronization
@@ -23,7 +22,8 @@ extension RPCServerError: CustomStringConvertible {
     }
 }
 
-/// Serves gRPC over HTTP/2 with prior knowledge, and HTTP/1.1, on one port, over TLS if asked to.
+/// Serves gRPC over HTTP/2 with prior knowledge, and HTTP/1.1, on one port, over TLS if asked to. On a port without
+/// gRPC, an `HTTPService` can take both versions of HTTP.
 ///
 /// Knows neither protobuf nor records: bytes come in, bytes go out. `grpc.health.v1.Health/Check`
 /// is built in.
@@ -41,25 +41,27 @@ package final class RPCServer: Sendable {
     private let methods: MethodTable
     private let unreadAnswers: UnreadAnswers
     private let health: HealthService
-    private let http1: HTTP1Handler?
+    private let http: HTTPPort
     private let security: ServerSecurity?
     private let limiter: ConnectionLimiter
     private let group: any EventLoopGroup
     private let logger: Logger
     private let state = Mutex(State())
-    private let isShutdownAnnounced = Atomic(false)
+    private let shutdown = ShutdownNotice()
     private let allClosed = ConnectionCount()
 
     /// - Parameters:
     ///   - methods: what to do by path, such as `/etcdserverpb.KV/Range`.
     ///   - gates: of some of them, by path.
     ///   - http1: answers HTTP/1.1 requests; without it each is answered with 404.
+    ///   - service: serves them in place of `http1`.
     ///   - security: TLS; nil serves clear text.
     ///   - limiter: nil takes the connection limit and handshake timeout from `settings`.
     package init(
         settings: RPCServerSettings = RPCServerSettings(), methods: [String: RPCMethod],
         gates: [String: RPCGate] = [:], http1: HTTP1Handler? = nil,
-        security: ServerSecurity? = nil, limiter: ConnectionLimiter? = nil,
+        service: (any HTTPService)? = nil, security: ServerSecurity? = nil,
+        limiter: ConnectionLimiter? = nil,
         group: any EventLoopGroup, logger: Logger
     ) {
         let health = HealthService(services: MethodTable(methods).serviceNames)
@@ -69,7 +71,11 @@ package final class RPCServer: Sendable {
         self.methods = MethodTable(methods, gates: gates)
         unreadAnswers = UnreadAnswers(settings)
         self.health = health
-        self.http1 = http1
+        http = HTTPPort(
+            service ?? WholeRequestService(http1, settings: settings), memory: settings.memory
+        ) { [shutdown, isShuttingDown = settings.isShuttingDown] in
+            shutdown.isAnnounced.load(ordering: .relaxed) || isShuttingDown()
+        }
         self.security = security
         self.limiter =
             limiter
@@ -170,7 +176,7 @@ package final class RPCServer: Sendable {
     /// balancer of TCP connections can move a client only when it reconnects.
     package func announceShutdown() {
         health.setAll(serving: false)
-        isShutdownAnnounced.store(true, ordering: .relaxed)
+        shutdown.isAnnounced.store(true, ordering: .relaxed)
     }
 
     /// Stops accepting, sends GOAWAY, lets open calls finish for at most `grace`, then closes
@@ -187,7 +193,7 @@ package final class RPCServer: Sendable {
         try? await listener?.close().get()
         for outbox in outboxes { outbox.enqueue(.drain) }
         for connection in connections {
-            connection.pipeline.fireUserInboundEventTriggered(HTTP1Connection.DrainEvent())
+            connection.pipeline.fireUserInboundEventTriggered(ChannelShouldQuiesceEvent())
         }
         await withTaskGroup(of: Void.self) { tasks in
             tasks.addTask { await self.allClosed.waitForZero() }
@@ -240,16 +246,26 @@ package final class RPCServer: Sendable {
             }
             self.allClosed.decrement()
         }
+        if http.isOnlyService {
+            try channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
+        }
         let detector = ProtocolDetector(
+            closesAtStop: http.isOnlyService,
             configure: { channel, detected in
                 let name = security?.certificateName(on: channel)
                 switch detected {
                 // A GOAWAY must follow SETTINGS, which resets a gRPC client's backoff
                 // (grpc/grpc `doc/connection-backoff.md`): it would reconnect at once.
                 case .http2 where refusal != nil: channel.abort()
-                case .http2: try self.configureHTTP2(channel, certificateName: name)
+                case .http2 where self.http.isOnlyService:
+                    try channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: false)
+                    try self.http.configureHTTP2(channel, certificateName: name)
+                case .http2: return try self.configureGRPC(channel, certificateName: name)
                 case .http1:
-                    try self.configureHTTP1(channel, certificateName: name, refusal: refusal)
+                    try self.http.configureHTTP1(channel, certificateName: name, refusal: refusal)
+                }
+                if self.state.withLock({ $0.isStopping }) {
+                    channel.pipeline.fireUserInboundEventTriggered(ChannelShouldQuiesceEvent())
                 }
             },
             failed: { [logger, remote = channel.remoteAddress] error in
@@ -266,7 +282,7 @@ package final class RPCServer: Sendable {
         try channel.pipeline.syncOperations.addHandler(detector)
     }
 
-    private func configureHTTP2(_ channel: any Channel, certificateName: String?) throws {
+    private func configureGRPC(_ channel: any Channel, certificateName: String?) throws {
         let outbox = ConnectionOutbox(
             queue: queue(of: channel.eventLoop), peer: channel.remoteAddress,
             certificateName: certificateName, isInProcess: settings.isInProcess)
@@ -290,24 +306,10 @@ package final class RPCServer: Sendable {
             return queue
         }
     }
+}
 
-    private func configureHTTP1(_ channel: any Channel, certificateName: String?, refusal: String?)
-        throws
-    {
-        let pipeline = channel.pipeline.syncOperations
-        try pipeline.configureHTTPServerPipeline(
-            withPipeliningAssistance: true, withErrorHandling: false)
-        try pipeline.addHandler(
-            IdleStateHandler(allTimeout: settings.http1IdleTimeout.timeAmount))
-        try pipeline.addHandler(
-            HTTP1Connection(
-                settings: settings, channel: channel, certificateName: certificateName,
-                handler: http1, refusal: refusal,
-                allowsKeepAlive: { !self.isShutdownAnnounced.load(ordering: .relaxed) }))
-        if state.withLock({ $0.isStopping }) {
-            channel.pipeline.fireUserInboundEventTriggered(HTTP1Connection.DrainEvent())
-        }
-    }
+private final class ShutdownNotice: Sendable {
+    let isAnnounced: Atomic<Bool> = Atomic(false)
 }
 
 /// Counts open connections and wakes who waits for none.

@@ -85,6 +85,9 @@ package struct RPCServerSettings: Sendable {
     /// An idle HTTP/1.1 connection is closed after this, and one whose client has read nothing of an answer after
     /// twice as long.
     package var http1IdleTimeout: Duration = .seconds(60)
+    /// While true, each HTTP connection ends after its next response, as after `RPCServer.announceShutdown`.
+    package var isShuttingDown: @Sendable () -> Bool = { false }
+
     /// The server has no listener, only clients from `makeLocalClient`. Its methods may therefore trust
     /// metadata that names the original caller.
     package var isInProcess = false

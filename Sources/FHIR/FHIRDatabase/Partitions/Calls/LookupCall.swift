@@ -30,7 +30,7 @@ struct LookupCall: PartitionCall {
 
     func run(on partition: Partition) async throws -> Reply {
         let layout = try partition.db.partitioned.layout
-        let parsed = ParsedResources.current
+        let parsed = FHIRContext.current?.values.parsed
         var result: Reply = try await partition.withReader(whileClosed: loadsDefinitions) {
             reader in
             let state = try partition.snapshot.state(

@@ -88,7 +88,7 @@ package func servePartitionCall(
     }
     let caller = FHIRCaller(
         admission: FHIRAdmission(actor: db.access.actor, grant: db.access.grant))
-    return await FHIRCaller.$current.withValue(caller) { await reply(to: call) }
+    return await caller.run { await reply(to: call) }
 }
 
 extension RemotePartition {

@@ -5,7 +5,7 @@ import Transactions
 
 extension Database {
     /// The task's views only feed a write, whose commit checks what they have read.
-    @TaskLocal static var isRechecking = false
+    static var isRechecking: Bool { FHIRContext.current?.values.isRechecking == true }
 
     var readsAtMoments: Bool { settings.partitioned != nil && clusterLevel >= .four }
 
@@ -15,7 +15,7 @@ extension Database {
     {
         do {
             guard settings.partitioned != nil, !Self.isRechecking else { return try await body() }
-            return try await Self.$isRechecking.withValue(true, operation: body)
+            return try await FHIRContext { $0.isRechecking = true }.run(body)
         } catch {
             throw FHIRFailure(wrapping: error)
         }

@@ -7,7 +7,7 @@ import Synchronization
 package final class CriteriaQueue: Sendable {
     /// One request's position. It lasts through the request's retries.
     final class Ticket: Sendable {
-        @TaskLocal static var current: Ticket?
+        static var current: Ticket? { FHIRContext.current?.values.ticket }
         /// The requests behind it wait for `timer`.
         fileprivate let entry = Mutex<(criteria: [Set<QueryItem>], timer: Task<Void, any Error>)?>(
             nil)
@@ -28,7 +28,7 @@ package final class CriteriaQueue: Sendable {
                 timer.cancel()
             }
         }
-        return try await Ticket.$current.withValue(ticket, operation: body)
+        return try await FHIRContext { $0.ticket = ticket }.run(body)
     }
 
     /// A request queues once, for all its criteria together, so there is no deadlock.

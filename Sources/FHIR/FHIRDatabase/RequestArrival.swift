@@ -1,5 +1,3 @@
-import FHIRDatabase
-import HTTPTypes
 import Synchronization
 import Threading
 
@@ -9,10 +7,7 @@ import Threading
 /// be as old as the stall.
 package struct RequestArrival: Sendable {
     /// nil unless the process runs `watchForStalls`.
-    @TaskLocal package static var current: RequestArrival?
-
-    /// A forwarding member passes `earliest` on in it.
-    static let header = HTTPField.Name("Spine-Arrival")!
+    package static var current: RequestArrival? { FHIRContext.current?.values.arrival }
 
     private static let stallMin: UInt64 = 1_500_000
     /// The running time in which the requests that arrived during a stall are read.
@@ -38,15 +33,17 @@ package struct RequestArrival: Sendable {
     package let latest: UInt64
 
     /// Of a request that has just been read.
-    init?(forwarded fields: HTTPFields? = nil) {
+    ///
+    /// - Parameter stated: `earliest` at the member that has forwarded it.
+    package init?(stated: UInt64? = nil) {
         let known: Stalls? = Self.stalls.withLock {
             $0?.tick(at: wallClockMicroseconds())
             return $0
         }
         guard let known else { return nil }
-        let stated: UInt64 = fields?[Self.header].flatMap { UInt64($0) } ?? .max
         latest = known.lastTick
-        earliest = min(stated, known.lastTick < known.backlogEnd ? known.start : known.lastTick)
+        earliest = min(
+            stated ?? .max, known.lastTick < known.backlogEnd ? known.start : known.lastTick)
     }
 
     /// Until the task is cancelled.

@@ -1,0 +1,139 @@
+import NIOCore
+import NIOHTTP1
+import NIOHTTP2
+import ResourceLimits
+
+/// What the HTTP connections of one server share, and how they are set up.
+final class HTTPPort: Sendable {
+    /// Requests in flight on one HTTP/2 connection. RFC 9113 §6.5.2 recommends at least 100.
+    static let streamsMax: Int = 128
+
+    let service: any HTTPService
+    let memory: MemoryBudget
+    let idleTimeout: TimeAmount
+    let lingerTime: TimeAmount
+    let endsStalledResponses: Bool
+    let isOnlyService: Bool
+    /// While true, each connection ends after its next response.
+    let isShuttingDown: @Sendable () -> Bool
+    private let headLimits: (bytes: Int, fields: Int)?
+
+    init(
+        _ service: any HTTPService, memory: MemoryBudget,
+        isShuttingDown: @escaping @Sendable () -> Bool
+    ) {
+        let options: HTTPServiceOptions = service.options
+        (self.service, self.memory, self.isShuttingDown) = (service, memory, isShuttingDown)
+        (idleTimeout, lingerTime) = (options.idleTimeout.timeAmount, options.lingerTime.timeAmount)
+        (endsStalledResponses, isOnlyService) = (
+            options.endsStalledResponses, options.isOnlyService
+        )
+        headLimits = options.headLimits
+    }
+
+    /// - Parameter refusal: why the connection is not served.
+    func configureHTTP1(_ channel: any Channel, certificateName: String?, refusal: String?) throws {
+        var limits = NIOHTTPDecoderLimitConfiguration()
+        if let (bytes, fields) = headLimits {
+            (limits.maxHeaderFieldSize, limits.maxHeaderListSize) = (bytes, bytes)
+            limits.maxHeaderFieldCount = fields
+        }
+        let connection = HTTPConnection(
+            self, on: channel, certificateName: certificateName, refusal: refusal)
+        let decoder = HTTPRequestDecoder(
+            leftOverBytesStrategy: .dropBytes, limitConfiguration: limits)
+        try channel.pipeline.syncOperations.addHandlers(
+            connection.meter, ByteToMessageHandler(decoder), connection)
+    }
+
+    /// Each stream is a channel of NIO's, with an `HTTPConnection` for its one request.
+    func configureHTTP2(_ channel: any Channel, certificateName: String?) throws {
+        var configuration = NIOHTTP2Handler.ConnectionConfiguration()
+        configuration.initialSettings = [
+            HTTP2Setting(parameter: .maxConcurrentStreams, value: Self.streamsMax),
+            HTTP2Setting(parameter: .maxHeaderListSize, value: headLimits?.bytes ?? 64 << 10),
+        ]
+        let streams = HTTP2Streams(idleTimeout: idleTimeout)
+        let bound = NIOLoopBound(streams, eventLoop: channel.eventLoop)
+        _ = try channel.pipeline.syncOperations.configureHTTP2Pipeline(
+            mode: .server, connectionConfiguration: configuration, streamConfiguration: .init()
+        ) { stream in
+            stream.eventLoop.makeCompletedFuture {
+                try bound.value.opened(stream)
+                try stream.pipeline.syncOperations.addHandlers(
+                    HTTP2FramePayloadToHTTP1ServerCodec(),
+                    HTTPConnection(
+                        self, on: stream, certificateName: certificateName, refusal: nil,
+                        isStream: true))
+            }
+        }
+        try channel.pipeline.syncOperations.addHandler(streams)
+    }
+}
+
+/// Counts the streams of an HTTP/2 connection, and ends the connection when it is idle or its server stops.
+private final class HTTP2Streams: ChannelInboundHandler {
+    typealias InboundIn = HTTP2Frame
+    typealias OutboundOut = HTTP2Frame
+
+    private let idleTimeout: TimeAmount
+    private var context: ChannelHandlerContext?
+    private var open: Int = 0
+    private var last: HTTP2StreamID = .rootStream
+    private var hasFrame: Bool = false
+    private var isDraining: Bool = false
+    private var timer: Scheduled<Void>?
+
+    init(idleTimeout: TimeAmount) { self.idleTimeout = idleTimeout }
+
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        streamsChanged(by: 0)
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        timer?.cancel()
+        (timer, self.context) = (nil, nil)
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if !hasFrame { ConnectionLimiter.handshakeCompleted(on: context.channel) }
+        hasFrame = true
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event is ChannelShouldQuiesceEvent { drain() }
+    }
+
+    /// NIO has reset the stream of a stream error, and has sent GOAWAY for any other.
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if !(error is NIOHTTP2Errors.StreamError) { context.close(promise: nil) }
+    }
+
+    func opened(_ stream: any Channel) throws {
+        if let id = try stream.syncOptions?.getOption(HTTP2StreamChannelOptions.streamID) {
+            last = max(last, id)
+        }
+        streamsChanged(by: 1)
+        stream.closeFuture.assumeIsolated().whenComplete { _ in self.streamsChanged(by: -1) }
+    }
+
+    private func streamsChanged(by change: Int) {
+        open += change
+        timer.take()?.cancel()
+        guard open == 0, let context else { return }
+        if isDraining { return context.close(promise: nil) }
+        timer = context.eventLoop.assumeIsolated().scheduleTask(in: idleTimeout) { self.drain() }
+    }
+
+    /// The client may send the requests of later streams to another server (RFC 9113 §6.8).
+    private func drain() {
+        guard !isDraining, let context else { return }
+        isDraining = true
+        let frame = HTTP2Frame(
+            streamID: .rootStream,
+            payload: .goAway(lastStreamID: last, errorCode: .noError, opaqueData: nil))
+        context.writeAndFlush(wrapOutboundOut(frame), promise: nil)
+        streamsChanged(by: 0)
+    }
+}
