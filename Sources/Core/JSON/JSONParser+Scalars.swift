@@ -35,18 +35,36 @@ extension JSONParser {
         return position - start
     }
 
-    /// At the opening quote. Most strings hold no escape and are copied once, as they stand.
+    /// At the opening quote. Most strings are short, in ASCII and without an escape.
+    @inline(__always)
     mutating func parseString() throws(JSONParseError) -> String {
-        position += 1
-        let start = position
-        position = bytes.endOfPlainText(from: start)
+        let start: Int = position &+ 1
+        if StringWords.isLayoutKnown, start &+ 16 <= bytes.count {
+            let (low, high): (UInt64, UInt64) = (bytes.load(at: start), bytes.load(at: start &+ 8))
+            let stops: UInt64 = low.escapedOrWideBytes
+            let count: Int =
+                stops != 0
+                ? stops.trailingZeroBitCount / 8
+                : 8 &+ high.escapedOrWideBytes.trailingZeroBitCount / 8
+            if count < 16, bytes[start &+ count] == UInt8(ascii: "\"") {
+                position = start &+ count &+ 1
+                return StringWords.string(low: low, high: high, count: count)
+            }
+        }
+        return try parseOtherString(from: start)
+    }
+
+    @inline(never)
+    private mutating func parseOtherString(from start: Int) throws(JSONParseError) -> String {
+        let asciiEnd: Int = bytes.endOfPlainText(from: start, isASCII: true)
+        position = bytes.endOfPlainText(from: asciiEnd)
         guard position < bytes.count else { throw expected(.closingQuote) }
         let byte = bytes[position]
         if byte == UInt8(ascii: "\\") { return try parseEscapedString(from: start) }
         if byte < 0x20 { throw failure(.controlCharacter(byte)) }
         let plain = UnsafeBufferPointer(rebasing: bytes[start..<position])
         // `String(validating:)` is not specialised, and costs more than the rest of a short string.
-        if plain.reduce(0, |) >= 0x80 {
+        if asciiEnd < position {
             let valid = UTF8Scan.validPrefix(of: plain)
             if valid < plain.count { throw failure(.invalidUTF8, at: start + valid) }
         }
@@ -138,28 +156,6 @@ extension JSONParser {
             position += 1
         }
         return code
-    }
-}
-
-extension UnsafeBufferPointer<UInt8> {
-    /// The offset of the next quote, backslash or control character, or else the end.
-    @inline(__always)
-    func endOfPlainText(from start: Int) -> Int {
-        let ones: UInt64 = 0x0101_0101_0101_0101
-        var at = start
-        while at + 8 <= count {
-            let word = UInt64(
-                littleEndian: UnsafeRawBufferPointer(self).loadUnaligned(
-                    fromByteOffset: at, as: UInt64.self))
-            // A subtraction sets the top bit of a byte that is too small. Its borrow affects only later bytes.
-            let (quotes, backslashes) = (word ^ (ones &* 0x22), word ^ (ones &* 0x5C))
-            let below = (word &- ones &* 0x20) | (quotes &- ones) | (backslashes &- ones)
-            let found = below & ~word & (ones &* 0x80)
-            if found != 0 { return at + found.trailingZeroBitCount / 8 }
-            at += 8
-        }
-        while at < count, self[at] >= 0x20, self[at] != 0x22, self[at] != 0x5C { at += 1 }
-        return at
     }
 }
 

@@ -1,10 +1,10 @@
 /// A strict parser of one JSON text (RFC 8259): UTF-8 without a byte order mark, nothing after the
 /// value.
-package struct JSONParser {
+package struct JSONParser: ~Copyable {
     /// Objects and arrays inside one another. Real resources stay below 30.
     package static let depthMax = 100
     /// Objects of up to this many members are searched for a duplicate name one by one.
-    static let linearMembersMax = 16
+    static let linearMembersMax = 32
 
     let bytes: UnsafeBufferPointer<UInt8>
     var position = 0
@@ -12,17 +12,30 @@ package struct JSONParser {
     private var valueCount = 0
     /// Unescaped text of the string being read, kept for its capacity.
     var scratch: [UInt8] = []
+    private var openValues = ParserStack<JSONValue>()
+    private var openMembers = ParserStack<JSONObject.Member>()
 
     /// - Parameter valuesMax: bounds memory, since a value of two bytes takes tens of bytes once parsed.
     package static func parse(
         _ bytes: some Collection<UInt8>, valuesMax: Int = .max
     ) throws(JSONParseError) -> JSONValue {
-        let parsed = bytes.withContiguousStorageIfAvailable { buffer in
-            var parser = JSONParser(bytes: buffer, valuesMax: valuesMax)
-            return Result { () throws(JSONParseError) in try parser.parseText() }
-        }
+        let parsed = bytes.withContiguousStorageIfAvailable { result(of: $0, valuesMax: valuesMax) }
         if let parsed { return try parsed.get() }
         return try parse(Array(bytes), valuesMax: valuesMax)
+    }
+
+    /// Callers in other modules would run the generic form through witness tables.
+    package static func parse(_ bytes: [UInt8], valuesMax: Int = .max) throws(JSONParseError)
+        -> JSONValue
+    {
+        try bytes.withUnsafeBufferPointer { result(of: $0, valuesMax: valuesMax) }.get()
+    }
+
+    private static func result(of bytes: UnsafeBufferPointer<UInt8>, valuesMax: Int) -> Result<
+        JSONValue, JSONParseError
+    > {
+        var parser = JSONParser(bytes: bytes, valuesMax: valuesMax)
+        do { return .success(try parser.parseText()) } catch { return .failure(error) }
     }
 
     private init(bytes: UnsafeBufferPointer<UInt8>, valuesMax: Int) {
@@ -56,7 +69,13 @@ package struct JSONParser {
         return error
     }
 
-    mutating func skipWhitespace() {
+    @inline(__always)
+    private mutating func skipWhitespace() {
+        if position < bytes.count, bytes[position] <= 0x20 { skipWhitespaceRun() }
+    }
+
+    @inline(never)
+    private mutating func skipWhitespaceRun() {
         while position < bytes.count {
             switch bytes[position] {
             case 0x20, 0x0A, 0x0D, 0x09: position += 1
@@ -65,6 +84,7 @@ package struct JSONParser {
         }
     }
 
+    @inline(__always)
     private mutating func parseValue(depth: Int) throws(JSONParseError) -> JSONValue {
         guard position < bytes.count else { throw expected(.value) }
         guard valueCount < valuesMax else { throw failure(.tooManyValues(limit: valuesMax)) }
@@ -97,64 +117,86 @@ package struct JSONParser {
     private mutating func parseArray(depth: Int) throws(JSONParseError) -> [JSONValue] {
         if depth > Self.depthMax { throw failure(.tooDeep(limit: Self.depthMax)) }
         position += 1
-        var values: [JSONValue] = []
         skipWhitespace()
-        if take(UInt8(ascii: "]")) { return values }
+        if take(UInt8(ascii: "]")) { return [] }
+        let first: Int = openValues.count
         while true {
-            skipWhitespace()
-            values.append(try parseValue(depth: depth))
-            skipWhitespace()
-            if take(UInt8(ascii: "]")) { return values }
-            if !take(UInt8(ascii: ",")) { throw expected(.commaOrBracket) }
+            let value = try parseValue(depth: depth)
+            openValues.push(value)
+            if try takeSeparator(or: UInt8(ascii: "]"), .commaOrBracket) { continue }
+            return openValues.pop(from: first)
         }
     }
 
     private mutating func parseObject(depth: Int) throws(JSONParseError) -> JSONObject {
         if depth > Self.depthMax { throw failure(.tooDeep(limit: Self.depthMax)) }
         position += 1
-        var members: [JSONObject.Member] = []
-        var names: Set<String> = []
         skipWhitespace()
-        if take(UInt8(ascii: "}")) { return JSONObject(members) }
+        if take(UInt8(ascii: "}")) { return JSONObject() }
+        let first: Int = openMembers.count
+        var names: Set<String>?
         while true {
-            skipWhitespace()
             let nameOffset = position
             guard position < bytes.count, bytes[position] == UInt8(ascii: "\"") else {
                 throw expected(.name)
             }
             let name = try parseString()
-            if isDuplicate(name, of: members, &names) {
+            if Self.isDuplicate(name, of: openMembers.items(from: first), &names) {
                 throw failure(.duplicateName, at: nameOffset)
             }
-            skipWhitespace()
-            if !take(UInt8(ascii: ":")) { throw expected(.colon) }
+            if !take(UInt8(ascii: ":")) {
+                skipWhitespace()
+                if !take(UInt8(ascii: ":")) { throw expected(.colon) }
+            }
             skipWhitespace()
             let value = try parseValue(depth: depth)
-            skipWhitespace()
-            let isLast = take(UInt8(ascii: "}"))
-            if members.isEmpty, !isLast { members.reserveCapacity(4) }
-            members.append(JSONObject.Member(name, value))
-            if isLast { return JSONObject(members) }
-            if !take(UInt8(ascii: ",")) { throw expected(.commaOrBrace) }
+            openMembers.push(JSONObject.Member(name, value))
+            if try takeSeparator(or: UInt8(ascii: "}"), .commaOrBrace) { continue }
+            return JSONObject(openMembers.pop(from: first))
         }
     }
 
+    /// Takes a comma with the white space around it, or else the closing character.
+    ///
+    /// - Returns: true for a comma.
+    @inline(__always)
+    private mutating func takeSeparator(or closing: UInt8, _ token: JSONParseError.Token)
+        throws(JSONParseError) -> Bool
+    {
+        skipWhitespace()
+        if take(closing) { return false }
+        guard take(UInt8(ascii: ",")) else { throw expected(token) }
+        skipWhitespace()
+        return true
+    }
+
+    @inline(__always)
     private mutating func take(_ byte: UInt8) -> Bool {
         guard position < bytes.count, bytes[position] == byte else { return false }
-        position += 1
+        position &+= 1
         return true
     }
 
     /// Linear for the few members of most objects; a set beyond, whose canonical equivalence only
     /// asks for a second look.
-    private func isDuplicate(
-        _ name: String, of members: [JSONObject.Member], _ names: inout Set<String>
+    @inline(__always)
+    private static func isDuplicate(
+        _ name: String, of members: UnsafeBufferPointer<JSONObject.Member>,
+        _ names: inout Set<String>?
     ) -> Bool {
-        if members.count < Self.linearMembersMax {
-            return members.contains { sameScalars($0.name, name) }
+        if members.count >= linearMembersMax, insert(name, after: members, into: &names) {
+            return false
         }
-        if names.isEmpty { names.formUnion(members.map(\.name)) }
-        if names.insert(name).inserted { return false }
-        return members.contains { sameScalars($0.name, name) }
+        return members.index(ofName: name) != nil
+    }
+
+    /// - Returns: whether the name is new.
+    @inline(never)
+    private static func insert(
+        _ name: String, after members: UnsafeBufferPointer<JSONObject.Member>,
+        into names: inout Set<String>?
+    ) -> Bool {
+        if names == nil { names = Set(members.map { $0.name }) }
+        return names?.insert(name).inserted == true
     }
 }

@@ -29,6 +29,12 @@ extension JSONValue {
 
     /// The member of an object; nil for what is no object.
     @inlinable package subscript(name: String) -> JSONValue? { object?[name] }
+
+    /// Whether the value is an object with a member that is exactly this string. It copies no value.
+    package func has(_ name: String, equalTo text: String) -> Bool {
+        guard case .object(let object) = self else { return false }
+        return object.has(name, equalTo: text)
+    }
 }
 
 /// Members in their written order. No two have the same name.
@@ -56,7 +62,12 @@ package struct JSONObject: Sendable {
     /// Setting a value keeps the member's place, or appends; setting nil removes.
     @usableFromInline
     package subscript(name: String) -> JSONValue? {
-        get { index(of: name).map { members[$0].value } }
+        get {
+            members.withUnsafeBufferPointer { members in
+                guard let at = members.index(ofName: name) else { return nil }
+                return members[at].value
+            }
+        }
         set {
             switch (index(of: name), newValue) {
             case (let at?, let value?): members[at].value = value
@@ -80,8 +91,15 @@ package struct JSONObject: Sendable {
     }
 
     package func index(of name: String) -> Int? {
+        members.withUnsafeBufferPointer { $0.index(ofName: name) }
+    }
+
+    /// Whether a member is exactly this string. It copies no value.
+    package func has(_ name: String, equalTo text: String) -> Bool {
         members.withUnsafeBufferPointer { members in
-            members.indices.first { sameScalars(members[$0].name, name) }
+            guard let at = members.index(ofName: name), case .string(let found) = members[at].value
+            else { return false }
+            return sameScalars(found, text)
         }
     }
 
@@ -98,18 +116,51 @@ package struct JSONObject: Sendable {
     }
 }
 
+extension UnsafeBufferPointer<JSONObject.Member> {
+    @inline(__always)
+    func index(ofName name: String) -> Int? {
+        let wanted = StringWords(name)
+        var at: Int = 0
+        // This loop calls nothing, which keeps it in registers.
+        while wanted.isShortASCII, at < count {
+            let found = StringWords(self[at].name)
+            if found.low == wanted.low, found.high == wanted.high { return at }
+            guard found.isShortASCII else { break }
+            at &+= 1
+        }
+        return at == count ? nil : index(ofName: name, from: at)
+    }
+
+    @inline(never)
+    private func index(ofName name: String, from first: Int) -> Int? {
+        let length: Int = name.utf8.count
+        return (first..<count).first {
+            self[$0].name.utf8.count == length && sameScalars(self[$0].name, name)
+        }
+    }
+}
+
 /// Equality of what would be written: Swift's own string equality is canonical equivalence, which
 /// takes a composed and a decomposed accent for the same.
 @inlinable @inline(__always)
 package func sameScalars(_ a: String, _ b: String) -> Bool {
-    a.utf8.count == b.utf8.count && sameBytes(a, b)
+    let (first, second) = (StringWords(a), StringWords(b))
+    // Strings with the same bits are equal, whatever the bits mean.
+    if first.low == second.low, first.high == second.high { return true }
+    if first.isShortASCII, second.isShortASCII { return false }
+    return sameBytes(a, b)
 }
 
-/// The strings have the same length.
-@usableFromInline
+@usableFromInline @inline(never)
 func sameBytes(_ a: String, _ b: String) -> Bool {
+    guard a.utf8.count == b.utf8.count else { return false }
     let contiguous = a.utf8.withContiguousStorageIfAvailable { a in
-        b.utf8.withContiguousStorageIfAvailable { b in a.indices.allSatisfy { a[$0] == b[$0] } }
+        b.utf8.withContiguousStorageIfAvailable { b in
+            var at: Int = 0
+            while at &+ 8 <= a.count, a.load(at: at) == b.load(at: at) { at &+= 8 }
+            while at < a.count, a[at] == b[at] { at &+= 1 }
+            return at == a.count
+        }
     }
     return (contiguous ?? nil) ?? a.utf8.elementsEqual(b.utf8)
 }

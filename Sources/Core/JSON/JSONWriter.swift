@@ -36,36 +36,48 @@ private struct JSONWriter {
     var used = 0
     var output: [UInt8] = []
 
+    @inline(__always)
     mutating func write(_ value: JSONValue, level: Int) {
         switch value {
         case .null: put(verbatim: "null")
         case .bool(let value): put(verbatim: value ? "true" : "false")
         case .number(let lexeme): put(verbatim: lexeme)
         case .string(let text): put(quoted: text)
-        case .array(let values):
-            put("[")
-            for index in values.indices {
-                if index > 0 { put(",") }
-                newLine(level + 1)
-                write(values[index], level: level + 1)
-            }
-            if !values.isEmpty { newLine(level) }
-            put("]")
+        case .array(let values): values.withUnsafeBufferPointer { write(array: $0, level: level) }
         case .object(let object):
-            put("{")
-            for index in object.members.indices {
-                if index > 0 { put(",") }
-                newLine(level + 1)
-                put(quoted: object.members[index].name)
-                put(":")
-                if layout == .pretty { put(" ") }
-                write(object.members[index].value, level: level + 1)
-            }
-            if !object.members.isEmpty { newLine(level) }
-            put("}")
+            object.members.withUnsafeBufferPointer { write(object: $0, level: level) }
         }
     }
 
+    @inline(never)
+    private mutating func write(array values: UnsafeBufferPointer<JSONValue>, level: Int) {
+        put("[")
+        for index in values.indices {
+            if index > 0 { put(",") }
+            newLine(level &+ 1)
+            write(values[index], level: level &+ 1)
+        }
+        if !values.isEmpty { newLine(level) }
+        put("]")
+    }
+
+    @inline(never)
+    private mutating func write(object members: UnsafeBufferPointer<JSONObject.Member>, level: Int)
+    {
+        put("{")
+        for index in members.indices {
+            if index > 0 { put(",") }
+            newLine(level &+ 1)
+            put(quoted: members[index].name)
+            put(":")
+            if layout == .pretty { put(" ") }
+            write(members[index].value, level: level &+ 1)
+        }
+        if !members.isEmpty { newLine(level) }
+        put("}")
+    }
+
+    @inline(never)
     mutating func flush() {
         output.append(contentsOf: UnsafeBufferPointer(rebasing: buffer[..<used]))
         used = 0
@@ -75,7 +87,7 @@ private struct JSONWriter {
     private mutating func put(_ character: Unicode.Scalar) {
         if used == buffer.count { flush() }
         buffer[used] = UInt8(truncatingIfNeeded: character.value)
-        used += 1
+        used &+= 1
     }
 
     private mutating func put(bytes: UnsafeBufferPointer<UInt8>) {
@@ -100,9 +112,35 @@ private struct JSONWriter {
         for _ in 0..<2 * level { put(" ") }
     }
 
+    @inline(__always)
     private mutating func put(quoted text: String) {
+        let words = StringWords(text)
+        guard words.isShortASCII, used &+ 17 <= buffer.count else { return put(other: text) }
+        // The zeros behind the text count as control characters, so they end the search.
+        let stops: UInt64 = words.low.escapedBytes
+        let plain: Int =
+            stops != 0
+            ? stops.trailingZeroBitCount / 8
+            : 8 &+ (words.high & UInt64.max >> 8).escapedBytes.trailingZeroBitCount / 8
+        guard plain == words.count else { return put(other: text) }
+        let target = UnsafeMutableRawPointer(buffer.baseAddress.unsafelyUnwrapped + used)
+        target.storeBytes(of: UInt8(ascii: "\""), as: UInt8.self)
+        target.storeBytes(of: words.low, toByteOffset: 1, as: UInt64.self)
+        target.storeBytes(of: words.high, toByteOffset: 9, as: UInt64.self)
+        target.storeBytes(of: UInt8(ascii: "\""), toByteOffset: 1 &+ plain, as: UInt8.self)
+        used &+= plain &+ 2
+    }
+
+    @inline(never)
+    private mutating func put(other text: String) {
         put("\"")
         text.withBytes { utf8 in
+            if utf8.count >= 8, utf8.count <= buffer.count - used,
+                utf8.copyPlainText(to: buffer.baseAddress.unsafelyUnwrapped + used)
+            {
+                used += utf8.count
+                return
+            }
             var start = 0
             while start < utf8.count {
                 let end = utf8.endOfPlainText(from: start)
