@@ -17,10 +17,20 @@ package struct DateInterval: Hashable, Sendable {
 
     /// nil for what is no date: a day that the calendar does not have, a leap second.
     package init?(_ text: some StringProtocol, form: Form = .element, zone: LocalZone = .utc) {
-        var reader = DateReader(Array(text.utf8))
-        guard let interval = reader.read(form) else { return nil }
+        self.init(String(text), form: form, zone: zone)
+    }
+
+    /// Callers in other modules would run the generic form through witness tables.
+    package init?(_ text: String, form: Form = .element, zone: LocalZone = .utc) {
+        var text: String = text
+        let (interval, hasOffset): (DateInterval?, Bool) = text.withUTF8 { bytes in
+            var reader = DateReader(bytes)
+            let interval: DateInterval? = reader.read(form)
+            return (interval, reader.hasOffset)
+        }
+        guard let interval else { return nil }
         self = interval
-        guard !reader.hasOffset else { return }
+        guard !hasOffset else { return }
         let length = upper - lower
         lower = zone.instant(ofLocal: lower)
         // A day can have 23 or 25 hours, or none where a country has crossed the date line.
@@ -37,11 +47,11 @@ package struct DateInterval: Hashable, Sendable {
 }
 
 private struct DateReader {
-    let bytes: [UInt8]
+    let bytes: UnsafeBufferPointer<UInt8>
     var position = 0
     var hasOffset = false
 
-    init(_ bytes: [UInt8]) { self.bytes = bytes }
+    init(_ bytes: UnsafeBufferPointer<UInt8>) { self.bytes = bytes }
 
     var atEnd: Bool { position == bytes.count }
 

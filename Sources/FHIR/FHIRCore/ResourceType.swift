@@ -10,7 +10,7 @@ package enum ResourceType {
 
     package static func exists(_ name: String) -> Bool {
         // String equality is canonical equivalence: U+212A KELVIN SIGN would equal "K".
-        names.contains(name) && name.utf8.allSatisfy { $0 < 0x80 }
+        names.contains(name) && !name.containsByte { $0 >= 0x80 }
     }
 
     package static func exists(_ name: Substring) -> Bool { exists(String(name)) }

@@ -1,3 +1,5 @@
+import JSON
+
 /// Text as string searches compare it: without case, accents and superfluous white space (FHIR R4
 /// "Search", string: "normalized by case and combining characters").
 ///
@@ -9,6 +11,12 @@ package enum StringFolding {
 
     /// Callers in other modules would run the generic form through witness tables.
     package static func fold(_ text: String) -> [UInt8] {
+        // One word in ASCII only changes its case.
+        guard text.containsByte(where: { $0 <= 0x20 || $0 >= 0x80 }) else {
+            var word: [UInt8] = Array(text.utf8)
+            for at in word.indices where word[at] &- UInt8(ascii: "A") < 26 { word[at] |= 0x20 }
+            return word
+        }
         var folded: [UInt8] = []
         folded.reserveCapacity(text.utf8.count)
         var pendingSpace = false
