@@ -49,6 +49,13 @@ indirect enum Shape: Sendable {
         switch self {
         case .any: break
         case .text(let most):
+            // Printable ASCII needs no lookup of Unicode properties.
+            if let text = value.string, text.utf8.count <= most,
+                !text.containsByte(where: { $0 < 0x20 || $0 > 0x7E }),
+                text.containsByte(where: { $0 != 0x20 })
+            {
+                return
+            }
             guard let text = value.string, text.contains(where: { !$0.isWhitespace }),
                 text.unicodeScalars.count <= most
             else { throw invalid("text of 1 to \(most) characters") }
@@ -111,33 +118,105 @@ indirect enum Shape: Sendable {
     /// The value without the parts that the shape cannot hold; nil if that leaves nothing, or not all that is required.
     /// Text is never cut.
     func pruned(_ value: JSONValue) -> JSONValue? {
-        switch (self, value) {
-        case (.any, _), (.text, .string), (.boolean, .bool): return value
-        case (.code(let codes, let legacy), .string(let text)):
-            return codes.contains(text) || legacy.contains(text) ? value : nil
-        case (.date, .string(let text)):
-            if text.utf8.count == 10 { return value }
-            return text.utf8.count > 10 ? .string(String(text.prefix(10))) : nil
-        case (.dateTime, .string(let text)): return DateInterval(text) == nil ? nil : value
-        case (.integer(let range), .number(let text)):
-            return Int(text).map(range.contains) == true ? value : nil
-        case (.list(let item, let counts), .array(let items)):
-            let kept = items.compactMap(item.pruned)
-            guard kept.count >= max(1, counts.lowerBound) else { return nil }
-            return .array(kept.count > counts.upperBound ? Array(kept[..<counts.upperBound]) : kept)
-        case (.object(let members, let required, _), .object(let object)):
-            let kept = JSONObject(
-                object.members.compactMap { member in
-                    Self.shape(named: member.name, in: members)?.pruned(member.value)
-                        .map { JSONObject.Member(member.name, $0) }
-                })
-            let isWhole = !kept.members.isEmpty && required.allSatisfy { kept[$0] != nil }
-            return isWhole ? .object(kept) : nil
-        case (.byURL(let choices, let other), .object):
-            return value["url"]?.string.flatMap { Self.shape(named: $0, in: choices) ?? other }?
-                .pruned(value)
-        default: return nil
+        switch pruning(value) {
+        case .unchanged: value
+        case .changed(let kept): kept
+        case .dropped: nil
         }
+    }
+
+    /// Most stored values fit their shape, and are then shared with the result instead of being copied.
+    private enum Pruning {
+        case unchanged, dropped
+        case changed(JSONValue)
+
+        init(keeps: Bool) { self = keeps ? .unchanged : .dropped }
+    }
+
+    /// Most values are text, which needs no call.
+    @inline(__always)
+    private func pruning(_ value: JSONValue) -> Pruning {
+        if case .text = self, case .string = value { return .unchanged }
+        return pruning(other: value)
+    }
+
+    private func pruning(other value: JSONValue) -> Pruning {
+        switch self {
+        case .any: return .unchanged
+        case .text: break
+        case .boolean: if case .bool = value { return .unchanged }
+        case .code(let codes, let legacy):
+            guard case .string(let text) = value else { break }
+            return Pruning(keeps: codes.contains(text) || legacy.contains(text))
+        case .date:
+            guard case .string(let text) = value, text.utf8.count >= 10 else { break }
+            return text.utf8.count == 10 ? .unchanged : .changed(.string(String(text.prefix(10))))
+        case .dateTime:
+            if case .string(let text) = value { return Pruning(keeps: DateInterval(text) != nil) }
+        case .integer(let range):
+            guard case .number(let text) = value else { break }
+            return Pruning(keeps: Int(text).map(range.contains) == true)
+        case .list(let item, let counts):
+            if case .array(let items) = value { return item.pruning(each: items, counts) }
+        case .object(let members, let required, _):
+            if case .object(let object) = value { return Self.pruning(object, members, required) }
+        case .byURL(let choices, let other):
+            guard let url = value["url"]?.string else { break }
+            guard let index = Self.index(of: url, in: choices) else {
+                return other?.pruning(value) ?? .dropped
+            }
+            return choices[index].shape.pruning(value)
+        }
+        return .dropped
+    }
+
+    private func pruning(each items: [JSONValue], _ counts: ClosedRange<Int>) -> Pruning {
+        // It stays nil until an item changes.
+        var kept: [JSONValue]?
+        for index in items.indices {
+            let outcome: Pruning = pruning(items[index])
+            if case .unchanged = outcome {
+                kept?.append(items[index])
+                continue
+            }
+            if kept == nil { kept = Array(items[..<index]) }
+            if case .changed(let item) = outcome { kept?.append(item) }
+        }
+        let count: Int = kept?.count ?? items.count
+        guard count >= max(1, counts.lowerBound) else { return .dropped }
+        if count > counts.upperBound {
+            return .changed(.array(Array((kept ?? items)[..<counts.upperBound])))
+        }
+        return kept.map { .changed(.array($0)) } ?? .unchanged
+    }
+
+    private static func pruning(_ object: JSONObject, _ shapes: [Member], _ required: [String])
+        -> Pruning
+    {
+        let members: [JSONObject.Member] = object.members
+        // It stays nil until a member changes.
+        var kept: [JSONObject.Member]?
+        for at in members.indices {
+            var outcome: Pruning = .dropped
+            if let index = index(of: members[at].name, in: shapes) {
+                outcome = shapes[index].shape.pruning(members[at].value)
+            }
+            if case .unchanged = outcome {
+                kept?.append(members[at])
+                continue
+            }
+            if kept == nil { kept = Array(members[..<at]) }
+            if case .changed(let value) = outcome {
+                kept?.append(JSONObject.Member(members[at].name, value))
+            }
+        }
+        guard let kept else { return Pruning(keeps: isWhole(object, required)) }
+        return isWhole(JSONObject(kept), required) ? .changed(.object(JSONObject(kept))) : .dropped
+    }
+
+    private static func isWhole(_ object: JSONObject, _ required: [String]) -> Bool {
+        for at in required.indices where object.index(of: required[at]) == nil { return false }
+        return !object.members.isEmpty
     }
 
     static func isDate(_ text: String) -> Bool {
@@ -145,6 +224,13 @@ indirect enum Shape: Sendable {
     }
 
     private static func shape(named name: String, in members: [Member]) -> Shape? {
-        members.first { $0.name == name }?.shape
+        index(of: name, in: members).map { members[$0].shape }
+    }
+
+    private static func index(of name: String, in members: [Member]) -> Int? {
+        for at in members.indices where sameScalars(members[at].name, name) { return at }
+        // The names of shapes are in ASCII, to which a few other characters are canonically equivalent.
+        guard name.containsByte(where: { $0 >= 0x80 }) else { return nil }
+        return members.firstIndex { $0.name == name }
     }
 }

@@ -31,6 +31,8 @@ enum PatientList: String, CaseIterable {
     /// An item without an id of its own gets one from its index. An update pins the version, and stores those ids.
     func items(shownOf stored: [JSONValue]) -> [Item] {
         var items: [Item] = []
+        items.reserveCapacity(min(stored.count, PatientShapes.itemsMax))
+        let (shape, key): (Shape, String) = (shape, key)
         for (index, item) in adapted(stored) {
             guard var shown = shape.pruned(item) else { continue }
             let own = shown[key]
@@ -52,29 +54,44 @@ enum PatientList: String, CaseIterable {
         let standIn: Int? =
             switch self {
             case .name: Demographics.usualName(among: stored)
-            case .address where !stored.contains(where: { $0["use"] == "home" }):
+            case .address where !stored.contains(where: { $0.has("use", equalTo: "home") }):
                 stored.firstIndex { $0["use"] == nil }
             default: nil
             }
-        let items = stored.enumerated().compactMap {
-            index, item -> (index: Int, item: JSONValue)? in
-            switch self {
-            case .name:
-                guard item.part(Self.formerMark) == nil else { return nil }
-                return (index, index == standIn ? item.with("use", "usual") : item)
-            case .address:
-                let places = ["city", "district"].compactMap { item[$0] }
-                let lined =
-                    places.isEmpty ? item : item.with("line", items: item.items("line") + places)
-                return (index, index == standIn ? lined.with("use", "home") : lined)
-            case .telecom: return item["use"] == "old" ? nil : (index, item)
-            case .extension: return (index, Self.withoutConfidentialReason(item))
-            case .contact, .generalPractitioner: return (index, item)
+        let main: String? = self == .name ? "usual" : self == .address ? "home" : nil
+        var (items, others): ([(index: Int, item: JSONValue)], [(index: Int, item: JSONValue)]) = (
+            [], []
+        )
+        items.reserveCapacity(stored.count)
+        for index in stored.indices {
+            guard let item = adapted(item: stored[index]) else { continue }
+            if let main, !item.has("use", equalTo: main) {
+                if index == standIn {
+                    items.append((index, item.with("use", .string(main))))
+                } else {
+                    others.append((index, item))
+                }
+            } else {
+                items.append((index, item))
             }
         }
-        guard self == .name || self == .address else { return items }
-        let main: JSONValue = self == .name ? "usual" : "home"
-        return items.filter { $0.item["use"] == main } + items.filter { $0.item["use"] != main }
+        if !others.isEmpty { items += others }
+        return items
+    }
+
+    /// nil if the item is not in use.
+    private func adapted(item: JSONValue) -> JSONValue? {
+        switch self {
+        case .name: return item.part(Self.formerMark) == nil ? item : nil
+        case .address:
+            let (city, district): (JSONValue?, JSONValue?) = (item["city"], item["district"])
+            if city == nil, district == nil { return item }
+            return item.with(
+                "line", items: item.items("line") + [city, district].compactMap { $0 })
+        case .telecom: return item.has("use", equalTo: "old") ? nil : item
+        case .extension: return Self.withoutConfidentialReason(item)
+        case .contact, .generalPractitioner: return item
+        }
     }
 
     /// A removal reason that the description does not list, such as joining the armed forces, is

@@ -11,17 +11,53 @@ package struct PatientQuery: Sendable {
     /// nil for the access mode's default.
     package private(set) var resultsMax: Int?
 
-    /// Each parameter, and how often it may be given.
-    private static let parameters = [
-        "_fuzzy-match": 1, "_exact-match": 1, "_history": 1, "_max-results": 1, "family": 1,
-        "given": 5,
-        "gender": 1, "birthdate": 2, "death-date": 2, "address-postalcode": 1,
-        "address-postcode": 1,
-        "general-practitioner": 1, "email": 1, "phone": 1,
-    ]
+    /// How often a parameter may be given; nil for an unknown one.
+    private static func countMax(of name: String) -> Int? {
+        switch name {
+        case "birthdate", "death-date": 2
+        case "given": 5
+        case "family", "gender", "_fuzzy-match", "_exact-match", "_history", "_max-results",
+            "address-postalcode", "address-postcode", "general-practitioner", "email", "phone":
+            1
+        default: nil
+        }
+    }
+
+    /// The values of a valid query, which has so few that scanning them is cheaper than hashing their names.
+    private struct Values {
+        let query: [(name: String, value: String)]
+
+        init(_ query: [(name: String, value: String)]) throws(ServiceError) {
+            guard !query.isEmpty else {
+                throw ServiceError(.unsupportedService, "The search has no parameters")
+            }
+            for (index, (name, _)) in query.enumerated() {
+                guard let most = countMax(of: name) else {
+                    throw ServiceError(
+                        .additionalProperties, "The search parameter \(quoted(name)) is not allowed"
+                    )
+                }
+                guard query[..<index].count(where: { $0.name == name }) < most else {
+                    throw invalid(
+                        "'\(name)' may be given "
+                            + (most == 1 ? "only once" : "at most \(most) times"))
+                }
+            }
+            self.query = query
+        }
+
+        /// nil if the parameter is not given.
+        subscript(name: String) -> [String]? {
+            var found: [String]?
+            for at in query.indices where sameScalars(query[at].name, name) {
+                if found?.append(query[at].value) == nil { found = [query[at].value] }
+            }
+            return found
+        }
+    }
 
     package init(_ query: [(name: String, value: String)]) throws(ServiceError) {
-        let values = try Self.grouped(query)
+        let values = try Values(query)
         func flag(_ name: String) throws(ServiceError) -> Bool {
             guard let text = values[name]?.first else { return false }
             // Some clients write a Boolean with a capital.
@@ -29,8 +65,9 @@ package struct PatientQuery: Sendable {
             return text.lowercased() == "true"
         }
         func texts(_ name: String, most: Int) throws(ServiceError) -> [String] {
-            for text in values[name] ?? [] { try Shape.text(most).check(.string(text), at: name) }
-            return values[name] ?? []
+            guard let texts = values[name] else { return [] }
+            for text in texts { try Shape.text(most).check(.string(text), at: name) }
+            return texts
         }
         trace = Trace(birth: try Self.days(values["birthdate"], "birthdate") ?? Trace.allDays)
         trace.death = try Self.days(values["death-date"], "death-date")
@@ -63,27 +100,6 @@ package struct PatientQuery: Sendable {
         try checkCombination(hasBirth: values["birthdate"] != nil)
     }
 
-    private static func grouped(_ query: [(name: String, value: String)]) throws(ServiceError)
-        -> [String: [String]]
-    {
-        guard !query.isEmpty else {
-            throw ServiceError(.unsupportedService, "The search has no parameters")
-        }
-        var values: [String: [String]] = [:]
-        for (name, value) in query {
-            guard let most = parameters[name] else {
-                throw ServiceError(
-                    .additionalProperties, "The search parameter \(quoted(name)) is not allowed")
-            }
-            values[name, default: []].append(value)
-            guard values[name, default: []].count <= most else {
-                throw invalid(
-                    "'\(name)' may be given " + (most == 1 ? "only once" : "at most \(most) times"))
-            }
-        }
-        return values
-    }
-
     /// `eq` (the default) alone, or `ge` and `le` alone or together.
     private static func days(_ texts: [String]?, _ name: String) throws(ServiceError)
         -> ClosedRange<Int>?
@@ -108,14 +124,12 @@ package struct PatientQuery: Sendable {
     }
 
     private func checkWildcards() throws(ServiceError) {
-        let patterns =
-            [("family", trace.family), ("address-postalcode", trace.postcode)]
-            + trace.given.map { ("given", $0) }
-        for case let (name, pattern?) in patterns {
+        func check(pattern: Bytes?, _ name: String) throws(ServiceError) {
+            guard let pattern else { return }
             guard !pattern.isEmpty else {
                 throw ItemRules.invalid("", name, "have a letter or a digit")
             }
-            guard let first = pattern.firstIndex(of: NameLikeness.wildcard) else { continue }
+            guard let first = pattern.firstIndex(of: NameLikeness.wildcard) else { return }
             guard !trace.isFuzzy else {
                 throw Self.invalid("a fuzzy search cannot have a wildcard in '\(name)'")
             }
@@ -123,13 +137,16 @@ package struct PatientQuery: Sendable {
                 throw Self.invalid("'\(name)' cannot have a wildcard in its first two characters")
             }
         }
-        for (name, value) in [
-            ("general-practitioner", trace.practice), ("phone", trace.phone),
-            ("email", trace.email),
-        ]
-        where value?.contains(NameLikeness.wildcard) == true {
+        func check(literal: Bytes?, _ name: String) throws(ServiceError) {
+            guard literal?.contains(NameLikeness.wildcard) == true else { return }
             throw Self.invalid("'\(name)' cannot have a wildcard")
         }
+        try check(pattern: trace.family, "family")
+        try check(pattern: trace.postcode, "address-postalcode")
+        for given in trace.given { try check(pattern: given, "given") }
+        try check(literal: trace.practice, "general-practitioner")
+        try check(literal: trace.phone, "phone")
+        try check(literal: trace.email, "email")
     }
 
     private func checkCombination(hasBirth: Bool) throws(ServiceError) {

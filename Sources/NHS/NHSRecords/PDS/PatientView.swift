@@ -17,59 +17,80 @@ package enum PatientView {
         PatientShapes.contactPreference,
     ]
 
+    /// The members that a view can have.
+    private static let membersMax: Int = 15
+
     /// - Parameter confidentiality: the record's present one, even if `stored` is an earlier version.
     package static func resource(
         _ stored: JSONObject, version: Int64, confidentiality: Demographics.Confidentiality,
         for detail: Detail = .retrieval
     ) -> JSONValue {
-        var view = JSONObject([
-            "resourceType": "Patient", "id": stored["id"] ?? .null,
-            "identifier": [identifier(of: stored)],
-            "meta": ["versionId": .string(String(version)), "security": [label(confidentiality)]],
-        ])
-        guard confidentiality <= .restricted else {
-            view["gender"] = "unknown"
-            return .object(view)
+        var members: [JSONObject.Member] = []
+        members.reserveCapacity(membersMax)
+        func add(_ name: String, _ value: JSONValue?) {
+            if let value { members.append(JSONObject.Member(name, value)) }
         }
-        let isOpen = confidentiality == .unrestricted
         func add(_ list: PatientList, where isShown: (JSONValue) -> Bool = { _ in true }) {
-            guard let items = stored[list.rawValue]?.array else { return }
-            let shown = list.items(shownOf: items).map(\.shown).filter(isShown)
-            if !shown.isEmpty { view[list.rawValue] = .array(shown) }
+            let name: String = list.rawValue
+            guard let items = stored[name]?.array else { return }
+            var shown: [JSONValue] = []
+            shown.reserveCapacity(items.count)
+            for item in list.items(shownOf: items) where isShown(item.shown) {
+                shown.append(item.shown)
+            }
+            if !shown.isEmpty { add(name, .array(shown)) }
         }
         func isCurrent(_ item: JSONValue) -> Bool {
             guard case .search(let now) = detail else { return true }
             return now < Demographics.end(of: item)
         }
+        let id: JSONValue? = stored["id"]
+        add("resourceType", .string("Patient"))
+        add("id", id ?? .null)
+        add("identifier", .array([identifier(id, of: stored)]))
+        add(
+            "meta",
+            .object(
+                JSONObject([
+                    JSONObject.Member("versionId", .string(String(version))),
+                    JSONObject.Member("security", security(confidentiality)),
+                ])))
+        guard confidentiality <= .restricted else {
+            add("gender", .string("unknown"))
+            return .object(JSONObject(members))
+        }
+        let isOpen = confidentiality == .unrestricted
         add(.name) {
-            detail == .retrieval || $0["use"] == "usual"
+            detail == .retrieval || $0.has("use", equalTo: "usual")
                 || ["nickname", "temp"].contains($0["use"]) && isCurrent($0)
         }
-        view["gender"] = stored["gender"].flatMap(PatientShapes.gender.pruned)
-        view["birthDate"] = stored["birthDate"]?.string.map(JSONValue.string)
-        view["multipleBirthInteger"] = stored["multipleBirthInteger"].flatMap(
-            PatientShapes.birthOrder.pruned)
-        view["deceasedDateTime"] = stored["deceasedDateTime"]?.string.flatMap(inUTC).map(
-            JSONValue.string)
-        if view["deceasedDateTime"] == nil, PatientIdentity.isDead(stored) {
-            view["deceasedBoolean"] = true
+        add("gender", stored["gender"].flatMap(PatientShapes.gender.pruned))
+        add("birthDate", stored["birthDate"]?.string.map(JSONValue.string))
+        add(
+            "multipleBirthInteger",
+            stored["multipleBirthInteger"].flatMap(PatientShapes.birthOrder.pruned))
+        if let time = stored["deceasedDateTime"]?.string.flatMap(inUTC) {
+            add("deceasedDateTime", .string(time))
+        } else if PatientIdentity.isDead(stored) {
+            add("deceasedBoolean", .bool(true))
         }
         if isOpen {
-            add(.address) { detail == .retrieval || $0["use"] == "home" }
+            add(.address) { detail == .retrieval || $0.has("use", equalTo: "home") }
             add(.telecom, where: isCurrent)
             add(.contact)
             add(.generalPractitioner)
         }
         if isOpen, detail == .retrieval {
-            view["managingOrganization"] = stored["managingOrganization"].flatMap(
-                PatientShapes.organisation.pruned)
+            add(
+                "managingOrganization",
+                stored["managingOrganization"].flatMap(PatientShapes.organisation.pruned))
         }
         add(.extension) {
             let url = $0["url"]?.string ?? ""
             return detail != .retrieval
                 ? url == PatientShapes.deathNotification : isOpen || unlocated.contains(url)
         }
-        return .object(view)
+        return .object(JSONObject(members))
     }
 
     /// The NHS number of the record that replaces this one, from `Patient.link`.
@@ -93,19 +114,41 @@ package enum PatientView {
             dividingBy: Calendar.microsecondsPerDay)
         if rest < 0 { (days, rest) = (days - 1, rest + Calendar.microsecondsPerDay) }
         let (year, month, day) = Calendar.date(daysSinceEpoch: Int(days))
-        let clock = Moment.instant(microseconds: UInt64(rest)).dropFirst(10).prefix(9)
-        return "\(padded(year, to: 4))-\(padded(month, to: 2))-\(padded(day, to: 2))\(clock)+00:00"
+        let seconds: Int = Int(rest / Calendar.microsecondsPerSecond)
+        var text: [UInt8] = []
+        text.reserveCapacity(25)
+        text += padded(year, to: 4).utf8
+        func append(_ separator: Unicode.Scalar, _ number: Int) {
+            text.append(UInt8(ascii: separator))
+            text.append(UInt8(ascii: "0") + UInt8(number / 10))
+            text.append(UInt8(ascii: "0") + UInt8(number % 10))
+        }
+        append("-", month)
+        append("-", day)
+        append("T", seconds / 3_600)
+        append(":", seconds / 60 % 60)
+        append(":", seconds % 60)
+        append("+", 0)
+        append(":", 0)
+        return String(decoding: text, as: UTF8.self)
     }
 
-    private static func identifier(of stored: JSONObject) -> JSONValue {
+    private static func identifier(_ id: JSONValue?, of stored: JSONObject) -> JSONValue {
         let own = stored["identifier"]?.array?.first {
-            $0["system"]?.string == NHSNumber.system && $0["value"] == stored["id"]
+            $0["system"]?.string == NHSNumber.system && $0["value"] == id
         }
-        let plain: JSONValue = [
-            "system": .string(NHSNumber.system), "value": stored["id"] ?? .null,
-        ]
-        return plain.with(
-            "extension", own?["extension"].flatMap(PatientShapes.identifierExtensions.pruned))
+        let system = JSONObject.Member("system", .string(NHSNumber.system))
+        let value = JSONObject.Member("value", id ?? .null)
+        guard let parts = own?["extension"].flatMap(PatientShapes.identifierExtensions.pruned)
+        else { return .object(JSONObject([system, value])) }
+        return .object(JSONObject([system, value, JSONObject.Member("extension", parts)]))
+    }
+
+    /// Nearly every record has this label.
+    private static let unrestrictedSecurity: JSONValue = [label(.unrestricted)]
+
+    private static func security(_ confidentiality: Demographics.Confidentiality) -> JSONValue {
+        confidentiality == .unrestricted ? unrestrictedSecurity : [label(confidentiality)]
     }
 
     private static func label(_ confidentiality: Demographics.Confidentiality) -> JSONValue {
