@@ -43,7 +43,7 @@ package final class Resource: Sendable {
 
     /// - Throws: if a resource's record fails its checksum.
     convenience init?(checking record: Record, position: VersionPosition) throws {
-        guard ResourceKey(record.key) == nil || record.matchesChecksum else {
+        guard record.matchesChecksum || ResourceKey(record.key) == nil else {
             throw SearchError(
                 .damaged,
                 "Revision \(record.modRevision) of this record is corrupt: it fails its checksum. An operator should run spinectl doctor"

@@ -86,7 +86,8 @@ package final class SearchView {
     /// For the audit log: by reference parameter, the patients that all of its chains matched, where those were few.
     package internal(set) var chainedPatients: [String: Set<String>] = [:]
 
-    var patientRecordsByBase: [String: PatientRecords] = [:]
+    /// A view has one or two.
+    var patientRecordsByBase: [PatientRecords] = []
     /// By type and key.
     var sortChains: [[String]: SortChain] = [:]
     var computedTerms: [Bytes: DerivedTerms] = [:]
@@ -264,6 +265,8 @@ package final class SearchView {
             ? try memo.unindexedKeys(prefix: prefix, limit: limit + 1, reader)
             : try reader.keys(in: prefix.isEmpty ? .everything : .prefix(prefix), limit: limit + 1)
         guard live.count <= limit else { throw indexing }
+        // The memo keeps this result.
+        if live.isEmpty, isIndexed, isCurrent, cut.late.isEmpty { return [] }
         let keys = Set(live).union(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
         let hits = try keys.compactMap {
             try storedResource($0, at: revision, isCandidate: true).map { Hit($0, in: self) }

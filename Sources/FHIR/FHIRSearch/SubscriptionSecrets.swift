@@ -6,9 +6,9 @@ package enum SubscriptionSecrets {
 
     /// Any other resource is returned unchanged.
     package static func masked(_ resource: JSONObject) -> JSONObject {
-        guard resource["resourceType"] == "Subscription", let lines = headers(of: resource) else {
-            return resource
-        }
+        guard resource.has("resourceType", equalTo: "Subscription"),
+            let lines = headers(of: resource)
+        else { return resource }
         return replacingHeaders(
             of: resource,
             with: lines.map { line in

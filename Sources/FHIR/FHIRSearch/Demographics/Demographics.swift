@@ -10,15 +10,15 @@ package struct Demographics: Sendable {
 
         /// The strictest label counts, under any system, so that a mistyped system does not disclose a record.
         package init(_ patient: JSONObject) {
-            self =
-                (patient["meta"]?["security"]?.array ?? []).map { label -> Confidentiality in
-                    switch label["code"]?.string {
-                    case "R": .restricted
-                    case "V": .veryRestricted
-                    case "REDACTED": .invalidated
-                    default: .unrestricted
-                    }
-                }.max() ?? .unrestricted
+            self = .unrestricted
+            for label in patient["meta"]?["security"]?.array ?? [] {
+                switch label["code"]?.string {
+                case "R": self = max(self, .restricted)
+                case "V": self = max(self, .veryRestricted)
+                case "REDACTED": self = .invalidated
+                default: break
+                }
+            }
         }
     }
 
@@ -64,8 +64,10 @@ package struct Demographics: Sendable {
         let listed = patient["name"]?.array ?? []
         let usual = Self.usualName(among: listed)
         // Differs if the usual name has an end and, say, the official name has none.
-        let lasting = Self.usualName(among: listed.map { Self.end(of: $0) == .max ? $0 : .null })
-        for (index, name) in listed.enumerated() where name["use"] != "anonymous" {
+        let lasting =
+            listed.allSatisfy { Self.end(of: $0) == .max }
+            ? usual : Self.usualName(among: listed.map { Self.end(of: $0) == .max ? $0 : .null })
+        for (index, name) in listed.enumerated() where !name.has("use", equalTo: "anonymous") {
             let isUsual = index == usual || index == lasting
             let isInUse = isUsual || ["usual", "temp", "nickname"].contains(name["use"])
             names.append(
@@ -83,8 +85,8 @@ package struct Demographics: Sendable {
         for point in patient["telecom"]?.array ?? [] {
             guard let value = point["value"]?.string else { continue }
             let detail = Self.detail(value, of: point)
-            if point["system"] == "phone" { phones.append(detail) }
-            if point["system"] == "email" { emails.append(detail) }
+            if point.has("system", equalTo: "phone") { phones.append(detail) }
+            if point.has("system", equalTo: "email") { emails.append(detail) }
         }
         practices = (patient["generalPractitioner"]?.array ?? []).compactMap {
             $0["identifier"]?["value"]?.string.map(Self.code)
@@ -94,15 +96,28 @@ package struct Demographics: Sendable {
     /// The index of the usual name, or else of the official one, or else of one without a use.
     /// Among names with the same use, it is the first of those that end last.
     package static func usualName(among names: [JSONValue]) -> Int? {
-        for use: JSONValue? in ["usual", "official", nil] {
-            let found = names.indices.filter {
-                names[$0]["use"] == use && names[$0]["family"] != nil
+        var best: (index: Int, rank: Int)?
+        for index in names.indices {
+            guard let name = names[index].object, name.index(of: "family") != nil else { continue }
+            let rank: Int
+            if name.has("use", equalTo: "usual") {
+                rank = 0
+            } else if name.has("use", equalTo: "official") {
+                rank = 1
+            } else if name.index(of: "use") == nil {
+                rank = 2
+            } else {
+                continue
             }
-            if let index = found.min(by: { end(of: names[$0]) > end(of: names[$1]) }) {
-                return index
+            if let best,
+                best.rank < rank
+                    || best.rank == rank && end(of: names[best.index]) >= end(of: names[index])
+            {
+                continue
             }
+            best = (index, rank)
         }
-        return nil
+        return best?.index
     }
 
     /// The first microsecond after the `period` of a name, address or telecom; `.max` if it has no end.
@@ -111,18 +126,24 @@ package struct Demographics: Sendable {
     }
 
     private static func detail(_ text: String, of item: JSONValue) -> Detail {
-        Detail(value: code(text), currentUntil: item["use"] == "old" ? .min : end(of: item))
+        Detail(
+            value: code(text), currentUntil: item.has("use", equalTo: "old") ? .min : end(of: item))
     }
 
     /// Without case and accents, and with one kind of apostrophe.
     package static func name(_ text: String) -> Bytes {
-        let folded = StringFolding.fold(text).filter { $0 != 0 }
+        var folded: Bytes = StringFolding.fold(text)
+        folded.removeAll { $0 == 0 }
         return folded.allSatisfy { $0 < 0x80 } ? folded : folded.replacing("’".utf8, with: "'".utf8)
     }
 
     /// Without case and spaces.
     package static func code(_ text: String) -> Bytes {
-        Bytes(text.lowercased().utf8.filter { $0 > 0x20 })
+        // `lowercased` looks up Unicode properties, which ASCII does not need.
+        var code = Bytes((text.containsByte { $0 >= 0x80 } ? text.lowercased() : text).utf8)
+        code.removeAll { $0 <= 0x20 }
+        for at in code.indices where code[at] &- UInt8(ascii: "A") < 26 { code[at] |= 0x20 }
+        return code
     }
 
     /// The first UTC day of a date or a time, in days since 1970.

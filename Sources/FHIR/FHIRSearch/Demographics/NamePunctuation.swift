@@ -11,7 +11,7 @@ enum NamePunctuation {
         for scalar in (UInt32(0)..<0x10000).compactMap({ Unicode.Scalar($0) }) {
             let other = Bytes(String(scalar).utf8)
             let plain = StringFolding.plainPunctuation(other)
-            if plain != other, plain.count == 1, "'-".utf8.contains(plain[0]) {
+            if plain != other, plain.count == 1, isMark(plain[0]) {
                 variants[plain[0], default: []].append(other)
             }
         }
@@ -33,7 +33,7 @@ enum NamePunctuation {
 
     /// Whether other texts have the same plain form.
     static func hasVariants(_ name: Bytes) -> Bool {
-        plain(name).contains { forms(of: $0).count > 1 }
+        plain(name).contains { isMark($0) && variants[$0] != nil }
     }
 
     /// The first two bytes of each text that has the same plain form.
@@ -43,6 +43,10 @@ enum NamePunctuation {
             starts = starts.flatMap { start in forms(of: byte).map { start + $0 } }
         }
         return Set(starts.map { Bytes($0.prefix(2)) })
+    }
+
+    private static func isMark(_ byte: UInt8) -> Bool {
+        byte == UInt8(ascii: "'") || byte == UInt8(ascii: "-")
     }
 
     private static func forms(of byte: UInt8) -> [Bytes] {

@@ -48,25 +48,29 @@ package struct Trace: Sendable {
             else { return nil }
             name = lower
         }
-        var parts: [(score: Double, weight: Double)] = [(name, 5), (1, 2)]
-        let details = [
-            (postcode, patient.postcodes), (phone, patient.phones), (email, patient.emails),
-        ]
-        for (index, (wanted, stored)) in details.enumerated() {
-            guard let wanted else { continue }
+        var (sum, weight): (Double, Double) = (name * 5 + 2, 7)
+        func add(_ wanted: Bytes?, _ stored: [Demographics.Detail], allowsWildcards: Bool) -> Bool {
+            guard let wanted else { return true }
             let scores = stored.compactMap { detail in
-                Self.literalScore(wanted, detail.value, allowsWildcards: index == 0)
+                Self.literalScore(wanted, detail.value, allowsWildcards: allowsWildcards)
                     .flatMap { aged($0, isCurrent: now < detail.currentUntil) }
             }
-            guard let best = scores.max() else { return nil }
-            parts.append((best, 1))
+            guard let best = scores.max() else { return false }
+            (sum, weight) = (sum + best, weight + 1)
+            return true
         }
-        let hasDeath = death.map { days in patient.death.map(days.contains) ?? false }
-        for agrees in [hasDeath, practice.map(patient.practices.contains)].compactMap({ $0 }) {
-            guard agrees || isFuzzy else { return nil }
-            parts.append((agrees ? 1 : 0, 1))
+        func add(agrees: Bool?) -> Bool {
+            guard let agrees else { return true }
+            (sum, weight) = (sum + (agrees ? 1 : 0), weight + 1)
+            return agrees || isFuzzy
         }
-        return parts.reduce(0) { $0 + $1.score * $1.weight } / parts.reduce(0) { $0 + $1.weight }
+        guard add(postcode, patient.postcodes, allowsWildcards: true),
+            add(phone, patient.phones, allowsWildcards: false),
+            add(email, patient.emails, allowsWildcards: false),
+            add(agrees: death.map { days in patient.death.map(days.contains) ?? false }),
+            add(agrees: practice.map(patient.practices.contains))
+        else { return nil }
+        return sum / weight
     }
 
     /// Whether a name can match, judged by the two parts that an index term holds.
@@ -117,9 +121,12 @@ package struct Trace: Sendable {
         -> Double?
     {
         var (sum, count) = (0.0, 0.0)
-        for (wanted, found) in [(family, stored), (given.first, first)] {
-            guard let wanted else { continue }
-            guard let score = test(wanted, found) else { return nil }
+        if let family {
+            guard let score = test(family, stored) else { return nil }
+            (sum, count) = (score, 1)
+        }
+        if let wanted = given.first {
+            guard let score = test(wanted, first) else { return nil }
             (sum, count) = (sum + score, count + 1)
         }
         return count > 0 ? sum / count : nil

@@ -96,13 +96,23 @@ enum TraceTerms {
     }
 
     private static func start(_ kind: Kind, _ text: Bytes) -> Bytes {
-        id + [kind.rawValue] + ended(text)
+        var start: Bytes = []
+        start.reserveCapacity(id.count + 2 + min(text.count, textBytesMax))
+        start += id
+        start.append(kind.rawValue)
+        start += text.prefix(textBytesMax)
+        start.append(0)
+        return start
     }
 
     private static func ended(_ text: Bytes) -> Bytes { text.prefix(textBytesMax) + [0] }
 
     private static func bytes(_ day: Int) -> Bytes {
-        Bytes(Term.bytes(UInt64(clamping: day - Trace.allDays.lowerBound)).suffix(3))
+        let number = UInt64(clamping: day - Trace.allDays.lowerBound)
+        return [
+            UInt8(truncatingIfNeeded: number >> 16), UInt8(truncatingIfNeeded: number >> 8),
+            UInt8(truncatingIfNeeded: number),
+        ]
     }
 }
 
@@ -123,8 +133,9 @@ extension SearchView {
             let patient = try hit.resource(in: self)
             guard NHSNumber.isValid(patient.key.id) else { return true }
             let details = Demographics(patient.tree)
-            return try trace.score(of: details, at: now).map { try body(patient, details, $0) }
-                ?? true
+            guard let score = trace.score(of: details, at: now) else { return true }
+            patientRecords.remember(found: patient)
+            return try body(patient, details, score)
         }
         guard stoppedAt == nil else { throw SearchError.tooCostly("it examines too many patients") }
     }

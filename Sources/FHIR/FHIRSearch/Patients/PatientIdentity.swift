@@ -38,10 +38,10 @@ package struct PatientIdentity: Hashable, Sendable {
     /// - Parameter records: the survivor first.
     init(_ records: [Resource]) {
         let survivor = records[0].tree
-        ids = records.map(\.key.id)
-        restriction =
-            records.map { Demographics.Confidentiality(restrictionOf: $0.tree) }.max()
-            ?? .unrestricted
+        ids = records.map { $0.key.id }
+        for record in records {
+            restriction = max(restriction, Demographics.Confidentiality(restrictionOf: record.tree))
+        }
         isInvalidated =
             Demographics.Confidentiality(survivor) == .invalidated
             || Self.successorLink(in: survivor) != nil
@@ -51,7 +51,8 @@ package struct PatientIdentity: Hashable, Sendable {
     }
 
     package static func isDead(_ patient: JSONObject) -> Bool {
-        patient["deceasedBoolean"] == true || patient["deceasedDateTime"] != nil
+        if case .bool(true)? = patient["deceasedBoolean"] { return true }
+        return patient.index(of: "deceasedDateTime") != nil
     }
 
     package static func nominatedPharmacy(of patient: JSONObject) -> String? {
@@ -61,7 +62,7 @@ package struct PatientIdentity: Hashable, Sendable {
     }
 
     package static func successorLink(in patient: JSONObject) -> JSONValue? {
-        patient["link"]?.array?.first { $0["type"] == "replaced-by" }
+        patient["link"]?.array?.first { $0.has("type", equalTo: "replaced-by") }
     }
 
     /// The id that a `Patient.link` names. A URL or an identifier counts only as an NHS number, which is the same everywhere.

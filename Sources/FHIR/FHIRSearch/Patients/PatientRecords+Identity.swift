@@ -14,10 +14,22 @@ extension PatientRecords {
     /// The newest version of a Patient, without confinement.
     package func patient(_ id: String) throws -> Resource? {
         if let known = patientsByID[id] { return known }
-        if patientsByID.count >= Self.cachedPatientsMax { patientsByID = [:] }
-        let found = try current(LocalReference(type: "Patient", id: id).key)
-        patientsByID[id] = .some(found)
+        let found = try current(SearchView.patientKey(id))
+        remember(found, as: id)
         return found
+    }
+
+    /// Saves `patient` from reading a Patient again that a search of the view has returned.
+    func remember(found patient: Resource) {
+        guard view.partitions == nil, view.state == nil, view.screen == nil, view.isCurrent else {
+            return
+        }
+        remember(patient, as: patient.key.id)
+    }
+
+    private func remember(_ patient: Resource?, as id: String) {
+        if patientsByID.count >= Self.cachedPatientsMax { patientsByID = [:] }
+        patientsByID[id] = .some(patient)
     }
 
     /// What PDS knows of a number; nil if it does not hold it.
@@ -47,15 +59,16 @@ extension PatientRecords {
         }
         var number = 0
         while number < records.count {
-            let earlier = try predecessors(of: records[number].key.id).filter { isNew($0.key.id) }
-            records += earlier
+            let earlier: [Resource] = try predecessors(of: records[number].key.id)
+            let added: [Resource] = earlier.filter { isNew($0.key.id) }
+            if !added.isEmpty { records += added }
             number += 1
             guard records.count <= PatientIdentity.recordsMax else {
                 throw PatientIdentity.tooManyRecords
             }
         }
-        let identity = PatientIdentity(
-            [records[0]] + records.dropFirst().sorted { $0.key.id < $1.key.id })
+        if records.count > 2 { records[1...].sort { $0.key.id < $1.key.id } }
+        let identity = PatientIdentity(records)
         identitiesByPatient[id] = identity
         return identity
     }
@@ -149,6 +162,7 @@ extension PatientRecords {
 
     private func predecessors(of id: String) throws -> [Resource] {
         try newest { view in
+            guard try view.mayHaveLink(toPatient: id) else { return [] }
             var named = Self.superseded(by: id)
             let (parser, target) = (view.parser(Self.link), LocalReference(type: "Patient", id: id))
             named.filters = parser.relative(target).inexact.filters

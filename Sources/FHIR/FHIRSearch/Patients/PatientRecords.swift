@@ -213,9 +213,9 @@ extension SearchView {
     package var patientRecords: PatientRecords { patientRecords(base: base) }
 
     package func patientRecords(base: String) -> PatientRecords {
-        if let known = patientRecordsByBase[base] { return known }
+        for known in patientRecordsByBase where known.base == base { return known }
         let records = PatientRecords(self, base: base)
-        patientRecordsByBase[base] = records
+        patientRecordsByBase.append(records)
         return records
     }
 }
