@@ -17,7 +17,12 @@ extension FacadeRequest {
                 invalid, "Invalid value - \(quoted(text)) in header X-Request-ID. It must be a UUID"
             )
         }
-        return text.lowercased()
+        // This bit is set in digits and hyphens, and it puts a letter in lower case.
+        return String(unsafeUninitializedCapacity: text.utf8.count) { bytes in
+            let count: Int = bytes.initialize(fromContentsOf: text.utf8)
+            for at in 0..<count { bytes[at] |= 0x20 }
+            return count
+        }
     }
 
     func requireNoQuery(_ code: ServiceError.Code) throws(ServiceError) {

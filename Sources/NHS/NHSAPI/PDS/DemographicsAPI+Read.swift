@@ -38,12 +38,15 @@ extension DemographicsAPI {
     }
 
     static func bundle(_ entries: [JSONValue], _ store: ResourceStore) -> JSONValue {
-        let bundle: JSONValue = [
-            "resourceType": "Bundle", "type": "searchset",
-            "timestamp": .string(PatientView.time(microseconds: Int64(clamping: store.now))),
-            "total": .number("\(entries.count)"),
-        ]
-        return bundle.with("entry", items: entries)
+        let time: String = PatientView.time(microseconds: Int64(clamping: store.now))
+        var members: [JSONObject.Member] = []
+        members.reserveCapacity(5)
+        members.append(JSONObject.Member("resourceType", "Bundle"))
+        members.append(JSONObject.Member("type", "searchset"))
+        members.append(JSONObject.Member("timestamp", .string(time)))
+        members.append(JSONObject.Member("total", .number(String(entries.count))))
+        if !entries.isEmpty { members.append(JSONObject.Member("entry", .array(entries))) }
+        return .object(JSONObject(members))
     }
 
     /// The search also finds those of the records that are merged into this one.

@@ -19,16 +19,21 @@ struct DemographicsAPI: FHIRFacade {
     /// Creates on this node run one at a time, because each changes the record of the block in use.
     let allocations = AdmissionGate(capacity: 1, waitersMax: 256)
 
-    /// A request whose caller and headers have been checked.
-    struct Call: Sendable {
+    /// A request whose caller and headers have been checked. It is a class because each handler captures it.
+    final class Call: Sendable {
         let request: FacadeRequest
         let mode: Mode
         let requestID: String
+
+        init(request: FacadeRequest, mode: Mode, requestID: String) {
+            (self.request, self.mode, self.requestID) = (request, mode, requestID)
+        }
     }
 
     func operation(for request: FacadeRequest) throws -> FacadeOperation {
         // The description's base URLs end in a slash, which clients sometimes double.
-        let path = request.path.filter { !$0.isEmpty }
+        var path: [String] = request.path
+        if path.contains(where: \.isEmpty) { path.removeAll(where: \.isEmpty) }
         let number = path.count > 1 ? path[1] : nil
         func operation(
             _ name: String, _ modes: [Mode], isWrite: Bool = false,
@@ -41,23 +46,23 @@ struct DemographicsAPI: FHIRFacade {
                     return try prepare(call)
                 }
                 return { store, body in
-                    try await Self.requireOwn(number, request, store)
+                    try await Self.requireOwn(number, call.request, store)
                     return try await prepare(call)(store, body)
                 }
             }
         }
-        switch (request.method, path.first, number, Array(path.dropFirst(2))) {
-        case ("GET", "Patient", nil, []):
+        switch (request.method, path.first, number, path.count) {
+        case ("GET", "Patient", nil, 1):
             return operation("search", [.worker, .application], search)
-        case ("POST", "Patient", nil, []):
+        case ("POST", "Patient", nil, 1):
             return operation("create", [.worker], isWrite: true, create)
-        case ("GET", "Patient", let number?, []):
+        case ("GET", "Patient", let number?, 2):
             return operation("read", [.worker, .application, .patient]) { try read(number, $0) }
-        case ("PATCH", "Patient", let number?, []):
+        case ("PATCH", "Patient", let number?, 2):
             return operation("update", [.worker, .patient], isWrite: true) {
                 try update(number, $0)
             }
-        case ("GET", "Patient", let number?, ["RelatedPerson"]):
+        case ("GET", "Patient", let number?, 3) where path[2] == "RelatedPerson":
             return operation("related-people", [.worker, .application, .patient]) {
                 try relatedPeople(number, $0)
             }

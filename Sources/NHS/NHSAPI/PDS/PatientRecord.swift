@@ -22,8 +22,9 @@ struct PatientRecord: Sendable {
 
     /// - Throws: 404 if there is no such record, or it has been invalidated.
     init(number: String, in view: SearchView) throws {
-        guard let identity = try view.patientRecords.identity(ofNumber: number),
-            let resource = try view.patientRecords.patient(identity.current)
+        let records: PatientRecords = view.patientRecords
+        guard let identity = try records.identity(ofNumber: number),
+            let resource = try records.patient(identity.current)
         else {
             throw ServiceError(.notFound, "No patient has the NHS number \(number)")
         }
@@ -58,7 +59,7 @@ struct PatientRecord: Sendable {
             status,
             PatientView.resource(
                 stored, version: version.rawValue, confidentiality: confidentiality),
-            headers: ["ETag": "W/\"\(version)\""])
+            headers: ["ETag": "W/\"" + String(version.rawValue) + "\""])
     }
 
     /// The response that a request got when it was applied; nil if it has not been. A restriction or invalidation since
