@@ -83,10 +83,11 @@ enum TraceTerms {
     private static func nameFilter(_ start: Bytes, _ trace: Trace) -> TermFilter {
         var filter = born(start, trace)
         filter.accepts = { term in
-            let names = term.dropFirst(start.count + 3).split(
-                separator: 0, omittingEmptySubsequences: false)
-            return names.contains { $0.count == textBytesMax }
-                || trace.mayMatch(family: Bytes(names[0]), given: Bytes(names[1]))
+            let names: ArraySlice<UInt8> = term.dropFirst(start.count + 3)
+            let family: ArraySlice<UInt8> = names.prefix { $0 != 0 }
+            let given: ArraySlice<UInt8> = names.dropFirst(family.count + 1).prefix { $0 != 0 }
+            return family.count == textBytesMax || given.count == textBytesMax
+                || trace.mayMatch(family: Bytes(family), given: Bytes(given))
         }
         return filter
     }

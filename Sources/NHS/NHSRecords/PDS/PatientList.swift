@@ -31,21 +31,29 @@ enum PatientList: String, CaseIterable {
     /// An item without an id of its own gets one from its index. An update pins the version, and stores those ids.
     func items(shownOf stored: [JSONValue]) -> [Item] {
         var items: [Item] = []
-        items.reserveCapacity(min(stored.count, PatientShapes.itemsMax))
+        forEachItem(shownOf: stored) { items.append(Item(shown: $0, index: $1)) }
+        return items
+    }
+
+    /// Passes the same items and their indices to a closure.
+    func forEachItem(shownOf stored: [JSONValue], _ body: (JSONValue, Int) -> Void) {
         let (shape, key): (Shape, String) = (shape, key)
+        // Most lists have one item, which needs no array of keys.
+        var (keys, count): ([JSONValue], Int) = ([], 0)
         for (index, item) in adapted(stored) {
             guard var shown = shape.pruned(item) else { continue }
             let own = shown[key]
-            if own == nil || items.contains(where: { $0.shown[key] == own }) {
+            if own.map(keys.contains) ?? true {
                 if self == .extension { continue }
                 var id = "\(index + 1)"
                 while stored.contains(where: { $0["id"]?.string == id }) { id = "0" + id }
                 shown = shown.withID(id)
             }
-            items.append(Item(shown: shown, index: index))
-            if self == .generalPractitioner || items.count == PatientShapes.itemsMax { break }
+            body(shown, index)
+            count += 1
+            if self == .generalPractitioner || count == PatientShapes.itemsMax { break }
+            if stored.count > 1, let used = shown[key] { keys.append(used) }
         }
-        return items
     }
 
     /// The items that are in use, with the FHIR elements that PDS lacks expressed in those that it has.

@@ -35,8 +35,8 @@ package enum PatientView {
             guard let items = stored[name]?.array else { return }
             var shown: [JSONValue] = []
             shown.reserveCapacity(items.count)
-            for item in list.items(shownOf: items) where isShown(item.shown) {
-                shown.append(item.shown)
+            list.forEachItem(shownOf: items) { item, _ in
+                if isShown(item) { shown.append(item) }
             }
             if !shown.isEmpty { add(name, .array(shown)) }
         }
