@@ -83,10 +83,11 @@ enum TraceTerms {
     private static func nameFilter(_ start: Bytes, _ trace: Trace) -> TermFilter {
         var filter = born(start, trace)
         filter.accepts = { term in
-            let names = term.dropFirst(start.count + 3).split(
-                separator: 0, omittingEmptySubsequences: false)
-            return names.contains { $0.count == textBytesMax }
-                || trace.mayMatch(family: Bytes(names[0]), given: Bytes(names[1]))
+            let names: ArraySlice<UInt8> = term.dropFirst(start.count + 3)
+            let family: ArraySlice<UInt8> = names.prefix { $0 != 0 }
+            let given: ArraySlice<UInt8> = names.dropFirst(family.count + 1).prefix { $0 != 0 }
+            return family.count == textBytesMax || given.count == textBytesMax
+                || trace.mayMatch(family: Bytes(family), given: Bytes(given))
         }
         return filter
     }
@@ -96,13 +97,23 @@ enum TraceTerms {
     }
 
     private static func start(_ kind: Kind, _ text: Bytes) -> Bytes {
-        id + [kind.rawValue] + ended(text)
+        var start: Bytes = []
+        start.reserveCapacity(id.count + 2 + min(text.count, textBytesMax))
+        start += id
+        start.append(kind.rawValue)
+        start += text.prefix(textBytesMax)
+        start.append(0)
+        return start
     }
 
     private static func ended(_ text: Bytes) -> Bytes { text.prefix(textBytesMax) + [0] }
 
     private static func bytes(_ day: Int) -> Bytes {
-        Bytes(Term.bytes(UInt64(clamping: day - Trace.allDays.lowerBound)).suffix(3))
+        let number = UInt64(clamping: day - Trace.allDays.lowerBound)
+        return [
+            UInt8(truncatingIfNeeded: number >> 16), UInt8(truncatingIfNeeded: number >> 8),
+            UInt8(truncatingIfNeeded: number),
+        ]
     }
 }
 
@@ -123,8 +134,9 @@ extension SearchView {
             let patient = try hit.resource(in: self)
             guard NHSNumber.isValid(patient.key.id) else { return true }
             let details = Demographics(patient.tree)
-            return try trace.score(of: details, at: now).map { try body(patient, details, $0) }
-                ?? true
+            guard let score = trace.score(of: details, at: now) else { return true }
+            patientRecords.remember(found: patient)
+            return try body(patient, details, score)
         }
         guard stoppedAt == nil else { throw SearchError.tooCostly("it examines too many patients") }
     }
