@@ -1,6 +1,7 @@
 #include "guarded_files.h"
 
 #include "disk_wait.h"
+#include "memory_only.h"
 #include "scan_guard.h"
 
 #include <atomic>
@@ -16,6 +17,13 @@ using rocksdb::Status;
 
 namespace {
 
+/// Fails an access during a memory-only attempt. The guard keeps its first failure, so it reports no corruption.
+IOStatus refuse_access() {
+    IOStatus status = MemoryOnly::give_up();
+    if (ScanGuard *guard = ScanGuard::active()) guard->fail(status);
+    return status;
+}
+
 class GuardedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
    public:
     GuardedFile(std::unique_ptr<FSRandomAccessFile> &&file, std::string path)
@@ -24,6 +32,10 @@ class GuardedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
     IOStatus Read(
         uint64_t offset, size_t count, const rocksdb::IOOptions &options, rocksdb::Slice *result,
         char *scratch, IODebugContext *debug) const override {
+        if (MemoryOnly::is_active()) {
+            *result = rocksdb::Slice();
+            return refuse_access();
+        }
         const DiskWait wait(count);
         IOStatus status = target()->Read(offset, count, options, result, scratch, debug);
         // If the file was truncated, an earlier block that is left in a readahead buffer must not pass for the
@@ -43,7 +55,7 @@ class GuardedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
         IODebugContext *debug) override {
         // The first call is for the file's tail, and stays a hint: an unreadable data block there must not keep
         // the table from opening.
-        if (has_prefetched_.exchange(true)) return IOStatus::NotSupported();
+        if (MemoryOnly::is_active() || has_prefetched_.exchange(true)) return IOStatus::NotSupported();
         return target()->Prefetch(offset, count, options, debug);
     }
 
@@ -69,6 +81,7 @@ class GuardedFileSystem final : public rocksdb::FileSystemWrapper {
     IOStatus NewRandomAccessFile(
         const std::string &path, const rocksdb::FileOptions &options,
         std::unique_ptr<FSRandomAccessFile> *result, IODebugContext *debug) override {
+        if (MemoryOnly::is_active()) return refuse_access();
         std::unique_ptr<FSRandomAccessFile> file;
         IOStatus status = target()->NewRandomAccessFile(path, options, &file, debug);
         if (ScanGuard *guard = ScanGuard::active()) {

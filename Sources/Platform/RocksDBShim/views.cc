@@ -2,6 +2,7 @@
 #include "database.h"
 #include "database_options.h"
 #include "guarded_cache.h"
+#include "memory_only.h"
 #include "scan_guard.h"
 
 #include <algorithm>
@@ -33,9 +34,23 @@ struct rocksdb_shim_iterator {
     ScanGuard guard;
     MaskList masks;
 
-    /// Makes a move, and continues in its direction to a row that the view may see.
+    /// Makes a move, if the thread's budget allows it.
     template <typename Move>
     void move(bool forwards, Move first) {
+        if (!MemoryOnly::is_active()) return move_to_visible(forwards, first);
+        if (MemoryOnly::charge(1, 0)) move_to_visible(forwards, first);
+        if (!MemoryOnly::charge(0, 0) || !fits_budget()) guard.fail(MemoryOnly::give_up());
+    }
+
+    bool fits_budget() {
+        // `Incomplete` means that the move has passed `skipped_rows_max`.
+        if (!iterator->Valid()) return !iterator->status().IsIncomplete();
+        return MemoryOnly::charge(0, iterator->key().size() + iterator->value().size());
+    }
+
+    /// Makes a move, and continues in its direction to a row that the view may see.
+    template <typename Move>
+    void move_to_visible(bool forwards, Move first) {
         guard.run(first);
         while (!masks.empty() && guard.status().ok() && iterator->Valid()) {
             const KeySpan *span = find_mask(masks, iterator->key());
@@ -95,6 +110,12 @@ void release_readers(rocksdb_shim_db &db) {
 
 extern "C" {
 
+void rocksdb_shim_begin_memory_only(int64_t operations, int64_t bytes) {
+    MemoryOnly::begin(operations, bytes);
+}
+
+bool rocksdb_shim_end_memory_only(void) { return MemoryOnly::end(); }
+
 bool rocksdb_shim_has_view_before(rocksdb_shim_db *db, uint64_t sequence) {
     for (Readers &readers : db->readers) {
         std::lock_guard<std::mutex> guard(readers.mutex);
@@ -139,6 +160,7 @@ void rocksdb_shim_view_free(rocksdb_shim_view *view) {
 rocksdb_shim_status rocksdb_shim_view_get(
     rocksdb_shim_view *view, const void *key, size_t key_count, rocksdb_shim_value_sink sink,
     void *context) {
+    if (!MemoryOnly::charge(1, 0)) return make_status(MemoryOnly::give_up());
     count_nothing();
     is_reading_thread = true;
     rocksdb::ReadOptions options;
@@ -146,6 +168,7 @@ rocksdb_shim_status rocksdb_shim_view_get(
     PinnableSlice value;
     rocksdb::DB *db = view->owner->db.get();
     Status status = db->Get(options, db->DefaultColumnFamily(), slice(key, key_count), &value);
+    if (!MemoryOnly::charge(0, value.size())) return make_status(MemoryOnly::give_up());
     if (find_mask(view->masks(), slice(key, key_count))) status = Status::NotFound();
     return deliver(status, value, sink, context);
 }
@@ -162,6 +185,13 @@ rocksdb_shim_iterator *rocksdb_shim_iterator_new(
     rocksdb::ReadOptions options;
     options.snapshot = view->snapshot;
     options.fill_cache = view->fills_cache;
+    if (MemoryOnly::is_active()) {
+        // The first seek fails if this exhausts the budget.
+        MemoryOnly::charge(1, 0);
+        options.max_skippable_internal_keys = MemoryOnly::skipped_rows_max;
+        // The last user of a replaced table deletes its file.
+        options.background_purge_on_iterator_cleanup = true;
+    }
     ScanGuard::prepare(options);
     options.iterate_lower_bound = &handle->lower_slice;
     if (bounded) {

@@ -306,6 +306,10 @@ const uint8_t *rocksdb_shim_iterator_value(const rocksdb_shim_iterator *iterator
 /// Why the iterator is not valid: success at the end of its range.
 rocksdb_shim_status rocksdb_shim_iterator_status(const rocksdb_shim_iterator *iterator);
 
+/// See MemoryOnlyReads.swift.
+void rocksdb_shim_begin_memory_only(int64_t operations, int64_t bytes);
+bool rocksdb_shim_end_memory_only(void);
+
 /// See DiskWaits.swift.
 void spine_observe_disk_waits(void (*observer)(void *context, bool begins), void *context);
 uint64_t spine_disk_wait_nanoseconds(void);
