@@ -25,6 +25,13 @@
     @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
     @usableFromInline package var description: String { String(rawValue) }
 
+    /// `Dictionary` and `Set` call this in place of SipHash, which costs ten times as much. A request looks its group up
+    /// dozens of times, and clients cannot choose the keys. The multiplier is 2^64 divided by the golden ratio.
+    @inlinable package func _rawHashValue(seed: Int) -> Int {
+        let mixed = (UInt64(rawValue) ^ UInt64(truncatingIfNeeded: seed)) &* 0x9E37_79B9_7F4A_7C15
+        return Int(truncatingIfNeeded: mixed >> 32)
+    }
+
     /// Nodes, zones, shard map, policies.
     @inlinable package static var system: GroupID { GroupID(0) }
     /// Keyspace `default`: what plain etcd clients see.
