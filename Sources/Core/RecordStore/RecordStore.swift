@@ -20,7 +20,7 @@ package final class RecordStore: Sendable {
     private let limits: CommandLimits
     private let shared: Mutex<Shared>
     let keyCounts: SharedKeyCounts
-    private let preparedCache = PreparedCache()
+    let preparedCache = PreparedCache()
     /// Held by a step of removal, a wipe or an ingestion, and while another state takes this one's place. The target of the last step;
     /// nil before the first one since the store was opened.
     let removing = Mutex<Revision?>(nil)
@@ -32,6 +32,8 @@ package final class RecordStore: Sendable {
         var trust = StateTrust.trusted
         var generation: UInt64 = 0
         var isApplying = false
+        /// The engine's `applied` row may differ from `state`.
+        var isCommitting = false
     }
 
     /// Takes up where the engine's `applied` row of the group stands, or at nothing.
@@ -218,6 +220,7 @@ package final class RecordStore: Sendable {
         }
         shared.withLock { shared in
             shared.state = writer.state
+            shared.isCommitting = false
             for mark in marks { shared.trail.note(mark) }
         }
         var changes = writer.changes ?? ShardChanges(from: writer.state)
@@ -242,6 +245,7 @@ package final class RecordStore: Sendable {
             // A start updates the kept counts from table `revisions`, which has lost the key's changes.
             batch.delete(KeyLayout.keyCounts(group))
         }
+        beginCommit()
         do throws(RecordStoreError) {
             try storage { () throws(StorageError) in try engine.commit(batch) }
         } catch {
@@ -252,6 +256,9 @@ package final class RecordStore: Sendable {
         keyCounts.open(after: writer.state.appliedIndex)
     }
 
+    /// Call it before the engine's `applied` row changes.
+    func beginCommit() { shared.withLock { $0.isCommitting = true } }
+
     /// Another state stands in the engine now.
     func replaceState(with state: AppliedState) {
         keyCounts.open(after: state.appliedIndex)
@@ -259,6 +266,7 @@ package final class RecordStore: Sendable {
         shared.withLock { shared in
             precondition(!shared.isApplying, "group \(group): a state replaced during apply")
             shared.state = state
+            shared.isCommitting = false
             // What was applied here before is no part of it.
             shared.trail = DigestTrail([state.mark])
             shared.trust = .trusted
@@ -282,6 +290,30 @@ package final class RecordStore: Sendable {
         return try makeReaderOfAnyState(once: once)
     }
 
+    /// As `makeReader`, with `isBrief` set. It reads no row, unless a commit overlaps the call.
+    package func makeBriefReader() throws(RecordStoreError) -> RecordReader {
+        let epoch = keyCounts.epoch
+        let (index, generation) = shared.withLock { ($0.state.appliedIndex, $0.generation) }
+        let view = try storage { () throws(StorageError) in try engine.makeReadView() }
+        // If no commit has ended since the first look and none is in flight, the view has the state in memory.
+        let (trust, known): (StateTrust, AppliedState?) = shared.withLock { shared in
+            let isSame =
+                !shared.isCommitting && shared.state.appliedIndex == index
+                && shared.generation == generation
+            return (shared.trust, isSame ? shared.state : nil)
+        }
+        guard trust == .trusted else { throw .distrusted }
+        guard let known else {
+            var reader = try makeReader()
+            reader.isBrief = true
+            return reader
+        }
+        var reader = RecordReader(
+            view: view, at: known, of: self, generation: generation, epoch: epoch)
+        reader.isBrief = true
+        return reader
+    }
+
     func makeReaderOfAnyState(once: Bool = false) throws(RecordStoreError) -> RecordReader {
         // First: a view of the next state under this one's number would be blamed for what is gone.
         let generation = generation
@@ -289,9 +321,9 @@ package final class RecordStore: Sendable {
         let view = try storage { () throws(StorageError) in
             try once ? engine.makeReadOnceView() : engine.makeReadView()
         }
-        return try RecordReader(
-            view: view, of: engine, layout: layout, startRevision: startRevision,
-            generation: generation, keyCounts, epoch: epoch, preparedCache)
+        return RecordReader(
+            view: view, at: try AppliedState.load(from: view, layout), of: self,
+            generation: generation, epoch: epoch)
     }
 }
 

@@ -1,6 +1,7 @@
 import Consensus
 import FHIRDatabase
 import FHIRServer
+import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
@@ -33,11 +34,12 @@ package struct StoreRecordService: RecordService {
         self.publicStore = publicStore ?? store
     }
 
-    private var origin: HTTPRequestOrigin {
-        let caller = FHIRCaller.current
-        return HTTPRequestOrigin(
+    private func origin(of caller: FHIRCaller?, on loop: (any EventLoop)? = nil)
+        -> HTTPRequestOrigin
+    {
+        HTTPRequestOrigin(
             peer: caller?.peer, requestID: caller?.requestID, ticket: caller?.ticket,
-            trace: RequestTrace.current)
+            trace: RequestTrace.current, loop: loop)
     }
 
     package var status: RecordServiceStatus {
@@ -48,7 +50,7 @@ package struct StoreRecordService: RecordService {
     }
 
     package func mayNotify() async -> Bool {
-        let context = RequestContext(origin, keyspace: keyspace)
+        let context = RequestContext(origin(of: FHIRCaller.current), keyspace: keyspace)
         // Of the two sides of a mirror, only the one that serves delivers.
         let phase = await store.value(.serializable, context) { $0.transfer.phase }
         guard case .success(.serving) = phase else { return false }
@@ -88,9 +90,10 @@ package struct StoreRecordService: RecordService {
     ) {
         guard isServed() else { throw Self.moved }
         guard store.takesWrites else { throw RecordServiceError(.overloaded) }
-        var context = RequestContext(origin, keyspace: keyspace)
+        let caller = FHIRCaller.current
+        var context = RequestContext(origin(of: caller), keyspace: keyspace)
         // A partition's store has no access control, which would name the author.
-        context.actor = FHIRCaller.current?.admission?.actor
+        context.actor = caller?.admission?.actor
         let outcome = try await store.submit(body, context)
             .mapError { RecordServiceError($0) }.get()
         return (outcome, try outcome.result.mapError(RecordServiceError.refused).get())
@@ -137,19 +140,34 @@ package struct StoreRecordService: RecordService {
         }
     }
 
-    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
-    /// memory budget from the reading thread until the task takes them.
     package func read<Value: Sendable>(
         linearizable: Bool,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value {
+        try await scan(linearizable: linearizable, on: nil, body)
+    }
+
+    package func readBriefly<Value: Sendable>(
+        linearizable: Bool, on loop: any EventLoop,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value {
+        try await scan(linearizable: linearizable, on: loop, body)
+    }
+
+    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
+    /// memory budget from the reading thread until the task takes them.
+    private func scan<Value: Sendable>(
+        linearizable: Bool, on loop: (any EventLoop)?,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
         guard isServed() else { throw Self.moved }
         guard store.takesReads else { throw RecordServiceError(.overloaded) }
         let memory = store.limits.memory
         let reservation = MemoryReservation(.processing, in: memory)
-        let isPublic = FHIRCaller.current.map { $0.admission == nil } ?? false
+        let caller = FHIRCaller.current
+        let isPublic = caller.map { $0.admission == nil } ?? false
         let result = await (isPublic ? publicStore : store).scan(
-            keyspace, mode: ReadMode(linearizable: linearizable), for: origin
+            keyspace, mode: ReadMode(linearizable: linearizable), for: origin(of: caller, on: loop)
         ) {
             reader throws(RecordReadFailure) -> Value? in
             let (value, bytes) = try body(reader)

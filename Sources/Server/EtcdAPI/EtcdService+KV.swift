@@ -45,6 +45,7 @@ extension EtcdService {
         let isScan = request.range.end != .single
         var context = try store.authorize(reading: [request.range], call.context(keyspace))
         context.readsOneKey = !isScan
+        context.isBrief = !isScan
         read(context, linearizable: !wire.serializable, isScan: isScan, call, answer) {
             $0.succeed(encoded: $1)
         }
@@ -142,7 +143,7 @@ extension EtcdService {
         store.read(ReadMode(linearizable: linearizable), context) { result in
             guard let reader = call.valueOrFail(result) else { return }
             // A scan also waits for locks.
-            if isScan || !reader.pendingTransactions.isEmpty {
+            if isScan || reader.isBrief || !reader.pendingTransactions.isEmpty {
                 return store.scan(result, context, body) {
                     if let response = call.valueOrFail($0) { send(call, response) }
                 }

@@ -17,8 +17,10 @@ final class NodeContext: Sendable {
     let mailboxes: Mailboxes
     let decisions = DecisionLog()
     let stores: KeyspaceRegistry
+    let loopReads: LoopReads
     /// How long a request may take.
     let requestTimeout: Duration
+    let requestNanoseconds: UInt64
     /// Ends the process. See `Node.open`.
     let fatal: @Sendable (String) -> Void
     private let stopping = Atomic(false)
@@ -35,11 +37,13 @@ final class NodeContext: Sendable {
         self.fatal = fatal
         id = origin.node
         mailboxes = Mailboxes(configuration.pools)
+        loopReads = LoopReads(stores: stores, pool: mailboxes.reads)
         requestTimeout = configuration.requestPatience + configuration.electionTimeout * 2
+        requestNanoseconds = requestTimeout.nanoseconds
     }
 
     /// The deadline of a request that arrives now, in `enduringNanoseconds`, the clock of consensus.
-    var requestDeadline: UInt64 { enduringNanoseconds() + requestTimeout.nanoseconds }
+    var requestDeadline: UInt64 { enduringNanoseconds() + requestNanoseconds }
 
     var isStopping: Bool { stopping.load(ordering: .relaxed) }
 

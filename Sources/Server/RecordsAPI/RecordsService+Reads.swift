@@ -16,10 +16,13 @@ extension RecordsService {
         let keyspace = try call.keyspace()
         let asked = try AskedRecord(wire)
         let consistency = try ReadConsistency(wire.serializable, wire.maxStalenessMilliseconds)
-        let context = try store.authorize(reading: [.key(asked.key)], call.context(keyspace))
-        store.read(consistency: consistency, context) { result in
+        var context = try store.authorize(reading: [.key(asked.key)], call.context(keyspace))
+        context.isBrief = true
+        store.read(consistency: consistency, context) { [context] result in
             // A scan waits for locks.
-            if case .success(let (first, staleness)) = result, !first.pendingTransactions.isEmpty {
+            if case .success(let (first, staleness)) = result,
+                first.isBrief || !first.pendingTransactions.isEmpty
+            {
                 return call.scan(.success(first), context.ofOneKey, store) {
                     reader throws(RecordReadFailure) in try asked.answer(reader, staleness)
                 }

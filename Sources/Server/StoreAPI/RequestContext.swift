@@ -20,6 +20,9 @@ package struct RequestContext: Sendable {
     package var momentRevision: Revision?
     /// Such a read waits for at most one transaction, and never falls back to a moment.
     package var readsOneKey = false
+    /// The read is likely to be short, so `Store.read` may complete on the origin's event loop. The completion must then
+    /// not block, and must read rows only through `Store.scan`, which moves to a read thread if it has to.
+    package var isBrief = false
     private let origin: any RequestOrigin
 
     package init(_ origin: any RequestOrigin, keyspace: KeyspaceID) {
@@ -42,6 +45,11 @@ package struct RequestContext: Sendable {
     package var ticket: (any AnyObject & Sendable)? { origin.ticket }
     package var trace: RequestTrace? { origin.trace }
     package var isRevert: Bool { origin.isRevert }
+    /// The loop on which a read starts; nil if it starts on a read thread. Checking a read of keyspace `system` and finding a
+    /// moment read rows outside `Store.scan`.
+    package var readLoop: (any EventLoop)? {
+        isBrief && moment == nil && keyspace != .system ? origin.loop : nil
+    }
     /// A gRPC call, which includes the JSON gateway's. False for FHIR, probes and background work.
     package var isRPC: Bool { type(of: origin) != HTTPRequestOrigin.self }
 
@@ -83,11 +91,14 @@ package protocol RequestOrigin: AnyObject, Sendable {
     var shard: UInt32? { get }
     /// The client says that its writes undo earlier ones (`Authorship.Kind.revert`).
     var isRevert: Bool { get }
+    /// The event loop of the request's connection, for brief reads.
+    var loop: (any EventLoop)? { get }
 }
 
 extension RequestOrigin {
     package var shard: UInt32? { nil }
     package var isRevert: Bool { false }
+    package var loop: (any EventLoop)? { nil }
 }
 
 /// The origin of an HTTP request. HTTP has no deadline.
@@ -95,13 +106,15 @@ package final class HTTPRequestOrigin: RequestOrigin {
     package let requestID: String?
     package let ticket: (any AnyObject & Sendable)?
     package let trace: RequestTrace?
+    package let loop: (any EventLoop)?
     private let peer: SocketAddress?
     private let cancelled = Atomic(false)
 
     package init(
         peer: SocketAddress?, requestID: String?, ticket: (any AnyObject & Sendable)? = nil,
-        trace: RequestTrace? = nil
+        trace: RequestTrace? = nil, loop: (any EventLoop)? = nil
     ) {
+        self.loop = loop
         self.trace = trace
         self.ticket = ticket
         self.peer = peer

@@ -14,7 +14,7 @@ package typealias ReadCompletion = @Sendable (Result<RecordReader, NodeError>) -
 /// response headers and admission; they reveal no record and change nothing.
 ///
 /// A completion is called once, from any thread. It must not block, except that a completion which receives a
-/// `RecordReader` runs on a read thread and may read from it.
+/// `RecordReader` runs on a read thread and may read from it, unless the context has `isBrief` set.
 package protocol Store: StoreAdministration, KeyspaceAdministration {
     // MARK: The member
 
@@ -70,6 +70,7 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void)
     /// Runs a read that may be long; call it from the completion of `read`. If `body` exceeds its time slice, it
     /// starts again on a scan thread. It stops with `.readTimedOut` when the request is cancelled.
+    /// A brief reader first runs `body` against memory only, and starts again on a read thread if that is not enough.
     /// If a prepared transaction refuses `body`, it runs again once that has ended, perhaps with a reader at a moment.
     func scan<Value: Sendable>(
         _ found: Result<RecordReader, NodeError>, _ context: RequestContext,

@@ -32,26 +32,26 @@ package struct RecordReader: Sendable {
     package var isAwaited: (@Sendable () -> Bool)?
     /// Whether reads are refused as `locked` if a prepared transaction would change their result.
     package var meetsPreparedWrites = false
+    /// The reader was handed to an event loop, where only `Store.scan` may read rows with it.
+    package var isBrief = false
     /// Transactions prepared after this time are ignored. A read of one key may ignore those prepared since it began.
     package var preparedThrough = UInt64.max
     /// Both are set by `at(moment:)`.
     package internal(set) var moment: UInt64?
     package internal(set) var cut: RevisionCut?
 
-    /// - Parameter epoch: of `keyCounts`, asked for before the view was made.
+    /// - Parameter epoch: of the store's `keyCounts`, asked for before the view was made.
     init(
-        view: any ReadView, of engine: any StorageEngine, layout: KeyLayout,
-        startRevision: Revision, generation: UInt64,
-        _ keyCounts: SharedKeyCounts,
-        epoch: UInt64, _ preparedCache: PreparedCache
-    ) throws(RecordStoreError) {
-        let state = try AppliedState.load(from: view, layout)
-        let counter = KeyCounter(keyCounts, epoch: epoch, view, at: state.appliedIndex)
+        view: any ReadView, at state: AppliedState, of store: RecordStore, generation: UInt64,
+        epoch: UInt64
+    ) {
+        let counter = KeyCounter(store.keyCounts, epoch: epoch, view, at: state.appliedIndex)
         shared = SharedSource(
             Source(
-                view: view, engine: engine, layout: layout, state: state, counter: counter,
-                preparedCache: preparedCache))
-        self.startRevision = startRevision
+                view: view, engine: store.engine, layout: store.layout, state: state,
+                counter: counter,
+                preparedCache: store.preparedCache))
+        startRevision = store.startRevision
         self.generation = generation
     }
 

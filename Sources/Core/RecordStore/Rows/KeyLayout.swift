@@ -30,7 +30,7 @@ package enum Table: UInt8, Sendable, CaseIterable {
 struct RawRange: Hashable, Sendable {
     var lower: Bytes
     var upper: Bytes
-    var isEmpty: Bool { !lower.lexicographicallyPrecedes(upper) }
+    var isEmpty: Bool { !lower.precedes(upper) }
     func contains(_ key: Bytes) -> Bool { !key.precedes(lower) && key.precedes(upper) }
 }
 

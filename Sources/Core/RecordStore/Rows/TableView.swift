@@ -69,7 +69,7 @@ final class TableCursor {
 
     /// To the first row that is not below `target`.
     func seek(to target: Bytes) throws(RecordStoreError) {
-        let target = target.lexicographicallyPrecedes(range.lower) ? range.lower : target
+        let target = target.precedes(range.lower) ? range.lower : target
         engine?.seek(to: target)
         pendingPosition = pendingKeys.lowerBound(target)
         try settle()
@@ -115,7 +115,7 @@ final class TableCursor {
     /// Whether the batch has a row at or behind the present one, or has deleted one there.
     private var hasPendingAhead: Bool {
         pendingPosition < pendingKeys.count
-            && pendingKeys[pendingPosition].lexicographicallyPrecedes(range.upper)
+            && pendingKeys[pendingPosition].precedes(range.upper)
     }
 
     private func settle() throws(RecordStoreError) {
@@ -125,13 +125,13 @@ final class TableCursor {
             var pendingKey: Bytes?
             if pendingPosition < pendingKeys.count {
                 let candidate = pendingKeys[pendingPosition]
-                if candidate.lexicographicallyPrecedes(range.upper) { pendingKey = candidate }
+                if candidate.precedes(range.upper) { pendingKey = candidate }
             }
             guard let pendingKey else {
                 key = engineKey
                 return
             }
-            if let engineKey, engineKey.lexicographicallyPrecedes(pendingKey) {
+            if let engineKey, engineKey.precedes(pendingKey) {
                 key = engineKey
                 return
             }
@@ -178,7 +178,7 @@ final class TableFloor {
             engine.seekBackwards(to: target)
             while engine.isValid {
                 let key = engine.key
-                if let fromPending, !fromPending.key.lexicographicallyPrecedes(key) { break }
+                if let fromPending, !fromPending.key.precedes(key) { break }
                 if case .absent = pending?.row(key) ?? .absent { return (key, engine.value) }
                 // Deleted by the batch: a value it holds is `fromPending` or below it.
                 engine.previous()
@@ -197,7 +197,7 @@ final class TableFloor {
         while position > 0 {
             position -= 1
             let key = pendingKeys[position]
-            if key.lexicographicallyPrecedes(range.lower) { return nil }
+            if key.precedes(range.lower) { return nil }
             if case .value(let value) = pending.row(key) { return (key, value) }
         }
         return nil

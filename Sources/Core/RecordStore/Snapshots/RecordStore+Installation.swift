@@ -36,6 +36,7 @@ extension RecordStore {
         // Of a state that cannot be trusted it is as good a guess as any.
         let before = isRepair ? (try? Self.leases(in: makeReaderOfAnyState())) ?? [] : try leases()
         keyCounts.close()
+        beginCommit()
         try removing.withLock { _ throws(RecordStoreError) in
             try storage { () throws(StorageError) in try snapshot.replacement.install() }
         }

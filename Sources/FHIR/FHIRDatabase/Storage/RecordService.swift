@@ -1,3 +1,4 @@
+import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
@@ -58,6 +59,14 @@ package protocol RecordService: Sendable {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value
 
+    /// As `read`, for a body that normally reads few rows. It first runs on `loop` against memory only, so it must not
+    /// block. If it needs the disk or exceeds a budget of rows and bytes, its reads fail, its result is discarded, and it
+    /// runs again as for `read`. It must therefore not remember anything that it concludes from a failed read.
+    func readBriefly<Value: Sendable>(
+        linearizable: Bool, on loop: any EventLoop,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value
+
     var status: RecordServiceStatus { get }
 
     /// False in a restored cluster until an operator releases it.
@@ -65,6 +74,13 @@ package protocol RecordService: Sendable {
 }
 
 extension RecordService {
+    package func readBriefly<Value: Sendable>(
+        linearizable: Bool, on loop: any EventLoop,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value {
+        try await read(linearizable: linearizable, body)
+    }
+
     package func mayNotify() async -> Bool { true }
 }
 

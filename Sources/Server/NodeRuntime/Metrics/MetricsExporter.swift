@@ -96,6 +96,13 @@ final class MetricsExporter: NodeComponent {
             "etcd_server_read_indexes_served_total", "Batches of linearizable reads served.",
             "counter", metrics.readIndexesServed.value)
         single(
+            "spine_reads_on_loop_total", "Brief reads served from memory on an event loop.",
+            "counter", metrics.readsOnLoop.value)
+        single(
+            "spine_reads_moved_to_pool_total",
+            "Brief reads that needed the disk or more work, and started again on a read thread.",
+            "counter", metrics.readsMovedToPool.value)
+        single(
             "etcd_network_peer_sent_bytes_total", "Bytes sent to peers.", "counter",
             metrics.peerSentBytes.value)
         single(

@@ -64,6 +64,8 @@ final class NodeMetrics: Sendable {
     let stalls = StallMonitor()
     let logActivity = DiskActivity()
     let readIndexesServed = Counter()
+    let readsOnLoop = Counter()
+    let readsMovedToPool = Counter()
     let logSync = Histogram()
     let engineCommit = Histogram()
     let rowsRemoved = Counter()

@@ -37,7 +37,7 @@ private final class ReadBudget: Sendable {
 /// so they give such a read a moment. What takes longer begins anew on threads where only its like waits for it, and
 /// ends when its client has gone.
 extension ReadCoordinator {
-    /// On a reading thread.
+    /// On a reading thread, or on an event loop with a brief reader.
     ///
     /// - Parameters:
     ///   - isWanted: whether its client is still there. Asked from any thread.
@@ -48,7 +48,14 @@ extension ReadCoordinator {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
-        let budget = ReadBudget(nanoseconds: configuration.scanNanoseconds, slowReads: slowReads)
+        if case .success(let reader) = found, reader.isBrief {
+            if let result = attemptOnLoop(reader, body) { return completion(result) }
+            return moveToPool(reader) {
+                self.scan($0, of: keyspace, isWanted: isWanted, body, completion: completion)
+            }
+        }
+        let budget = ReadBudget(
+            nanoseconds: context.configuration.scanNanoseconds, slowReads: slowReads)
         let first = attempt(found, while: { budget.isLeft && isWanted() }, body)
         budget.end()
         if let first { return completion(first) }
@@ -59,6 +66,37 @@ extension ReadCoordinator {
         }
         let work = ReadWork(group: keyspace.group, waiters: [waiter])
         if !mailboxes.scans.post(work) { waiter.run(.failure(.overloaded)) }
+    }
+
+    /// - Returns: nil if the read needs a read thread.
+    private func attemptOnLoop<Value>(
+        _ reader: RecordReader, _ body: (RecordReader) throws(RecordReadFailure) -> Value
+    ) -> Result<Value, NodeError>? {
+        var result: Result<Value, NodeError>?
+        let isComplete = LoopReads.attempt {
+            do throws(RecordReadFailure) {
+                result = .success(try body(reader))
+            } catch {
+                // A read thread meets any real failure of the store again, and reports it.
+                if case .refused(let refusal) = error { result = .failure(.refused(refusal)) }
+            }
+        }
+        guard isComplete, result != nil else { return nil }
+        metrics.readsOnLoop.add()
+        return result
+    }
+
+    /// Keeps the reader's state, which is the one that the request was checked against.
+    private func moveToPool(
+        _ brief: RecordReader, run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
+    ) {
+        metrics.readsMovedToPool.add()
+        var reader = brief
+        reader.isBrief = false
+        waitingReads.withLock { $0.addContinuation() }
+        let waiter = countedWaiter(on: nil, run)
+        let work = ReadWork(group: reader.group, waiters: [waiter], reader: reader)
+        if !mailboxes.reads.post(work) { waiter.run(.failure(.overloaded)) }
     }
 
     /// - Returns: nil: it was given up, since `goesOn` has said no.

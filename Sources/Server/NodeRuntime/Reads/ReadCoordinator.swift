@@ -1,5 +1,6 @@
 import Consensus
 import MultiRaft
+import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
@@ -30,6 +31,7 @@ final class ReadCoordinator: NodeComponent {
     }
 
     func close() {
+        context.loopReads.close()
         for mailbox in [mailboxes.reads, mailboxes.scans, mailboxes.feeds] { mailbox.close() }
     }
 
@@ -41,8 +43,10 @@ final class ReadCoordinator: NodeComponent {
     /// - Parameters:
     ///   - linearizable: false reads what this node has applied, without asking anybody.
     ///   - isProbe: only asks whether this member is ready, which is no reason for it to hurry (`Replays`).
+    ///   - loop: `run` may be called there instead, with a brief reader.
     func read(
         _ keyspace: KeyspaceID, linearizable: Bool, isProbe: Bool = false,
+        on loop: (any EventLoop)? = nil,
         run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
     ) {
         guard !context.isStopping else { return run(.failure(.stopping)) }
@@ -53,17 +57,25 @@ final class ReadCoordinator: NodeComponent {
         }
         if linearizable && !isProbe { board.requested(keyspace.group) }
         waitingReads.withLock { $0.add() }
-        let waiter = ReadWaiter(deadline: context.requestDeadline, asked: enduringNanoseconds()) {
+        let waiter = countedWaiter(on: loop, run)
+        guard linearizable else { return context.loopReads.post([waiter], of: keyspace.group) }
+        if !mailboxes.turns.post(.read(keyspace.group, waiter)) {
+            waiter.run(.failure(.overloaded))
+        }
+    }
+
+    /// A waiter that leaves `waitingReads` once it has run.
+    func countedWaiter(
+        on loop: (any EventLoop)?,
+        _ run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
+    ) -> ReadWaiter {
+        let asked = enduringNanoseconds()
+        return ReadWaiter(deadline: asked + context.requestNanoseconds, asked: asked, loop: loop) {
             [self] result in
             run(result)
             let now: UInt64? = if case .success = result { monotonicNanoseconds() } else { nil }
             waitingReads.withLock { $0.remove(answeredAt: now) }
         }
-        let posted =
-            linearizable
-            ? mailboxes.turns.post(.read(keyspace.group, waiter))
-            : mailboxes.reads.post(ReadWork(group: keyspace.group, waiters: [waiter]))
-        if !posted { waiter.run(.failure(.overloaded)) }
     }
 
     /// The term of the entry applied last, once a linearizable read could be served; `run` is called
@@ -118,7 +130,7 @@ final class ReadCoordinator: NodeComponent {
     /// linearizable: those that come together share one round, which makes the state fresh again for
     /// all that follow.
     func read(
-        _ keyspace: KeyspaceID, _ consistency: ReadConsistency,
+        _ keyspace: KeyspaceID, _ consistency: ReadConsistency, on loop: (any EventLoop)? = nil,
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
     ) {
         guard takesReads else { return run(.failure(.overloaded)) }
@@ -129,7 +141,7 @@ final class ReadCoordinator: NodeComponent {
             case .within(let bound): staleness.map { $0 <= bound } ?? false
             case .applied: true
             }
-        read(keyspace, linearizable: !isLocal) { result in
+        read(keyspace, linearizable: !isLocal, on: loop) { result in
             run(result.map { ($0, staleness: isLocal ? staleness : .zero) })
         }
     }

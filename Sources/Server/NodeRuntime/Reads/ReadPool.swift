@@ -10,9 +10,13 @@ import Threading
 final class ReadWork: JobBatch {
     private let group: GroupID
     private let waiters: [ReadWaiter]
-    private let shared = Mutex<RecordReader?>(nil)
+    private let shared: Mutex<RecordReader?>
 
-    init(group: GroupID, waiters: [ReadWaiter]) { (self.group, self.waiters) = (group, waiters) }
+    /// - Parameter reader: the state to read, if it has been chosen already.
+    init(group: GroupID, waiters: [ReadWaiter], reader: RecordReader? = nil) {
+        (self.group, self.waiters) = (group, waiters)
+        shared = Mutex(reader)
+    }
 
     var count: Int { waiters.count }
 
@@ -20,12 +24,10 @@ final class ReadWork: JobBatch {
     func serve(_ index: Int, from stores: KeyspaceRegistry, _ stateGuard: StateGuard) {
         let waiter = waiters[index]
         do throws(RecordStoreError) {
-            guard let reader = try reader(from: stores),
-                !stores.isReplaced(group, since: waiter.asked)
-            else { return waiter.run(.failure(.untrusted)) }
-            // Nobody waits for it any more; a scan would only hold up the others.
-            let isLate = waiter.deadline <= enduringNanoseconds()
-            waiter.run(isLate ? .failure(.readTimedOut) : .success(reader))
+            guard let reader = try reader(from: stores) else {
+                return waiter.run(.failure(.untrusted))
+            }
+            waiter.serve(with: reader, of: group, in: stores)
         } catch {
             let goesOn = stateGuard.failed(error, in: group, "the state cannot be read")
             waiter.run(.failure(goesOn ? .untrusted : .storage("\(error)")))
@@ -33,11 +35,20 @@ final class ReadWork: JobBatch {
     }
 
     private func reader(from stores: KeyspaceRegistry) throws(RecordStoreError) -> RecordReader? {
-        if count > 1, let known = shared.withLock({ $0 }) { return known }
+        if let known = shared.withLock({ $0 }) { return known }
         // Without the lock, since it may wait for the disk. Any reader made after the batch was posted is new enough.
         let made = try stores[group]?.makeReader()
         if count > 1 { shared.withLock { $0 = made } }
         return made
+    }
+}
+
+extension ReadWaiter {
+    func serve(with reader: RecordReader, of group: GroupID, in stores: KeyspaceRegistry) {
+        if stores.isReplaced(group, since: asked) { return run(.failure(.untrusted)) }
+        // Nobody waits for it any more; a scan would only hold up the others.
+        if deadline <= enduringNanoseconds() { return run(.failure(.readTimedOut)) }
+        run(.success(reader))
     }
 }
 

@@ -17,7 +17,7 @@ final class ConsensusLoop: TurnTaking {
     struct Environment: Sendable {
         var log: Mailbox<AppendBatch>
         var apply: ApplyLanes
-        var reads: WorkerPool<ReadWork>
+        var reads: LoopReads
         var fetches: Mailbox<FetchWork>
         var leases: Mailbox<LeaseEvent>
         var snapshotSource: Mailbox<SnapshotSource.Event>
@@ -262,14 +262,21 @@ final class ConsensusLoop: TurnTaking {
     }
 
     private func serve(_ ready: InGroup<[UInt64]>) {
-        for id in ready.value { confirmations.removeValue(forKey: id)?.run(.success(())) }
-        let waiters = ready.value.compactMap { readers.removeValue(forKey: $0) }
-        environment.metrics.readIndexesServed.add(1)
-        guard let asked = waiters.map(\.asked).max() else { return }
-        environment.board.freshness.applied(readAskedAt: asked, of: ready.group)
-        if !environment.reads.post(ReadWork(group: ready.group, waiters: waiters)) {
-            for waiter in waiters { waiter.run(.failure(.overloaded)) }
+        var waiters: [ReadWaiter] = []
+        waiters.reserveCapacity(ready.value.count)
+        var asked: UInt64 = 0
+        for id in ready.value {
+            if let waiter = readers.removeValue(forKey: id) {
+                asked = max(asked, waiter.asked)
+                waiters.append(waiter)
+            } else {
+                confirmations.removeValue(forKey: id)?.run(.success(()))
+            }
         }
+        environment.metrics.readIndexesServed.add(1)
+        if waiters.isEmpty { return }
+        environment.board.freshness.applied(readAskedAt: asked, of: ready.group)
+        environment.reads.post(waiters, of: ready.group)
     }
 
     private func publish(_ effects: NodeEffects) {

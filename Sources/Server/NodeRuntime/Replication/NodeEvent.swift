@@ -1,5 +1,6 @@
 import Consensus
 import MultiRaft
+import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
@@ -33,13 +34,15 @@ enum NodeEvent: Sendable {
     case tell(@Sendable (inout MultiRaft) -> Void)
 }
 
-/// A read that waits for its index; `run` is called once, on a reading thread or, to fail, within a turn
-/// of consensus.
+/// A read that waits for its index; `run` is called once, on a reading thread, on `loop` or, to fail, within a
+/// turn of consensus.
 struct ReadWaiter: Sendable {
     /// Of `enduringNanoseconds`.
     var deadline: UInt64
     /// When the node was asked, and had not yet asked its leader; of the same clock.
     var asked: UInt64
+    /// Set for a brief read (`LoopReads`).
+    var loop: (any EventLoop)?
     var run: @Sendable (Result<RecordReader, NodeError>) -> Void
 }
 

@@ -92,7 +92,7 @@ final class Replicator: NodeComponent {
             }, fatal: context.fatal, quarantined: { [stateGuard] in stateGuard.takeUnneeded() },
             tasks: logTasks)
         let environment = ConsensusLoop.Environment(
-            log: mailboxes.log, apply: mailboxes.apply, reads: mailboxes.reads,
+            log: mailboxes.log, apply: mailboxes.apply, reads: context.loopReads,
             fetches: mailboxes.fetch, leases: mailboxes.leases,
             snapshotSource: mailboxes.snapshotSource, snapshotFetcher: mailboxes.snapshotFetcher,
             transport: transport, completions: completions, board: board, metrics: metrics,

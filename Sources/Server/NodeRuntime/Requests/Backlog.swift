@@ -23,6 +23,9 @@ struct Backlog: Sendable {
     /// So many can be answered within `patience`. Nil: nobody knows, or needs to.
     private(set) var limit: Int?
 
+    /// Calls of `remove` that end only the first part of a request.
+    private var continued = 0
+
     // Of this period, which began with an answer.
     private var began: UInt64 = 0
     private var answers = 0
@@ -36,9 +39,13 @@ struct Backlog: Sendable {
         peak = max(peak, waiting)
     }
 
+    /// A waiting request continues elsewhere, and `remove` is called twice for it. Only the later call counts.
+    mutating func addContinuation() { continued += 1 }
+
     /// - Parameter now: when it was answered, in nanoseconds of CLOCK_MONOTONIC; nil: it failed, which says nothing
     ///   of how fast answers can be given.
     mutating func remove(answeredAt now: UInt64?) {
+        guard continued == 0 else { return continued -= 1 }
         waiting -= 1
         // Whoever comes now finds a node at rest.
         if waiting == 0 { self = Backlog() }

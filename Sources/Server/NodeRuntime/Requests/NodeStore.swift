@@ -138,9 +138,13 @@ package final class NodeStore: Store {
             _ where context.moment != nil && keyspace.isShard:
             readGuarded(keyspace, context, run: keyValueTimer.timing(run, context))
         case .linearizable:
-            node.reads.read(keyspace, linearizable: true, run: keyValueTimer.timing(run, context))
+            node.reads.read(
+                keyspace, linearizable: true, on: context.readLoop,
+                run: keyValueTimer.timing(run, context))
         case .serializable:
-            node.reads.read(keyspace, linearizable: false, run: keyValueTimer.timing(run, context))
+            node.reads.read(
+                keyspace, linearizable: false, on: context.readLoop,
+                run: keyValueTimer.timing(run, context))
         case .reaching(let revision):
             node.reads.read(keyspace, reaching: revision, run: keyValueTimer.timing(run, context))
         case .probe(let linearizable):
@@ -156,7 +160,7 @@ package final class NodeStore: Store {
         let keyspace = context.located
         let run = keyValueTimer.timing(tracing(read: run, context), context)
         guard keyspace.isShard, consistency == .linearizable || context.moment != nil else {
-            return node.reads.read(keyspace, consistency, run: run)
+            return node.reads.read(keyspace, consistency, on: context.readLoop, run: run)
         }
         guard takesReads else { return run(.failure(.overloaded)) }
         readGuarded(keyspace, context) { run($0.map { ($0, staleness: .zero) }) }

@@ -60,7 +60,7 @@ extension NodeStore {
             isComplete =
                 status.isServing && status.closedThrough >= moment && status.prepared.isEmpty
         }
-        node.reads.read(shard, linearizable: !isComplete) { [self] found in
+        node.reads.read(shard, linearizable: !isComplete, on: context.readLoop) { [self] found in
             guard case .success(var reader) = found else { return run(found) }
             reader.meetsPreparedWrites = !context.readsWhileClosed
             guard let moment = context.moment else { return run(.success(reader)) }

@@ -1,3 +1,4 @@
+import NIOCore
 import RPC
 import RecordModel
 import StoreAPI
@@ -13,6 +14,8 @@ extension RPCCallContext: RequestOrigin {
     package var requestID: String? { metadata.value(for: RPCMetadata.requestIDName) }
 
     package var ticket: (any AnyObject & Sendable)? { observer }
+
+    package var loop: (any EventLoop)? { eventLoop }
 
     package var isRevert: Bool { metadata.value(for: RPCMetadata.revertName) == "true" }
 
