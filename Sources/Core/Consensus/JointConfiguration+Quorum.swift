@@ -33,6 +33,12 @@ extension JointConfiguration {
     private static func agreed<Value: Comparable>(
         among voters: [ReplicaID], _ reached: (ReplicaID) -> Value
     ) -> Value {
+        // The usual sizes need no array.
+        if voters.count == 1 { return reached(voters[0]) }
+        if voters.count == 3 {
+            let (a, b, c) = (reached(voters[0]), reached(voters[1]), reached(voters[2]))
+            return max(min(a, b), min(max(a, b), c))
+        }
         // Of n ascending values, those from position (n - 1) / 2 on are a majority.
         let ascending = voters.map(reached).sorted()
         return ascending[(voters.count - 1) / 2]

@@ -135,8 +135,9 @@ extension RaftGroup {
             effects.roleChange = now
         }
         sharedSlice = nil
-        defer { effects = Effects() }
-        return effects
+        var finished = Effects()
+        swap(&finished, &effects)
+        return finished
     }
 
     private mutating func handOut() {
@@ -145,6 +146,7 @@ extension RaftGroup {
 
     /// Turns what the event wrote into an `AppendWork`. Messages that waited for nothing leave now.
     private mutating func issueWork() {
+        if work.writesNothing && work.messages.isEmpty { return }
         writeRecordsAlong()
         if work.writesNothing && log.appendsInFlight.isEmpty {
             effects.messages += work.messages

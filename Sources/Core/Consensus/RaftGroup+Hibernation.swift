@@ -207,8 +207,11 @@ extension RaftGroup {
 
     /// Whether the leader wants its group to sleep.
     var isIdle: Bool {
-        guard let led = leadership, let limit = idleLimit else { return false }
-        return led.idleTicks >= limit && groupIsAtRest
+        guard let usual = settings.hibernationTicks, let idleTicks = leadership?.idleTicks,
+            // No limit is below this one, and each request resets the count.
+            idleTicks >= min(1, usual), let limit = idleLimit
+        else { return false }
+        return idleTicks >= limit && groupIsAtRest
     }
 
     /// - Parameter commitIndex: the leader's, who would put this follower to sleep.

@@ -126,7 +126,12 @@ extension RaftGroup {
                 ).agreed(durableIndex(of:))
             }
         #endif
-        return configuration.voters.agreed(durableIndex(of:))
+        // As `durableIndex(of:)`. A closure that used `self` would copy the whole group.
+        let (own, counted) = (replica, durableIndex(of: replica))
+        let progress: [Progress] = leadership?.progress ?? []
+        return configuration.voters.agreed { voter in
+            voter == own ? counted : progress.first { $0.replica == voter }?.matchIndex ?? .zero
+        }
     }
 
     /// As far as this leader knows, its own disk included.
@@ -137,8 +142,7 @@ extension RaftGroup {
             }
         #endif
         guard voter != replica else { return log.countedIndex }
-        guard let led = leadership, let i = led.position(of: voter) else { return .zero }
-        return led.progress[i].matchIndex
+        return leadership?.progress.first { $0.replica == voter }?.matchIndex ?? .zero
     }
 
     mutating func shrinkTail() {

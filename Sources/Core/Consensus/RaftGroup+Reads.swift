@@ -74,7 +74,11 @@ extension RaftGroup {
     }
 
     mutating func confirmRounds() {
-        let agreed = configuration.voters.agreed(confirmedRound(of:))
+        // A closure that used `self` would copy the whole group.
+        let (own, round, progress) = (replica, leadership!.round, leadership!.progress)
+        let agreed: UInt64 = configuration.voters.agreed { voter in
+            voter == own ? round : progress.first { $0.replica == voter }?.ackedRound ?? 0
+        }
         guard agreed > leadership!.confirmedRound else { return }
         leadership!.confirmedRound = agreed
         leadership!.lease.confirmed(through: agreed)
@@ -83,12 +87,6 @@ extension RaftGroup {
             answer(read.origin, .ready(read.index))
         }
         startRound()
-    }
-
-    private func confirmedRound(of voter: ReplicaID) -> UInt64 {
-        guard let led = leadership else { return 0 }
-        if voter == replica { return led.round }
-        return led.position(of: voter).map { led.progress[$0].ackedRound } ?? 0
     }
 
     private mutating func answer(_ origin: ReadOrigin, _ result: ReadIndexResult) {

@@ -187,6 +187,10 @@ extension RaftGroup {
 
     /// Called at the end of every event: a leader says which of its members are quarantined.
     mutating func announceQuarantined() {
+        guard
+            !alarmedMembers.isEmpty
+                || peerMemory.records.contains(where: { $0.incarnation == PeerRecord.quarantined })
+        else { return }
         let found =
             leadership == nil ? [] : configuration.replicas.filter(peerMemory.isQuarantined)
         guard found != alarmedMembers else { return }

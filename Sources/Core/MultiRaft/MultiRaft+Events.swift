@@ -167,20 +167,22 @@ extension MultiRaft {
     ///   - wallClock: microseconds since 1970, as this node's clock reads now.
     package mutating func endTurn(now: MonotonicTime, wallClock: UInt64) -> NodeEffects {
         flushRequests(now: now, wallClock: wallClock)
-        var effects = turn.effects
+        var effects = NodeEffects()
+        swap(&effects, &turn.effects)
         effects.outgoing = turn.outgoing.batches
         turn.append.send(turn.afterDurable.batches)
         if !turn.append.isEmpty { effects.append = turn.append }
         for id in effects.touched {
             if let place = places[id] { slots[place].isTouched = false }
         }
-        turn = Turn()
-        count(effects)
+        count(turn.outgoing.batches)
+        count(turn.append.messagesAfterDurable)
+        (turn.append, turn.outgoing, turn.afterDurable) = (AppendBatch(), Outbox(), Outbox())
         return effects
     }
 
-    private mutating func count(_ effects: NodeEffects) {
-        for batch in effects.outgoing + (effects.append?.messagesAfterDurable ?? []) {
+    private mutating func count(_ batches: [NodeBatch]) {
+        for batch in batches {
             let messages = batch.messages
             let count =
                 messages.heartbeats.count + messages.heartbeatAnswers.count

@@ -244,7 +244,7 @@ final class ConsensusLoop: TurnTaking {
         for fetch in effects.snapshotFetches {
             environment.snapshotFetcher.postRegardless(.fetch(fetch.group, fetch.value))
         }
-        report(effects)
+        if effects.hasNews { report(effects) }
         publish(effects)
     }
 
@@ -317,6 +317,7 @@ final class ConsensusLoop: TurnTaking {
 
 extension ConsensusLoop {
     /// What an operator may want to know.
+    @inline(never)
     private func report(_ effects: NodeEffects) {
         let logger = environment.logger
         for change in effects.roleChanges {
@@ -456,6 +457,15 @@ extension ConsensusLoop {
                     "node": "\(node)", "incarnation": "\(incarnation)", "groups": "\(groups)",
                 ])
         }
+    }
+}
+
+extension NodeEffects {
+    /// Whether `ConsensusLoop.report` has anything to do, which few turns give it.
+    fileprivate var hasNews: Bool {
+        !(roleChanges.isEmpty && configurationChanges.isEmpty && transfersEnded.isEmpty
+            && alarms.isEmpty && stallHandovers.isEmpty && nodeChanges.isEmpty && faults.isEmpty
+            && quarantined.isEmpty)
     }
 }
 

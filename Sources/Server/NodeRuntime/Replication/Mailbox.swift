@@ -51,7 +51,9 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         pthread_mutex_lock(mutex)
         let isAccepted = !isClosed && elements.count - head + new.count <= capacity
         let isAwaited = isAccepted && elements.isEmpty && !silently
-        if isAccepted { elements.append(contentsOf: new) }
+        if isAccepted {
+            if elements.capacity == 0 { elements = new } else { elements.append(contentsOf: new) }
+        }
         pthread_mutex_unlock(mutex)
         if isAwaited { wake() }
         return isAccepted
