@@ -12,22 +12,22 @@ struct KVResponseEncoder {
         let count = UInt64(bitPattern: Int64(result.count))
         var bytes = FieldSize.varint(more) + FieldSize.varint(count)
         for record in result.records { bytes += FieldSize.bytes(FieldSize.record(record)) }
-        var buffer = ByteBuffer(response: header, followedBy: bytes)
-        for record in result.records {
-            buffer.writeLength(field: 2, FieldSize.record(record))
-            buffer.writeRecord(record)
+        return ByteBuffer(response: header, followedBy: bytes) { buffer in
+            for record in result.records {
+                buffer.writeLength(field: 2, FieldSize.record(record))
+                buffer.writeRecord(record)
+            }
+            buffer.writeField(3, more)
+            buffer.writeField(4, count)
         }
-        buffer.writeField(3, more)
-        buffer.writeField(4, count)
-        return buffer
     }
 
     func put(previous: Record?) -> ByteBuffer {
         guard let previous else { return ByteBuffer(response: header, followedBy: 0) }
         let bytes = FieldSize.record(previous)
-        var buffer = ByteBuffer(response: header, followedBy: FieldSize.bytes(bytes))
-        buffer.writeLength(field: 2, bytes)
-        buffer.writeRecord(previous)
-        return buffer
+        return ByteBuffer(response: header, followedBy: FieldSize.bytes(bytes)) { buffer in
+            buffer.writeLength(field: 2, bytes)
+            buffer.writeRecord(previous)
+        }
     }
 }

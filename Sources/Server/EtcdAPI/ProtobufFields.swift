@@ -24,37 +24,54 @@ enum FieldSize {
     }
 }
 
-/// Protobuf fields with numbers below 16. As everywhere in proto3, a field that is zero is left out.
 extension ByteBuffer {
-    /// Starts one of etcd's responses, which all have their header as field 1.
+    /// One of etcd's responses, which all have their header as field 1.
+    ///
+    /// - Parameter bytes: that `fields` writes, at most.
     init(
         response header: Etcdserverpb_ResponseHeader, followedBy bytes: Int,
-        allocator: ByteBufferAllocator = ByteBufferAllocator()
+        allocator: ByteBufferAllocator = ByteBufferAllocator(),
+        fields: (inout FieldWriter) -> Void = { _ in }
     ) {
         let revision = UInt64(bitPattern: header.revision)
         let length: Int =
             FieldSize.varint(header.clusterID) + FieldSize.varint(header.memberID)
             + FieldSize.varint(revision) + FieldSize.varint(header.raftTerm)
-        let spare = MemoryLayout<UInt128>.size
-        self = allocator.buffer(capacity: FieldSize.bytes(length) + bytes + spare)
-        writeLength(field: 1, length)
-        writeField(1, header.clusterID)
-        writeField(2, header.memberID)
-        writeField(3, revision)
-        writeField(4, header.raftTerm)
+        let total: Int = FieldSize.bytes(length) + bytes
+        self = allocator.buffer(capacity: total)
+        writeWithUnsafeMutableBytes(minimumWritableBytes: total) { memory in
+            var writer = FieldWriter(memory: memory)
+            writer.writeLength(field: 1, length)
+            writer.writeField(1, header.clusterID)
+            writer.writeField(2, header.memberID)
+            writer.writeField(3, revision)
+            writer.writeField(4, header.raftTerm)
+            fields(&writer)
+            return writer.count
+        }
+    }
+}
+
+/// Protobuf fields with numbers below 16. As everywhere in proto3, a field that is zero is left out. It writes to raw
+/// memory, because each write to a `ByteBuffer` costs about 300 instructions.
+struct FieldWriter {
+    fileprivate let memory: UnsafeMutableRawBufferPointer
+    fileprivate var count = 0
+
+    private mutating func write(_ byte: UInt8) {
+        precondition(count < memory.count, "a response exceeds its computed size")
+        memory[count] = byte
+        count += 1
     }
 
-    /// One write for up to 11 bytes, because each write checks the buffer. It needs capacity for a whole `UInt128`.
     private mutating func write(tag: UInt8, varint: UInt64) {
-        var (packed, count, rest) = (UInt128(tag), 1, varint)
+        write(tag)
+        var rest = varint
         while rest >= 0x80 {
-            packed |= UInt128(UInt8(truncatingIfNeeded: rest) | 0x80) << (8 * count)
-            count += 1
+            write(UInt8(truncatingIfNeeded: rest) | 0x80)
             rest >>= 7
         }
-        packed |= UInt128(rest) << (8 * count)
-        setInteger(packed, at: writerIndex, endianness: .little)
-        moveWriterIndex(forwardBy: count + 1)
+        write(UInt8(rest))
     }
 
     mutating func writeField(_ field: UInt8, _ value: UInt64) {
@@ -68,7 +85,10 @@ extension ByteBuffer {
     mutating func writeBytes(field: UInt8, _ bytes: Bytes) {
         guard !bytes.isEmpty else { return }
         writeLength(field: field, bytes.count)
-        writeBytes(bytes)
+        precondition(bytes.count <= memory.count - count, "a response exceeds its computed size")
+        let target = UnsafeMutableRawBufferPointer(rebasing: memory[count...])
+        bytes.withUnsafeBytes { target.copyMemory(from: $0) }
+        count += bytes.count
     }
 
     mutating func writeRecord(_ record: Record) {

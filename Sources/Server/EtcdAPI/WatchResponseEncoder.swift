@@ -22,25 +22,25 @@ struct WatchResponseEncoder {
         if delivery.moreFollows { total += 2 }
         for event in events { total += FieldSize.bytes(event.all) }
 
-        var buffer = ByteBuffer(response: header, followedBy: total, allocator: allocator)
-        buffer.writeField(2, UInt64(bitPattern: delivery.watch))
-        if delivery.moreFollows { buffer.writeField(7, 1) }
-        for (event, sizes) in zip(delivery.events, events) {
-            buffer.writeLength(field: 11, sizes.all)
-            if event.isDeletion { buffer.writeField(1, 1) }
-            buffer.writeLength(field: 2, sizes.record)
-            if let record = event.record {
-                buffer.writeRecord(record)
-            } else {
-                buffer.writeBytes(field: 1, event.key)
-                buffer.writeField(3, UInt64(bitPattern: event.revision.rawValue))
-            }
-            if sizes.previous > 0, let previous = event.previous {
-                buffer.writeLength(field: 3, sizes.previous)
-                buffer.writeRecord(previous)
+        return ByteBuffer(response: header, followedBy: total, allocator: allocator) { buffer in
+            buffer.writeField(2, UInt64(bitPattern: delivery.watch))
+            if delivery.moreFollows { buffer.writeField(7, 1) }
+            for (event, sizes) in zip(delivery.events, events) {
+                buffer.writeLength(field: 11, sizes.all)
+                if event.isDeletion { buffer.writeField(1, 1) }
+                buffer.writeLength(field: 2, sizes.record)
+                if let record = event.record {
+                    buffer.writeRecord(record)
+                } else {
+                    buffer.writeBytes(field: 1, event.key)
+                    buffer.writeField(3, UInt64(bitPattern: event.revision.rawValue))
+                }
+                if sizes.previous > 0, let previous = event.previous {
+                    buffer.writeLength(field: 3, sizes.previous)
+                    buffer.writeRecord(previous)
+                }
             }
         }
-        return buffer
     }
 }
 

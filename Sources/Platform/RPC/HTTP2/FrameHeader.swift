@@ -38,11 +38,11 @@ struct FrameHeader {
 
     /// Nil while fewer than nine bytes are there.
     init?(_ bytes: ByteBuffer) {
-        let start = bytes.readerIndex
-        guard let first = bytes.getInteger(at: start, as: UInt32.self),
-            let rest = bytes.getInteger(at: start + 4, as: UInt32.self),
-            let last = bytes.getInteger(at: start + 8, as: UInt8.self)
-        else { return nil }
+        guard bytes.readableBytes >= Self.byteCount else { return nil }
+        let (both, last): (UInt64, UInt8) = bytes.withUnsafeReadableBytes {
+            (UInt64(bigEndian: $0.loadUnaligned(as: UInt64.self)), $0[8])
+        }
+        let (first, rest) = (UInt32(both >> 32), UInt32(truncatingIfNeeded: both))
         length = Int(first >> 8)
         kind = UInt8(truncatingIfNeeded: first)
         flags = Flags(rawValue: UInt8(truncatingIfNeeded: rest >> 24))
@@ -56,9 +56,26 @@ extension ByteBuffer {
     mutating func writeFrameHeader(
         _ kind: FrameHeader.Kind, _ flags: FrameHeader.Flags = [], on streamID: UInt32, length: Int
     ) {
-        writeMultipleIntegers(
-            UInt32(truncatingIfNeeded: length) << 8 | UInt32(kind.rawValue), flags.rawValue,
-            streamID)
+        writeFrame(kind, flags, on: streamID, length: length, filling: 0) { _ in }
+    }
+
+    /// Writes a frame's header and the first bytes of its payload in one step, since each step checks the buffer.
+    ///
+    /// - Parameter fill: receives exactly `count` bytes, and must set all of them.
+    @inline(__always)
+    mutating func writeFrame(
+        _ kind: FrameHeader.Kind, _ flags: FrameHeader.Flags, on streamID: UInt32, length: Int,
+        filling count: Int, _ fill: (UnsafeMutableRawBufferPointer) -> Void
+    ) {
+        let total: Int = FrameHeader.byteCount + count
+        writeWithUnsafeMutableBytes(minimumWritableBytes: total) { memory in
+            let first = UInt32(truncatingIfNeeded: length) << 8 | UInt32(kind.rawValue)
+            memory.storeBytes(of: first.bigEndian, as: UInt32.self)
+            memory[4] = flags.rawValue
+            memory.storeBytes(of: streamID.bigEndian, toByteOffset: 5, as: UInt32.self)
+            fill(UnsafeMutableRawBufferPointer(rebasing: memory[FrameHeader.byteCount..<total]))
+            return total
+        }
     }
 
     /// Takes the padding off a payload (RFC 9113 §6.1). False: there is more of it than payload.

@@ -26,7 +26,7 @@ final class ConnectionOutbox: @unchecked Sendable {
         /// The memory budget has evicted the connection's unread responses.
         case evictResponses
         /// The reservation covers the message until the connection accounts for it.
-        case decompressed(RPCCallContext, Result<ByteBuffer, RPCStatus>, MemoryReservation)
+        indirect case decompressed(RPCCallContext, Result<ByteBuffer, RPCStatus>, MemoryReservation)
     }
 
     var eventLoop: any EventLoop { queue.eventLoop }
@@ -93,7 +93,10 @@ final class ConnectionOutbox: @unchecked Sendable {
 /// What is to be done on the connections of one event loop: all that comes before the loop gets round
 /// to it costs one wake-up, and one write per connection.
 final class EventLoopQueue: Sendable {
-    private typealias Item = (outbox: ConnectionOutbox, action: ConnectionOutbox.Action)
+    private struct Item {
+        let outbox: ConnectionOutbox
+        let action: ConnectionOutbox.Action
+    }
 
     private struct State {
         var items: [Item] = []
@@ -110,7 +113,7 @@ final class EventLoopQueue: Sendable {
     /// Any thread.
     func append(_ action: ConnectionOutbox.Action, for outbox: ConnectionOutbox) {
         let schedule = state.withLock { state in
-            state.items.append((outbox, action))
+            state.items.append(Item(outbox: outbox, action: action))
             defer { state.isScheduled = true }
             return !state.isScheduled
         }

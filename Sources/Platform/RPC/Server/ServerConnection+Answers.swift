@@ -152,13 +152,14 @@ extension ServerConnection {
     func write(headers block: [UInt8], on streamID: UInt32, endsStream: Bool) {
         let flags: FrameHeader.Flags = endsStream ? .endStream : []
         let size = client.owesTableSize ? [AnswerHeaders.noTable] : []
-        client.owesTableSize = false
+        if !size.isEmpty { client.owesTableSize = false }
         let framesMax = client.frameBytesMax
         if size.isEmpty, block.count <= framesMax {
             return write { out in
-                out.writeFrameHeader(
-                    .headers, flags.union(.endHeaders), on: streamID, length: block.count)
-                out.writeBytes(block)
+                out.writeFrame(
+                    .headers, flags.union(.endHeaders), on: streamID, length: block.count,
+                    filling: block.count
+                ) { payload in block.withUnsafeBytes { payload.copyMemory(from: $0) } }
             }
         }
         let whole = size + block
@@ -250,9 +251,14 @@ extension ServerConnection {
             framed <= min(sendWindow, call.sendWindow, client.frameBytesMax)
         {
             write { out in
-                out.writeFrameHeader(.data, on: call.streamID, length: framed)
-                out.writeMultipleIntegers(UInt8(0), length)
-                out.writeImmutableBuffer(message)
+                out.writeFrame(.data, [], on: call.streamID, length: framed, filling: framed) {
+                    payload in
+                    payload[0] = 0
+                    payload.storeBytes(of: length.bigEndian, toByteOffset: 1, as: UInt32.self)
+                    let body = UnsafeMutableRawBufferPointer(
+                        rebasing: payload[MessageReader.prefixBytes...])
+                    message.withUnsafeReadableBytes { body.copyMemory(from: $0) }
+                }
             }
             return sent(framed, of: call)
         }
