@@ -24,6 +24,7 @@ struct Damage: Hashable, Sendable {
 
     /// Where the first entry at or above `index` stands that the disk cannot be asked for.
     func first(from index: LogIndex) -> LogIndex? {
+        if wanted.isEmpty && repairs.isEmpty { return nil }
         var lowest: LogIndex?
         for range in wanted + repairs.map(\.indexes) where range.upperBound >= index {
             let start = max(index, range.lowerBound)

@@ -208,8 +208,8 @@ extension RaftGroup {
     /// Whether the leader wants its group to sleep.
     var isIdle: Bool {
         guard let usual = settings.hibernationTicks, let idleTicks = leadership?.idleTicks,
-            // No limit is below this one, and each request resets the count.
-            idleTicks >= min(1, usual), let limit = idleLimit
+            // Only a drowsy leader has a limit below the usual one.
+            idleTicks >= usual || leadership?.isDrowsy == true, let limit = idleLimit
         else { return false }
         return idleTicks >= limit && groupIsAtRest
     }

@@ -79,7 +79,8 @@ extension RaftGroup {
     /// every event.
     mutating func settleMembership() {
         guard leadership != nil || candidacy != nil else { return }
-        if hasLostVote {
+        // The first test spares most events the copy of the group that calling `hasLostVote` makes.
+        if !configuration.voters.contains(replica), hasLostVote {
             // "the removed leader steps down once the C_new entry is committed" (thesis §4.2.2),
             // and not before its followers have been told.
             if leadership != nil {

@@ -37,8 +37,12 @@ extension RaftGroup {
                 quiet = min(quiet, timeout - Int(ticks - heardAt) - 1)
             }
         }
-        guard let limit = idleLimit else { return quiet }
+        guard let usual = settings.hibernationTicks else { return quiet }
         guard led.lastIndexAtTick == log.lastIndex else { return 0 }
+        // Only a drowsy leader has a limit below the usual one.
+        guard led.isDrowsy || usual - led.idleTicks - 1 < quiet, let limit = idleLimit else {
+            return quiet
+        }
         if groupIsAtRest && allOthersSleep { quiet = min(quiet, limit - led.idleTicks - 1) }
         return quiet
     }

@@ -59,6 +59,12 @@ extension RaftGroup {
     /// does not lead has nothing to say.
     mutating func announceZoneAlarms() {
         let isOverridden = leadership != nil && configuration.zoneRule.isOverridden
+        // Most events end here, before the copy of the group that calling `unmetAlarm` makes.
+        if !isOverridden, case nil = leadership?.zoneWait, case nil = zoneAlarms.unmet,
+            case nil = zoneAlarms.overridden
+        {
+            return
+        }
         let now = ZoneAlarms(
             unmet: unmetAlarm, overridden: isOverridden ? .zoneRuleOverridden : nil)
         guard now != zoneAlarms else { return }

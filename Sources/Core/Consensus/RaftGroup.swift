@@ -145,7 +145,8 @@ package struct RaftGroup: Sendable {
         var messages: [RaftMessage] = []
 
         var writesNothing: Bool {
-            start == nil && repaired.isEmpty && !writesHardState && replacedFrom == nil
+            guard case nil = start else { return false }
+            return repaired.isEmpty && !writesHardState && replacedFrom == nil
                 && entries.isEmpty && peers.isEmpty
         }
     }
@@ -243,6 +244,13 @@ package struct RaftGroup: Sendable {
         case .vote: return .candidate
         case nil: return .follower
         }
+    }
+
+    /// Changes nothing. It is mutating because another module copies the group for each call of a getter.
+    package mutating func summary() -> (
+        role: Role, commitIndex: LogIndex, lastIndex: LogIndex, isHibernating: Bool
+    ) {
+        (role, commitIndex, lastIndex, isHibernating)
     }
 
     /// In force: the newest in the log, committed or not (thesis §4.1).

@@ -13,12 +13,9 @@ package struct GroupOutline: Hashable, Sendable {
 
     /// - Parameter raft: left as it is; looked at where it is, since it is passed by reference.
     mutating func follow(_ raft: inout RaftGroup) {
-        role = raft.role
+        (role, commitIndex, lastIndex, isHibernating) = raft.summary()
         term = raft.term
         leader = raft.leader
-        commitIndex = raft.commitIndex
-        lastIndex = raft.lastIndex
-        isHibernating = raft.isHibernating
     }
 }
 

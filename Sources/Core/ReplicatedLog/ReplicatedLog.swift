@@ -285,13 +285,13 @@ package final class ReplicatedLog: Sendable {
             orders.reserveCapacity(batch.count)
             for part in batch {
                 let id = part.group
-                let isFirst = outlines[id] == nil
-                if isFirst {
-                    let known = table.groups[id]
-                    if known == nil { new += 1 }
-                    outlines[id] = GroupOutline(id, known ?? GroupIndex())
-                }
-                orders.append((outlines[id]!.take(part), isFirst && table.needsReset(id)))
+                let earlier: GroupOutline? = outlines.removeValue(forKey: id)
+                let isFirst = earlier == nil
+                if isFirst, table.groups.index(forKey: id) == nil { new += 1 }
+                var outline = earlier ?? GroupOutline(id, table.groups[id] ?? GroupIndex())
+                orders.append((outline.take(part), isFirst && table.needsReset(id)))
+                // Only a later part can need it.
+                if orders.count < batch.count { outlines[id] = outline }
             }
             precondition(
                 table.groups.count + new <= LogLimits.groupsMax,

@@ -217,6 +217,8 @@ extension SecuredStore {
         }
     }
 
+    package func attemptInMemory(_ body: () -> Bool) -> Bool { store.attemptInMemory(body) }
+
     package func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {
         store.failed(failure, of: reader)
     }

@@ -46,8 +46,21 @@ extension EtcdService {
         var context = try store.authorize(reading: [request.range], call.context(keyspace))
         context.readsOneKey = !isScan
         context.isBrief = !isScan
-        read(context, linearizable: !wire.serializable, isScan: isScan, call, answer) {
-            $0.succeed(encoded: $1)
+        store.read(ReadMode(linearizable: !wire.serializable), context) { [context] result in
+            var found = result
+            if case .success(var reader) = result, reader.isBrief,
+                reader.pendingTransactions.isEmpty
+            {
+                var response: ByteBuffer?
+                let isServed = store.attemptInMemory {
+                    response = try? answer(reader)
+                    return response != nil
+                }
+                if isServed, let response { return call.succeed(encoded: response) }
+                reader.needsReadThread = true
+                found = .success(reader)
+            }
+            respond(from: found, context, isScan: isScan, call, answer) { $0.succeed(encoded: $1) }
         }
     }
 
@@ -132,27 +145,28 @@ extension EtcdService {
         _ context: RequestContext, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
     ) {
-        read(context, linearizable: linearizable, isScan: isScan, call, body) { $0.succeed($1) }
+        store.read(ReadMode(linearizable: linearizable), context) { result in
+            respond(from: result, context, isScan: isScan, call, body) { $0.succeed($1) }
+        }
     }
 
-    private func read<Response: Sendable>(
-        _ context: RequestContext, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
+    private func respond<Response: Sendable>(
+        from result: Result<RecordReader, NodeError>, _ context: RequestContext, isScan: Bool,
+        _ call: ServiceCall,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response,
         send: @escaping @Sendable (ServiceCall, Response) -> Void
     ) {
-        store.read(ReadMode(linearizable: linearizable), context) { result in
-            guard let reader = call.valueOrFail(result) else { return }
-            // A scan also waits for locks.
-            if isScan || reader.isBrief || !reader.pendingTransactions.isEmpty {
-                return store.scan(result, context, body) {
-                    if let response = call.valueOrFail($0) { send(call, response) }
-                }
+        guard let reader = call.valueOrFail(result) else { return }
+        // A scan also waits for locks.
+        if isScan || reader.isBrief || !reader.pendingTransactions.isEmpty {
+            return store.scan(result, context, body) {
+                if let response = call.valueOrFail($0) { send(call, response) }
             }
-            do throws(RecordReadFailure) {
-                send(call, try body(reader))
-            } catch {
-                call.fail(store.failed(error, of: reader))
-            }
+        }
+        do throws(RecordReadFailure) {
+            send(call, try body(reader))
+        } catch {
+            call.fail(store.failed(error, of: reader))
         }
     }
 
@@ -192,7 +206,12 @@ extension EtcdService {
         _ answer: @escaping @Sendable (CommandOutcome, OperationResult) -> Bool
     ) {
         store.submit(.operation(operation), call.context(keyspace)) { result in
-            guard let outcome = call.valueOrFail(result) else { return }
+            // Not `valueOrFail`, which is not specialised across modules.
+            let outcome: CommandOutcome
+            switch result {
+            case .success(let applied): outcome = applied
+            case .failure(let error): return call.fail(error)
+            }
             switch outcome.result {
             case .success(.operation(let result)):
                 let answered = answer(outcome, result)

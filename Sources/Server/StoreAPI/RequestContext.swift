@@ -21,7 +21,7 @@ package struct RequestContext: Sendable {
     /// Such a read waits for at most one transaction, and never falls back to a moment.
     package var readsOneKey = false
     /// The read is likely to be short, so `Store.read` may complete on the origin's event loop. The completion must then
-    /// not block, and must read rows only through `Store.scan`, which moves to a read thread if it has to.
+    /// not block, and must read rows only through `Store.attemptInMemory` or `Store.scan`.
     package var isBrief = false
     private let origin: any RequestOrigin
 

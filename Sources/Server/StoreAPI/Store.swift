@@ -76,6 +76,11 @@ package protocol Store: StoreAdministration, KeyspaceAdministration {
         _ found: Result<RecordReader, NodeError>, _ context: RequestContext,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void)
+    /// The first step of `scan` for a brief reader without pending transactions, at a fraction of the cost. `body` reads,
+    /// and returns whether it has a result.
+    ///
+    /// - Returns: false if the result must be discarded. Set the reader's `needsReadThread`, and call `scan`.
+    func attemptInMemory(_ body: () -> Bool) -> Bool
     /// Reports a failure of a reader, so that damage is repaired, and returns the error for the client.
     func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError
 
@@ -129,6 +134,11 @@ extension Store {
     }
 
     package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {}
+}
+
+/// For a store that makes no brief readers.
+extension Store {
+    package func attemptInMemory(_ body: () -> Bool) -> Bool { false }
 }
 
 /// Which state a read sees, and in which queue it waits.

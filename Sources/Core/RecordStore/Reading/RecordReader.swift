@@ -32,8 +32,10 @@ package struct RecordReader: Sendable {
     package var isAwaited: (@Sendable () -> Bool)?
     /// Whether reads are refused as `locked` if a prepared transaction would change their result.
     package var meetsPreparedWrites = false
-    /// The reader was handed to an event loop, where only `Store.scan` may read rows with it.
+    /// The reader was handed to an event loop, where only `Store.scan` and `Store.attemptInMemory` may read rows with it.
     package var isBrief = false
+    /// An attempt on the event loop has been given up.
+    package var needsReadThread = false
     /// Transactions prepared after this time are ignored. A read of one key may ignore those prepared since it began.
     package var preparedThrough = UInt64.max
     /// Both are set by `at(moment:)`.

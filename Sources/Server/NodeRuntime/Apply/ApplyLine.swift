@@ -63,6 +63,13 @@ struct ApplyLine {
             return first
         }
         let entriesMax = entriesMax(of: group)
+        // The usual turn is one piece of work, as it came.
+        if waiting.count == 1, let all = first.range.entries, !all.isEmpty, all.count <= entriesMax,
+            all.reduce(0, { $0 + $1.payloadBytes }) < Self.turnBytes
+        {
+            keep([], of: group)
+            return ApplyWork(group, all)
+        }
         var entries: [LogEntry] = []
         var bytes = 0
         for (place, work) in waiting.enumerated() {

@@ -6,15 +6,42 @@ import Threading
 final class KeyValueTimer: Sendable {
     fileprivate let histogram = Histogram()
 
-    /// - Returns: `completion` itself for FHIR, background work and keyspace `system`.
+    /// - Returns: nil for FHIR, background work and keyspace `system`, which are not timed.
+    private func begin(_ context: RequestContext) -> UInt64? {
+        context.keyspace != .system && context.isRPC ? monotonicNanoseconds() : nil
+    }
+
+    private func end(since start: UInt64) {
+        histogram.observe(nanoseconds: monotonicNanoseconds() - start)
+    }
+
     func timing<Outcome>(
         _ completion: @escaping @Sendable (Outcome) -> Void, _ context: RequestContext
     ) -> @Sendable (Outcome) -> Void {
-        guard context.keyspace != .system, context.isRPC else { return completion }
-        let start = monotonicNanoseconds()
-        return { [histogram] outcome in
-            completion(outcome)
-            histogram.observe(nanoseconds: monotonicNanoseconds() - start)
+        guard let start = begin(context) else { return completion }
+        return {
+            completion($0)
+            self.end(since: start)
+        }
+    }
+
+    // The generic form allocates two more closures, which convert the calling convention.
+
+    func timing(read run: @escaping ReadCompletion, _ context: RequestContext) -> ReadCompletion {
+        guard let start = begin(context) else { return run }
+        return {
+            run($0)
+            self.end(since: start)
+        }
+    }
+
+    func timing(proposal completion: @escaping ProposalCompletion, _ context: RequestContext)
+        -> ProposalCompletion
+    {
+        guard let start = begin(context) else { return completion }
+        return {
+            completion($0)
+            self.end(since: start)
         }
     }
 

@@ -49,7 +49,9 @@ extension ReadCoordinator {
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
         if case .success(let reader) = found, reader.isBrief {
-            if let result = attemptOnLoop(reader, body) { return completion(result) }
+            if !reader.needsReadThread, let result = attemptOnLoop(reader, body) {
+                return completion(result)
+            }
             return moveToPool(reader) {
                 self.scan($0, of: keyspace, isWanted: isWanted, body, completion: completion)
             }
@@ -73,17 +75,25 @@ extension ReadCoordinator {
         _ reader: RecordReader, _ body: (RecordReader) throws(RecordReadFailure) -> Value
     ) -> Result<Value, NodeError>? {
         var result: Result<Value, NodeError>?
-        let isComplete = LoopReads.attempt {
+        let isServed = attemptInMemory {
             do throws(RecordReadFailure) {
                 result = .success(try body(reader))
             } catch {
                 // A read thread meets any real failure of the store again, and reports it.
-                if case .refused(let refusal) = error { result = .failure(.refused(refusal)) }
+                guard case .refused(let refusal) = error else { return false }
+                result = .failure(.refused(refusal))
             }
+            return true
         }
-        guard isComplete, result != nil else { return nil }
+        return isServed ? result : nil
+    }
+
+    /// See `Store.attemptInMemory`.
+    func attemptInMemory(_ body: () -> Bool) -> Bool {
+        var hasResult = false
+        guard LoopReads.attempt({ hasResult = body() }), hasResult else { return false }
         metrics.readsOnLoop.add()
-        return result
+        return true
     }
 
     /// Keeps the reader's state, which is the one that the request was checked against.

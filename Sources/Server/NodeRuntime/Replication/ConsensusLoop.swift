@@ -31,7 +31,7 @@ final class ConsensusLoop: TurnTaking {
         var clock: ClusterClock
         /// Nanoseconds between two ticks.
         var tick: UInt64
-        /// Groups that clients know, whose state goes to the board.
+        /// The groups that clients know at the start.
         var served: Set<GroupID>
         /// Group 0 has applied something or changed its leader, or a group has changed its members.
         var membershipChanged: @Sendable () -> Void
@@ -41,7 +41,9 @@ final class ConsensusLoop: TurnTaking {
         var fatal: @Sendable (String) -> Void
     }
 
-    private var environment: Environment
+    private let environment: Environment
+    /// Groups that clients know, whose state goes to the board.
+    private var served: Set<GroupID>
     private var multi: MultiRaft
     /// Who waits for which read.
     private var readers: [UInt64: ReadWaiter] = [:]
@@ -80,6 +82,7 @@ final class ConsensusLoop: TurnTaking {
 
     init(environment: Environment, multi: MultiRaft) {
         self.environment = environment
+        served = environment.served
         self.multi = multi
         self.multi.semantics = { Command.semantics(ofEncoded: $0) }
         self.multi.addsData = { (try? Command(decoding: $0))?.body.takesSpace ?? true }
@@ -161,7 +164,7 @@ final class ConsensusLoop: TurnTaking {
             multi.snapshotEnded(group, id, outcome)
             if group == .system, outcome == .installed { environment.membershipChanged() }
         case .opened(let raft, let done):
-            environment.served.insert(raft.group)
+            served.insert(raft.group)
             multi.add(raft)
             done()
         case .closed(let group, let done):
@@ -175,7 +178,7 @@ final class ConsensusLoop: TurnTaking {
         // The effects of this turn so far may name the group.
         endTurn()
         multi.remove(group)
-        environment.served.remove(group)
+        served.remove(group)
         environment.board.remove(group)
         transfers.removeValue(forKey: group)?.done(.failure(.failed))
         led.remove(group)
@@ -280,7 +283,7 @@ final class ConsensusLoop: TurnTaking {
     }
 
     private func publish(_ effects: NodeEffects) {
-        for id in effects.touched where environment.served.contains(id) {
+        for id in effects.touched where served.contains(id) {
             guard let report = multi.report(on: id) else { continue }
             environment.board.update(GroupStatus(report), of: id)
             let (last, applied) = (report.outline.lastIndex, report.appliedIndex)
@@ -322,7 +325,7 @@ extension ConsensusLoop {
         let logger = environment.logger
         for change in effects.roleChanges {
             environment.metrics.leaderChanges.add(1)
-            if environment.served.contains(change.group) {
+            if served.contains(change.group) {
                 let leader = change.value.leader.flatMap { multi.node(of: $0, in: change.group) }
                 environment.leases.postRegardless(
                     .role(change.group, change.value, leader: leader))
@@ -334,7 +337,7 @@ extension ConsensusLoop {
             }
             // Thousands of groups may change at once: those that clients know are told by name.
             logger.log(
-                level: environment.served.contains(change.group) ? .info : .debug, "role changed",
+                level: served.contains(change.group) ? .info : .debug, "role changed",
                 metadata: [
                     "group": "\(change.group)", "term": "\(change.value.term)",
                     "role": "\(change.value.role)",
@@ -393,7 +396,7 @@ extension ConsensusLoop {
             default: logger.warning("alarm", metadata: metadata)
             }
         }
-        environment.metrics.stalls.report(effects, served: environment.served, to: logger)
+        environment.metrics.stalls.report(effects, served: served, to: logger)
         for change in effects.nodeChanges { report(change) }
         for fault in effects.faults {
             // A replica that joins knows only the founders and its leader at first, and asks another source.
@@ -427,7 +430,7 @@ extension ConsensusLoop {
                 """,
                 metadata: ["group": "\(group)", "cause": "\(ErrorText.describe(value: reason))"])
         }
-        let isLast = environment.served.isSubset(of: quarantined)
+        let isLast = served.isSubset(of: quarantined)
         let rest = isLast ? "serves no other group" : "keeps serving its other groups"
         let what =
             "group \(group): this member's disk has lost acknowledged writes "

@@ -119,8 +119,9 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
     func takeAll() -> [Element] {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
-        defer { elements = [] }
-        return elements
+        var taken: [Element] = []
+        swap(&taken, &elements)
+        return taken
     }
 
     /// Waits for the first element until the time that `setDue` has said last, be it meanwhile, and leaves

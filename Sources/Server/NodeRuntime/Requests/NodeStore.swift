@@ -4,6 +4,7 @@ import RecordModel
 import RecordStore
 import ResourceLimits
 import StoreAPI
+import Telemetry
 
 /// `Store` as this node implements it. Every client request passes through here.
 package final class NodeStore: Store {
@@ -73,7 +74,7 @@ package final class NodeStore: Store {
         _ body: Command.Body, in keyspace: KeyspaceID, _ context: RequestContext,
         _ completion: @escaping ProposalCompletion
     ) -> ProposalCompletion {
-        let timed = keyValueTimer.timing(tracing(proposal: completion, context), context)
+        let timed = keyValueTimer.timing(proposal: tracing(proposal: completion, context), context)
         return repeatingWhileLocked(body, in: keyspace, context, timed)
     }
 
@@ -132,21 +133,24 @@ package final class NodeStore: Store {
     // MARK: Reads
 
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
-        let (keyspace, run) = (context.located, tracing(read: run, context))
+        let keyspace = context.located
+        let run: ReadCompletion =
+            context.trace?.isRecorded == true ? tracing(read: run, context) : run
         switch mode {
         case .linearizable where keyspace.isShard,
             _ where context.moment != nil && keyspace.isShard:
-            readGuarded(keyspace, context, run: keyValueTimer.timing(run, context))
+            readGuarded(keyspace, context, run: keyValueTimer.timing(read: run, context))
         case .linearizable:
             node.reads.read(
                 keyspace, linearizable: true, on: context.readLoop,
-                run: keyValueTimer.timing(run, context))
+                run: keyValueTimer.timing(read: run, context))
         case .serializable:
             node.reads.read(
                 keyspace, linearizable: false, on: context.readLoop,
-                run: keyValueTimer.timing(run, context))
+                run: keyValueTimer.timing(read: run, context))
         case .reaching(let revision):
-            node.reads.read(keyspace, reaching: revision, run: keyValueTimer.timing(run, context))
+            node.reads.read(
+                keyspace, reaching: revision, run: keyValueTimer.timing(read: run, context))
         case .probe(let linearizable):
             node.reads.read(keyspace, linearizable: linearizable, isProbe: true, run: run)
         case .feed: node.reads.readForFeed(of: keyspace, run: run)
@@ -179,6 +183,8 @@ package final class NodeStore: Store {
             found, of: keyspace, isWanted: { !context.isCancelled }, body,
             completion: completion)
     }
+
+    package func attemptInMemory(_ body: () -> Bool) -> Bool { node.reads.attemptInMemory(body) }
 
     package func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {
         node.reads.failed(failure, of: reader)
