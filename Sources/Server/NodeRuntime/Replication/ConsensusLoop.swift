@@ -17,7 +17,7 @@ final class ConsensusLoop: TurnTaking {
     struct Environment: Sendable {
         var log: Mailbox<AppendBatch>
         var apply: ApplyLanes
-        var reads: WorkerPool<ReadWork>
+        var reads: LoopReads
         var fetches: Mailbox<FetchWork>
         var leases: Mailbox<LeaseEvent>
         var snapshotSource: Mailbox<SnapshotSource.Event>
@@ -31,7 +31,7 @@ final class ConsensusLoop: TurnTaking {
         var clock: ClusterClock
         /// Nanoseconds between two ticks.
         var tick: UInt64
-        /// Groups that clients know, whose state goes to the board.
+        /// The groups that clients know at the start.
         var served: Set<GroupID>
         /// Group 0 has applied something or changed its leader, or a group has changed its members.
         var membershipChanged: @Sendable () -> Void
@@ -41,7 +41,9 @@ final class ConsensusLoop: TurnTaking {
         var fatal: @Sendable (String) -> Void
     }
 
-    private var environment: Environment
+    private let environment: Environment
+    /// Groups that clients know, whose state goes to the board.
+    private var served: Set<GroupID>
     private var multi: MultiRaft
     /// Who waits for which read.
     private var readers: [UInt64: ReadWaiter] = [:]
@@ -80,6 +82,7 @@ final class ConsensusLoop: TurnTaking {
 
     init(environment: Environment, multi: MultiRaft) {
         self.environment = environment
+        served = environment.served
         self.multi = multi
         self.multi.semantics = { Command.semantics(ofEncoded: $0) }
         self.multi.addsData = { (try? Command(decoding: $0))?.body.takesSpace ?? true }
@@ -161,7 +164,7 @@ final class ConsensusLoop: TurnTaking {
             multi.snapshotEnded(group, id, outcome)
             if group == .system, outcome == .installed { environment.membershipChanged() }
         case .opened(let raft, let done):
-            environment.served.insert(raft.group)
+            served.insert(raft.group)
             multi.add(raft)
             done()
         case .closed(let group, let done):
@@ -175,7 +178,7 @@ final class ConsensusLoop: TurnTaking {
         // The effects of this turn so far may name the group.
         endTurn()
         multi.remove(group)
-        environment.served.remove(group)
+        served.remove(group)
         environment.board.remove(group)
         transfers.removeValue(forKey: group)?.done(.failure(.failed))
         led.remove(group)
@@ -244,7 +247,7 @@ final class ConsensusLoop: TurnTaking {
         for fetch in effects.snapshotFetches {
             environment.snapshotFetcher.postRegardless(.fetch(fetch.group, fetch.value))
         }
-        report(effects)
+        if effects.hasNews { report(effects) }
         publish(effects)
     }
 
@@ -262,18 +265,25 @@ final class ConsensusLoop: TurnTaking {
     }
 
     private func serve(_ ready: InGroup<[UInt64]>) {
-        for id in ready.value { confirmations.removeValue(forKey: id)?.run(.success(())) }
-        let waiters = ready.value.compactMap { readers.removeValue(forKey: $0) }
-        environment.metrics.readIndexesServed.add(1)
-        guard let asked = waiters.map(\.asked).max() else { return }
-        environment.board.freshness.applied(readAskedAt: asked, of: ready.group)
-        if !environment.reads.post(ReadWork(group: ready.group, waiters: waiters)) {
-            for waiter in waiters { waiter.run(.failure(.overloaded)) }
+        var waiters: [ReadWaiter] = []
+        waiters.reserveCapacity(ready.value.count)
+        var asked: UInt64 = 0
+        for id in ready.value {
+            if let waiter = readers.removeValue(forKey: id) {
+                asked = max(asked, waiter.asked)
+                waiters.append(waiter)
+            } else {
+                confirmations.removeValue(forKey: id)?.run(.success(()))
+            }
         }
+        environment.metrics.readIndexesServed.add(1)
+        if waiters.isEmpty { return }
+        environment.board.freshness.applied(readAskedAt: asked, of: ready.group)
+        environment.reads.post(waiters, of: ready.group)
     }
 
     private func publish(_ effects: NodeEffects) {
-        for id in effects.touched where environment.served.contains(id) {
+        for id in effects.touched where served.contains(id) {
             guard let report = multi.report(on: id) else { continue }
             environment.board.update(GroupStatus(report), of: id)
             let (last, applied) = (report.outline.lastIndex, report.appliedIndex)
@@ -310,11 +320,12 @@ final class ConsensusLoop: TurnTaking {
 
 extension ConsensusLoop {
     /// What an operator may want to know.
+    @inline(never)
     private func report(_ effects: NodeEffects) {
         let logger = environment.logger
         for change in effects.roleChanges {
             environment.metrics.leaderChanges.add(1)
-            if environment.served.contains(change.group) {
+            if served.contains(change.group) {
                 let leader = change.value.leader.flatMap { multi.node(of: $0, in: change.group) }
                 environment.leases.postRegardless(
                     .role(change.group, change.value, leader: leader))
@@ -326,7 +337,7 @@ extension ConsensusLoop {
             }
             // Thousands of groups may change at once: those that clients know are told by name.
             logger.log(
-                level: environment.served.contains(change.group) ? .info : .debug, "role changed",
+                level: served.contains(change.group) ? .info : .debug, "role changed",
                 metadata: [
                     "group": "\(change.group)", "term": "\(change.value.term)",
                     "role": "\(change.value.role)",
@@ -385,7 +396,7 @@ extension ConsensusLoop {
             default: logger.warning("alarm", metadata: metadata)
             }
         }
-        environment.metrics.stalls.report(effects, served: environment.served, to: logger)
+        environment.metrics.stalls.report(effects, served: served, to: logger)
         for change in effects.nodeChanges { report(change) }
         for fault in effects.faults {
             // A replica that joins knows only the founders and its leader at first, and asks another source.
@@ -419,7 +430,7 @@ extension ConsensusLoop {
                 """,
                 metadata: ["group": "\(group)", "cause": "\(ErrorText.describe(value: reason))"])
         }
-        let isLast = environment.served.isSubset(of: quarantined)
+        let isLast = served.isSubset(of: quarantined)
         let rest = isLast ? "serves no other group" : "keeps serving its other groups"
         let what =
             "group \(group): this member's disk has lost acknowledged writes "
@@ -449,6 +460,15 @@ extension ConsensusLoop {
                     "node": "\(node)", "incarnation": "\(incarnation)", "groups": "\(groups)",
                 ])
         }
+    }
+}
+
+extension NodeEffects {
+    /// Whether `ConsensusLoop.report` has anything to do, which few turns give it.
+    fileprivate var hasNews: Bool {
+        !(roleChanges.isEmpty && configurationChanges.isEmpty && transfersEnded.isEmpty
+            && alarms.isEmpty && stallHandovers.isEmpty && nodeChanges.isEmpty && faults.isEmpty
+            && quarantined.isEmpty)
     }
 }
 
