@@ -14,12 +14,15 @@ package struct Database: Sendable {
         let records: any RecordService
         let settings: DatabaseSettings
         let newID: @Sendable () -> String
+        let services: Set<NHSService>
+        let memberBases = Mutex<(origins: [String], former: String?, urls: [String])>(([], nil, []))
 
         init(
             _ records: any RecordService, _ settings: DatabaseSettings,
             _ newID: @escaping @Sendable () -> String
         ) {
             (self.records, self.settings, self.newID) = (records, settings, newID)
+            services = settings.services
         }
     }
 
@@ -95,6 +98,22 @@ package struct Database: Sendable {
         }
     }
 
+    /// The services whose records are in this base.
+    var services: Set<NHSService> { base.services }
+
+    /// This base's URL at each member with the former base's, and the former base.
+    var otherNames: (urls: [String], former: FormerBase?) {
+        let (origins, former) = (base.settings.memberOrigins.all, base.settings.formerBase)
+        let urls: [String] = base.memberBases.withLock { known in
+            if known.origins != origins || known.former != former?.name {
+                let names: [String] = [base.settings.mount] + (former.map { [$0.name] } ?? [])
+                known = (origins, former?.name, origins.flatMap { url in names.map { "\(url)/\($0)" } })
+            }
+            return known.urls
+        }
+        return (urls, former)
+    }
+
     /// For the server's own lookups, which are neither confined nor audited.
     var anonymous: Database { acting(for: .unrestricted).relaxingHolds(to: .unscreened) }
 
@@ -119,6 +138,18 @@ package struct Database: Sendable {
                 base: base, isLinearizable: linearizable, permissions: permissions, hints: hints),
             body
         ).value
+    }
+
+    /// `withView` for a body that normally reads few rows, and keeps its own result.
+    package func withBriefView(
+        base: String, hints: ReadHints, _ body: @escaping @Sendable (SearchView) throws -> Void
+    ) async throws(FHIRFailure) {
+        _ = try await ViewRunner(self).runUntilComplete(
+            ViewOptions(base: base, hints: hints, isBrief: true)
+        ) { view in
+            try body(view)
+            return 0
+        }
     }
 
     /// One page of a search. The caller notes for the audit log which resources it discloses.

@@ -10,11 +10,6 @@ package struct DatabaseSettings: Sendable {
     package var baseURL: String?
     /// Shared by all bases of a process.
     package var memberOrigins = MemberOrigins()
-    /// This base's URL at each member, and the former base's.
-    var memberBases: [String] {
-        let names = formerBase.map { [mount, $0.name] } ?? [mount]
-        return memberOrigins.all.flatMap { origin in names.map { "\(origin)/\($0)" } }
-    }
     /// `baseURL` before `of` has changed it.
     private var builtInURL: String?
     /// nil allows every request.

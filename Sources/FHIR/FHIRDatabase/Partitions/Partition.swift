@@ -2,6 +2,7 @@ import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
+import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
@@ -39,27 +40,47 @@ package struct Partition: Sendable {
         linearizable: Bool = true, whileClosed: Bool = false,
         _ body: @escaping @Sendable (RecordReader) throws -> (Value, bytes: Int)
     ) async throws(FHIRFailure) -> Value {
+        let slot = ResultSlot<Value>()
+        try await read(linearizable: linearizable, whileClosed: whileClosed, on: nil) { reader in
+            let (value, bytes) = try body(reader)
+            slot.value = value
+            return bytes
+        }
+        return slot.take()
+    }
+
+    /// `withReader` for a body that keeps its own result, and returns the bytes that this holds.
+    ///
+    /// - Parameter loop: as for `RecordService.readBriefly`.
+    func read(
+        linearizable: Bool, whileClosed: Bool = false, on loop: (any EventLoop)?,
+        _ body: @escaping @Sendable (RecordReader) throws -> Int
+    ) async throws(FHIRFailure) {
         let mustServe = linearizable && !whileClosed && db.settings.partitioned != nil
-        let result: Result<Value, FHIRFailure>
+        let attempt: @Sendable (RecordReader) throws(RecordReadFailure) -> ((any Error)?, bytes: Int)
+        attempt = { reader throws(RecordReadFailure) in
+            if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
+            do {
+                return (nil, try body(reader))
+            } catch let failure as RecordReadFailure {
+                throw failure
+            } catch {
+                return (error, 0)
+            }
+        }
+        let failure: (any Error)?
         do {
-            result = try await records.read(linearizable: linearizable) {
-                reader throws(RecordReadFailure) in
-                if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
-                do {
-                    let (value, bytes) = try body(reader)
-                    return (.success(value), bytes)
-                } catch let failure as RecordReadFailure {
-                    throw failure
-                } catch {
-                    return (.failure(FHIRFailure(wrapping: error)), 0)
-                }
+            if let loop {
+                failure = try await records.readBriefly(linearizable: linearizable, on: loop, attempt)
+            } else {
+                failure = try await records.read(linearizable: linearizable, attempt)
             }
         } catch {
             // Only a linearizable read waits for a lock.
-            if case .refused(.locked) = error, !linearizable { return try await withReader(body) }
-            throw FHIRFailure(error)
+            guard case .refused(.locked) = error, !linearizable else { throw FHIRFailure(error) }
+            return try await read(linearizable: true, on: nil, body)
         }
-        return try result.get()
+        if let failure { throw FHIRFailure(wrapping: failure) }
     }
 
     package func record(_ key: Bytes, at revision: Revision? = nil) async throws(FHIRFailure)

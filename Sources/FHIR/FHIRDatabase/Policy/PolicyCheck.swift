@@ -176,7 +176,7 @@ extension Database {
     /// nil if no policy applies to the caller.
     var policy: PolicyCheck? {
         access.policy.mode == .off
-            ? nil : PolicyCheck(caller: access.policy, services: settings.services)
+            ? nil : PolicyCheck(caller: access.policy, services: services)
     }
 
     /// For checks that disclose nothing. The scopes still apply.

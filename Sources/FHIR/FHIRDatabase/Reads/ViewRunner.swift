@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRSearch
+import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
@@ -14,6 +15,8 @@ struct ViewOptions: Sendable {
     var hints = ReadHints()
     /// A commit checks what the view has read, so the partitions need not agree on a moment.
     var isRechecked = false
+    /// It normally reads few rows, so it first runs on the request's event loop.
+    var isBrief = false
 }
 
 /// Reads that a view is known to need, so that they take no round of their own. They do not change its result.
@@ -35,14 +38,82 @@ package protocol HoldsRecords {
 
 /// Runs a view again and again, until it has had the reply to each of its lookups in other partitions and in PDS's base.
 struct ViewRunner: Sendable {
-    private struct Run<Value: Sendable>: Sendable {
-        var result: Result<Value, FHIRFailure>
-        var revision: Revision
+    /// Returns the bytes that its result holds.
+    private typealias Body = @Sendable (SearchView) throws -> Int
+
+    /// The state of one view between its runs. A run and the task that awaits it never use it at the same time.
+    private final class Rounds: @unchecked Sendable {
+        let db: Database
+        let body: Body
+        var options: ViewOptions
+        var snapshot: PartitionSnapshot
+        var known = PartitionReads.Known()
+        var identities: RegistryReads.Known?
+        var parsed: ParsedResources?
+
+        // Of the last run.
+        var failure: FHIRFailure?
+        var revision = Revision.none
         var reading: PartitionReading?
-        var missing: Set<PartitionReads.Request>
-        var missingNumbers: Set<String>
-        var lacksDefinitions: Bool
-        var work: Int
+        var missing: Set<PartitionReads.Request> = []
+        var missingNumbers: Set<String> = []
+        var lacksDefinitions = false
+        var work = 0
+
+        init(
+            _ db: Database, _ options: ViewOptions, _ snapshot: PartitionSnapshot,
+            _ body: @escaping Body
+        ) {
+            (self.db, self.options, self.snapshot, self.body) = (db, options, snapshot, body)
+        }
+
+        /// For a view that reaches every partition by lookups.
+        func runByLookups() throws(FHIRFailure) {
+            let reads = PartitionReads(db.layout, own: nil, known)
+            let view = SearchView(reads, limits: db.limits.search, zone: db.settings.zone)
+            do { _ = try run(view, now: wallClockMicroseconds()) } catch {
+                throw FHIRFailure(wrapping: error)
+            }
+        }
+
+        func run(on reader: RecordReader, of number: Int, _ caches: FHIRCaches) throws -> Int {
+            let layout: PartitionLayout? = db.settings.partitioned?.layout
+            let state: PartitionState? =
+                layout == nil
+                ? nil
+                : try snapshot.state(
+                    of: number, at: options.revision, reader, waitsForLocks: options.isLinearizable)
+            state?.reading?.hasContent = true
+            let view = try caches.makeView(
+                state?.reader ?? reader, at: options.revision, limits: db.limits.search,
+                zone: db.settings.zone)
+            if let layout {
+                (view.state, view.partitions) = (state, PartitionReads(layout, own: number, known))
+            }
+            return try run(view, now: reader.newestTimestamp.microseconds)
+        }
+
+        private func run(_ view: SearchView, now: UInt64) throws -> Int {
+            if db.holdMode != .passed { view.holdReads = try HoldReads(of: view) }
+            view.base = options.base
+            (view.otherBases, view.formerBase) = db.otherNames
+            view.confinement = db.access.confinement(options.permissions, base: db.settings.baseURL)
+            db.screen(view, with: db.policy?.screen)
+            view.now = Int64(clamping: now)
+            view.codes = { [unowned view, db] in try Definitions(db).codes($0, in: view) }
+            view.parsed = parsed
+            view.registry = identities.map(RegistryReads.init)
+            var bytes: Int = 0
+            failure = nil
+            do { bytes = try body(view) } catch  where !(error is RecordReadFailure) {
+                failure = FHIRFailure(wrapping: error)
+            }
+            (revision, reading, work) = (view.revision, view.state?.reading, view.work)
+            missing = view.partitions?.missing ?? []
+            missingNumbers = view.registry?.missing ?? []
+            lacksDefinitions = view.partitions?.lacksDefinitions == true
+            return bytes
+        }
     }
 
     private let db: Database
@@ -62,73 +133,100 @@ struct ViewRunner: Sendable {
     func run<Value: Sendable>(
         _ options: ViewOptions, _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> (value: Value, snapshot: PartitionSnapshot) {
-        let done: (value: Result<Value, FHIRFailure>, snapshot: PartitionSnapshot)
+        let slot = ResultSlot<Value>()
+        let snapshot: PartitionSnapshot = try await runUntilComplete(options) { view in
+            slot.value = nil
+            let value: Value = try body(view)
+            slot.value = value
+            return (value as? any HoldsRecords)?.bytesRead ?? 0
+        }
+        return (slot.take(), snapshot)
+    }
+
+    /// For a body that keeps its own result. That of its last run counts.
+    ///
+    /// - Parameter body: returns the bytes that its result holds.
+    func runUntilComplete(
+        _ options: ViewOptions, _ body: @escaping @Sendable (SearchView) throws -> Int
+    ) async throws(FHIRFailure) -> PartitionSnapshot {
+        let rounds: Rounds
         if own == nil, options.isLinearizable, start.moments == nil, start.revisions.isEmpty {
             let isRechecked = options.isRechecked || Database.isRechecking
-            done = try await db.atOneMoment { _, read in
+            rounds = try await db.atOneMoment { _, read in
                 isRechecked
                     ? read.contentReadings.values.allSatisfy {
                         $0.newestChange != PartitionReading.conflict
                     } : read.isConsistent
-            } _: {
-                try await run(options, from: $0, body)
-            }
+            } _: { snapshot -> (Rounds, PartitionSnapshot) in
+                let rounds = Rounds(db, options, snapshot, body)
+                try await run(rounds)
+                return (rounds, rounds.snapshot)
+            }.value
         } else {
-            done = try await run(options, from: start, body)
+            rounds = Rounds(db, options, start, body)
+            try await run(rounds)
         }
-        return (try done.value.get(), done.snapshot)
+        if let failure = rounds.failure { throw failure }
+        return rounds.snapshot
     }
 
-    private func run<Value: Sendable>(
-        _ options: ViewOptions, from start: PartitionSnapshot,
-        _ body: @escaping @Sendable (SearchView) throws -> Value
-    ) async throws(FHIRFailure) -> (Result<Value, FHIRFailure>, PartitionSnapshot) {
+    private func run(_ rounds: Rounds) async throws(FHIRFailure) {
         let (base, registry) = (db.settings.partitioned, RemoteRegistry(db))
-        var (snapshot, options, known) = (start, options, PartitionReads.Known())
-        options.revision = options.revision ?? own.flatMap { snapshot.revisions[$0.number] }
-        (known.definitions, known.isPast) = (base?.definitions.leased(db), snapshot.isPast)
-        var identities: RegistryReads.Known? = registry.map { _ in [:] }
+        let context: FHIRContext? = FHIRContext.current
+        let loop: (any EventLoop)? = rounds.options.isBrief ? context?.values.loop : nil
+        if let own, rounds.options.revision == nil {
+            rounds.options.revision = rounds.snapshot.revisions[own.number]
+        }
+        rounds.known.definitions = base?.definitions.leased(db)
+        rounds.known.isPast = rounds.snapshot.isPast
+        rounds.identities = registry.map { _ in [:] }
         var memory: MemoryReservation?
         defer { memory?.forceResize(to: 0) }
         var (work, bytes) = (0, 0)
-        let parsed =
-            FHIRContext.current?.values.parsed
-            ?? (base == nil && registry == nil ? nil : ParsedResources())
-        bytes += try await fetchByLocalClaim(options.hints, into: &known, &snapshot)
+        rounds.parsed =
+            context?.values.parsed ?? (base == nil && registry == nil ? nil : ParsedResources())
+        if own == nil { bytes += try await fetchByLocalClaim(rounds) }
         for round in 0..<db.limits.lookupRoundsMax {
-            let run: Run<Value>
+            let isLinearizable: Bool = rounds.options.isLinearizable && round == 0
             // Without a partition of its own, the first run reads nothing.
-            if let registry, own != nil, let number = options.hints.patient {
+            if let registry, let own, let number = rounds.options.hints.patient {
                 async let found = registry.identities(of: [number])
-                run = try await runOnce(
-                    options, isFirst: round == 0, snapshot, known, identities, parsed, body)
-                do { identities = try await found } catch { throw FHIRFailure(wrapping: error) }
+                try await run(rounds, in: own, linearizable: isLinearizable, on: loop)
+                do { rounds.identities = try await found } catch {
+                    throw FHIRFailure(wrapping: error)
+                }
+            } else if let own {
+                try await run(rounds, in: own, linearizable: isLinearizable, on: loop)
             } else {
-                run = try await runOnce(
-                    options, isFirst: round == 0, snapshot, known, identities, parsed, body)
+                try rounds.runByLookups()
             }
-            options.hints.patient = nil
+            rounds.options.hints.patient = nil
             if let own, base != nil {
-                (snapshot.revisions[own.number], options.revision) = (run.revision, run.revision)
-                snapshot.add(run.revision, run.reading, of: own.number)
+                rounds.snapshot.revisions[own.number] = rounds.revision
+                rounds.options.revision = rounds.revision
+                rounds.snapshot.add(rounds.revision, rounds.reading, of: own.number)
             }
-            guard run.lacksDefinitions || !run.missing.isEmpty || !run.missingNumbers.isEmpty else {
-                return (run.result, snapshot)
-            }
-            work += run.work
+            guard rounds.lacksDefinitions || !rounds.missing.isEmpty || !rounds.missingNumbers.isEmpty
+            else { return }
+            work += rounds.work
             guard work <= 4 * db.limits.search.workMax, bytes <= db.limits.lookupBytesMax,
                 !Task.isCancelled
             else { break }
-            if run.lacksDefinitions { known.definitions = try await base?.definitions.current(db) }
-            let numbers = run.missingNumbers.filter { identities?.index(forKey: $0) == nil }
+            if rounds.lacksDefinitions {
+                rounds.known.definitions = try await base?.definitions.current(db)
+            }
+            let numbers = rounds.missingNumbers.filter { rounds.identities?.index(forKey: $0) == nil }
             if let registry, !numbers.isEmpty {
                 async let found = registry.identities(of: numbers)
-                bytes += try await fetch(run.missing, options.hints, into: &known, &snapshot)
-                do { identities?.merge(try await found) { $1 } } catch {
+                bytes += try await fetch(rounds.missing, into: rounds)
+                do {
+                    let identities: RegistryReads.Known = try await found
+                    rounds.identities?.merge(identities) { $1 }
+                } catch {
                     throw FHIRFailure(wrapping: error)
                 }
             } else {
-                bytes += try await fetch(run.missing, options.hints, into: &known, &snapshot)
+                bytes += try await fetch(rounds.missing, into: rounds)
             }
             memory = memory ?? MemoryReservation(.processing, in: db.settings.memory)
             guard memory?.resize(to: bytes) == true else {
@@ -138,70 +236,18 @@ struct ViewRunner: Sendable {
         throw FHIRFailure(wrapping: SearchView.tooManyForeign)
     }
 
-    private func runOnce<Value: Sendable>(
-        _ options: ViewOptions, isFirst: Bool, _ snapshot: PartitionSnapshot,
-        _ known: PartitionReads.Known, _ identities: RegistryReads.Known?,
-        _ parsed: ParsedResources?, _ body: @escaping @Sendable (SearchView) throws -> Value
-    ) async throws(FHIRFailure) -> Run<Value> {
-        @Sendable func run(_ view: SearchView, now: UInt64) throws -> Run<Value> {
-            if db.holdMode != .passed { view.holdReads = try HoldReads(of: view) }
-            configure(view, options, now: now)
-            view.parsed = parsed
-            view.registry = identities.map(RegistryReads.init)
-            let result: Result<Value, FHIRFailure>
-            do { result = .success(try body(view)) } catch  where !(error is RecordReadFailure) {
-                result = .failure(FHIRFailure(wrapping: error))
-            }
-            return Run(
-                result: result, revision: view.revision, reading: view.state?.reading,
-                missing: view.partitions?.missing ?? [],
-                missingNumbers: view.registry?.missing ?? [],
-                lacksDefinitions: view.partitions?.lacksDefinitions == true, work: view.work)
+    private func run(
+        _ rounds: Rounds, in own: Partition, linearizable: Bool, on loop: (any EventLoop)?
+    ) async throws(FHIRFailure) {
+        try await own.read(linearizable: linearizable, on: loop) {
+            [number = own.number, caches = own.caches] in try rounds.run(on: $0, of: number, caches)
         }
-        guard let own else {
-            let reads = PartitionReads(db.layout, own: nil, known)
-            let view = SearchView(reads, limits: db.limits.search, zone: db.settings.zone)
-            do { return try run(view, now: wallClockMicroseconds()) } catch {
-                throw FHIRFailure(wrapping: error)
-            }
-        }
-        return try await own.withReader(linearizable: options.isLinearizable && isFirst) { reader in
-            let state = try db.settings.partitioned.map { _ in
-                try snapshot.state(
-                    of: own.number, at: options.revision, reader,
-                    waitsForLocks: options.isLinearizable)
-            }
-            state?.reading?.hasContent = true
-            let view = try own.caches.makeView(
-                state?.reader ?? reader, at: options.revision, limits: db.limits.search,
-                zone: db.settings.zone)
-            view.state = state
-            view.partitions = db.settings.partitioned.map {
-                PartitionReads($0.layout, own: own.number, known)
-            }
-            let done = try run(view, now: reader.newestTimestamp.microseconds)
-            guard case .success(let value) = done.result else { return (done, 0) }
-            return (done, (value as? any HoldsRecords)?.bytesRead ?? 0)
-        }
-    }
-
-    private func configure(_ view: SearchView, _ options: ViewOptions, now: UInt64) {
-        view.base = options.base
-        view.otherBases = db.settings.memberBases
-        view.formerBase = db.settings.formerBase
-        view.confinement = db.access.confinement(options.permissions, base: db.settings.baseURL)
-        db.screen(view, with: db.policy?.screen)
-        view.now = Int64(clamping: now)
-        view.codes = { [unowned view] in try Definitions(db).codes($0, in: view) }
     }
 
     /// Saves the round for a hinted key's claim, if this member has a replica with it. Only one partition has versions of
     /// a key, so finding the record there confirms the stale read.
-    private func fetchByLocalClaim(
-        _ hints: ReadHints, into known: inout PartitionReads.Known,
-        _ snapshot: inout PartitionSnapshot
-    ) async throws(FHIRFailure) -> Int {
-        guard own == nil, let key = hints.withBundle, let base = db.settings.partitioned else {
+    private func fetchByLocalClaim(_ rounds: Rounds) async throws(FHIRFailure) -> Int {
+        guard let key = rounds.options.hints.withBundle, let base = db.settings.partitioned else {
             return 0
         }
         let home = base.layout.directory(of: key).partition
@@ -214,23 +260,21 @@ struct ViewRunner: Sendable {
             holder != home
         else { return 0 }
         let request = PartitionReads.Request(partition: holder, lookup: .record(key))
-        let bytes = try await fetch([request], hints, into: &known, &snapshot)
-        if known.replies[request]?.versions.isEmpty == false {
+        let bytes = try await fetch([request], into: rounds)
+        if rounds.known.replies[request]?.versions.isEmpty == false {
             var redirect = Lookup.Reply()
             redirect.elsewhere[""] = [holder]
-            known.add(redirect, to: .init(partition: home, lookup: .record(key)))
+            rounds.known.add(redirect, to: .init(partition: home, lookup: .record(key)))
         }
         return bytes
     }
 
     /// - Returns: the bytes that the replies take.
-    private func fetch(
-        _ missing: Set<PartitionReads.Request>, _ hints: ReadHints,
-        into known: inout PartitionReads.Known,
-        _ snapshot: inout PartitionSnapshot
-    ) async throws(FHIRFailure) -> Int {
+    private func fetch(_ missing: Set<PartitionReads.Request>, into rounds: Rounds)
+        async throws(FHIRFailure) -> Int
+    {
         func widened(_ lookup: Lookup) -> Lookup {
-            guard let key = hints.withBundle, lookup == .record(key), db.clusterLevel >= .four
+            guard let key = rounds.options.hints.withBundle, lookup == .record(key), db.clusterLevel >= .four
             else { return lookup }
             return .recordAndBundle(key)
         }
@@ -240,14 +284,14 @@ struct ViewRunner: Sendable {
             let calls: [Int: LookupCall] = requests.mapValues {
                 LookupCall(
                     lookups: $0.map { widened($0.lookup) },
-                    revision: isNewest ? nil : snapshot.revisions[$0[0].partition])
+                    revision: isNewest ? nil : rounds.snapshot.revisions[$0[0].partition])
             }
             for (partition, result) in try await db.call(
-                calls, at: isNewest ? PartitionSnapshot() : snapshot)
+                calls, at: isNewest ? PartitionSnapshot() : rounds.snapshot)
             {
-                if !isNewest { snapshot.add(result.revision, result.reading, of: partition) }
+                if !isNewest { rounds.snapshot.add(result.revision, result.reading, of: partition) }
                 for (request, reply) in zip(requests[partition] ?? [], result.replies) {
-                    known.add(reply, to: request)
+                    rounds.known.add(reply, to: request)
                     bytes += reply.bytes
                 }
             }

@@ -18,7 +18,7 @@ struct LinkResolver: Sendable {
         async throws(FHIRFailure)
     {
         let links = LocalLinks(
-            bases: db.settings.localBases(requestBase) + db.settings.memberBases,
+            bases: db.settings.localBases(requestBase) + db.otherNames.urls,
             configured: db.settings.baseURL)
         var matched: [String: Record] = [:]
         for (number, resource) in writes.resources.enumerated() {

@@ -77,7 +77,11 @@ package struct ResourceStore: Sendable {
         }
     }
 
-    private final class Warnings: Sendable { let texts = Mutex<Set<String>>([]) }
+    private final class Warnings: Sendable {
+        let texts = Mutex<Set<String>>([])
+
+        func add(_ text: String) { texts.withLock { _ = $0.insert(text) } }
+    }
 
     /// How often a write starts again because a record that it depends on has changed.
     package static let attemptsMax = 20
@@ -98,9 +102,10 @@ package struct ResourceStore: Sendable {
     }
 
     /// Adds to the response's header `Warning`.
-    package func warn(_ text: String) { warnings.texts.withLock { _ = $0.insert(text) } }
+    package func warn(_ text: String) { warnings.add(text) }
 
     func addingWarnings(to response: FacadeResponse) -> FacadeResponse {
+        guard warnings.texts.withLock({ !$0.isEmpty }) else { return response }
         var warned = response
         for text in warnings.texts.withLock({ $0.sorted() }) {
             warned.headers["Warning"] =
@@ -129,18 +134,25 @@ package struct ResourceStore: Sendable {
     /// - Throws: what `body` throws, with the errors of the search and the store as `FHIRFailure`.
     package func read<Value: Sendable>(
         hints: ReadHints = ReadHints(), _ body: @escaping @Sendable (SearchView) throws -> Value
-    )
-        async throws -> Value
+    ) async throws -> Value {
+        let slot = ResultSlot<Value>()
+        try await withView(hints: hints) { slot.value = try body($0) }
+        return slot.take()
+    }
+
+    private func withView(hints: ReadHints, _ body: @escaping @Sendable (SearchView) throws -> Void)
+        async throws
     {
-        try await service.db.withView(base: base, hints: hints) {
-            view -> Result<Value, any Error> in
-            defer { if view.holdReads?.hasWithheld == true { warn(HoldScreen.notice) } }
-            do {
-                return .success(try body(view))
-            } catch  where !(error is SearchError || error is RecordReadFailure) {
-                return .failure(error)
+        let failure = ResultSlot<any Error>()
+        try await service.db.withBriefView(base: base, hints: hints) { [warnings] view in
+            defer { if view.holdReads?.hasWithheld == true { warnings.add(HoldScreen.notice) } }
+            failure.value = nil
+            do { try body(view) } catch  where !(error is SearchError || error is RecordReadFailure)
+            {
+                failure.value = error
             }
-        }.get()
+        }
+        if let error = failure.value { throw error }
     }
 
     /// One page of a FHIR search. Unlike a view's search, it has no limit on the matches in other partitions. It
