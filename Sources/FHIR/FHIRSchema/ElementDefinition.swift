@@ -48,7 +48,8 @@ package final class ElementDefinition: Sendable {
         self.types = types.map { type in
             let suffix = isChoice ? type.code.prefix(1).uppercased() + type.code.dropFirst() : ""
             return ElementType(
-                propertyName: name + suffix, typeIndex: type.index, targets: type.targets)
+                propertyName: name + suffix, typeIndex: type.index, targets: type.targets,
+                primitive: PrimitiveType(rawValue: type.code))
         }
     }
 
@@ -56,7 +57,11 @@ package final class ElementDefinition: Sendable {
 
     /// One property per type.
     package var properties: [Property] {
-        types.indices.map { Property(element: self, typeIndex: types[$0].typeIndex, choice: $0) }
+        types.indices.map {
+            Property(
+                element: self, typeIndex: types[$0].typeIndex, choice: $0,
+                primitive: types[$0].primitive)
+        }
     }
 }
 
@@ -68,6 +73,7 @@ package struct ElementType: Sendable {
     package let typeIndex: Int
     /// The resource types that a Reference or canonical may point to. Empty means any.
     package let targets: [String]
+    let primitive: PrimitiveType?
 
     /// `Resource` for an element that holds any resource: read `resourceType` for the real type.
     package var type: TypeDefinition { Schema.r4.types[typeIndex] }
@@ -79,6 +85,8 @@ package struct Property: Sendable {
     package let typeIndex: Int
     /// The index in `element.types`.
     package let choice: Int
+    /// `type.primitive`, without a lookup in the schema.
+    package let primitive: PrimitiveType?
 
     package var type: TypeDefinition { Schema.r4.types[typeIndex] }
     package var name: String { element.types[choice].propertyName }

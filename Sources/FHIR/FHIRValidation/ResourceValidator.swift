@@ -41,9 +41,7 @@ package struct ResourceValidator: Sendable {
 struct Walker {
     let rules: RuleTable
     let reportsWarnings: Bool
-    /// Adds to the budget.
-    let charge: (Int) -> Void
-    private let budget: ValidationBudget
+    let budget: ValidationBudget
     private var isOverBudget = false
     var path = ElementPath()
     var scope = ResourceScope()
@@ -61,15 +59,14 @@ struct Walker {
         self.rules = rules
         self.reportsWarnings = reportsWarnings
         self.budget = budget
-        charge = budget.charge
     }
 
     /// Whether validation stops.
     var isFull: Bool { isOverBudget || errors.count >= ResourceValidator.issuesMax }
 
     /// Counts one element, and notices when this or any other work has exhausted the budget.
-    mutating func visit(_ value: JSONValue?) {
-        budget.charge(1 + (value?.string?.utf8.count ?? 0) / FHIRPathLimits.bytesPerStep)
+    mutating func visit(textBytes: Int) {
+        budget.charge(1 + textBytes / FHIRPathLimits.bytesPerStep)
         isOverBudget = budget.isExhausted
     }
 

@@ -2,10 +2,11 @@ import FHIRPath
 import FHIRSchema
 import JSON
 
-struct CompiledInvariant: Sendable {
+final class CompiledInvariant: Sendable {
     let definition: Invariant
     let expression: FHIRPathExpression
     let shortcut: PresenceShortcut
+    let valueShortcut: ValueShortcut?
     let failsWhenEmpty: Bool
 
     /// - Parameter type: the type of the context; nil if it varies.
@@ -18,6 +19,7 @@ struct CompiledInvariant: Sendable {
         }
         self.definition = definition
         shortcut = type.map { PresenceShortcut(text, on: $0) } ?? PresenceShortcut()
+        valueShortcut = ValueShortcut(definition, on: type)
         failsWhenEmpty = InvariantErrata.failsWhenEmpty.contains(definition.key)
     }
 }
@@ -33,7 +35,9 @@ extension Walker {
         let isWellFormed = errors.count == errorsBefore
         checkInvariants(of: property.type, on: value, present: present, errorsBefore: errorsBefore)
         for invariant in rules.elementInvariants[property.element.index] {
-            evaluate(invariant, on: value, type: property.type, isWellFormed: isWellFormed)
+            evaluate(
+                invariant, on: value, type: property.type, present: present,
+                isWellFormed: isWellFormed)
         }
     }
 
@@ -43,20 +47,24 @@ extension Walker {
         let isWellFormed = errors.count == errorsBefore
         for invariant in rules.types[type.index].invariants
         where !invariant.shortcut.holds(given: present) {
-            evaluate(invariant, on: value, type: type, isWellFormed: isWellFormed)
+            evaluate(invariant, on: value, type: type, present: present, isWellFormed: isWellFormed)
         }
     }
 
     private mutating func evaluate(
         _ invariant: CompiledInvariant, on value: JSONValue, type: TypeDefinition,
-        isWellFormed: Bool
+        present: ElementSet, isWellFormed: Bool
     ) {
-        let definition = invariant.definition
-        let severity: ValidationIssue.Severity = definition.severity == .error ? .error : .warning
+        let severity: ValidationIssue.Severity =
+            invariant.definition.severity == .error ? .error : .warning
         guard !isFull, !hasExceededLimit, severity == .error || reportsWarnings else { return }
+        if isWellFormed, invariant.valueShortcut?.holds(for: value, given: present) == true {
+            return
+        }
+        let definition = invariant.definition
         let context = FHIRNode(value, type: type)
         var environment = FHIRPathEnvironment(resource: scope.resource)
-        environment.reportSteps = charge
+        environment.reportSteps = budget.charge
         if type.kind == .nested {
             environment.variables = InvariantErrata.variables(for: definition, on: context)
         }

@@ -1,6 +1,11 @@
 import FHIRSchema
 import JSON
 
+extension Property {
+    /// `id` is the first element of every type.
+    fileprivate var isID: Bool { element.position == 0 }
+}
+
 extension Walker {
     mutating func checkPrimitive(_ value: JSONValue, as type: PrimitiveType, _ property: Property) {
         let text: String
@@ -14,6 +19,11 @@ extension Walker {
                 "Found \(value.kindName), but the type \(type) needs a JSON \(type.jsonKind)."
                     + remedy)
         }
+        checkText(text, as: type, property)
+    }
+
+    /// - Parameter text: of a string or a number, whichever the type needs.
+    mutating func checkText(_ text: String, as type: PrimitiveType, _ property: Property) {
         guard !text.isEmpty else {
             return report(.value, "The string is empty. Omit a property that has no value.")
         }
@@ -22,8 +32,9 @@ extension Walker {
                 .value,
                 "\(quoted(text)) is not a valid \(type). \(PrimitiveFormat.advice(for: type))")
         }
-        if checksTolerated, property.element.name == "id" { narrativeLinks.ids.insert(text) }
-        if checksTolerated, type == .canonical, !text.isAbsoluteURI, !text.hasBytes(prefix: "#") {
+        if checksTolerated, property.isID { narrativeLinks.ids.append(text) }
+        if checksTolerated, case .canonical = type, !text.isAbsoluteURI, !text.hasBytes(prefix: "#")
+        {
             tolerate(
                 .value,
                 "\(quoted(text)) is relative. A canonical is an absolute URL, or #id for a contained resource."
@@ -61,6 +72,8 @@ extension Walker {
     }
 
     private mutating func checkURI(_ text: String) {
+        // Most are HTTP URLs.
+        if text.utf8.first == UInt8(ascii: "h") { return }
         if let id = text.removing(prefix: "#") { return scope.noteReference(to: id) }
         guard text.hasBytes(prefix: "urn:") else { return }
         let type: PrimitiveType? =

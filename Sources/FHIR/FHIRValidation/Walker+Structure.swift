@@ -20,36 +20,71 @@ extension Walker {
             return 0
         }
         var present: ElementSet = 0
-        let hasExtras = object.members.contains { $0.name.utf8.first == UInt8(ascii: "_") }
-        for member in object.members {
+        let members: [JSONObject.Member] = object.members
+        let hasExtras: Bool = members.indices.contains {
+            members[$0].name.utf8.first == UInt8(ascii: "_")
+        }
+        for at in members.indices {
             if isFull { return present }
-            var value: JSONValue? = member.value
-            var extra: JSONValue?
-            var name = member.name
-            if hasExtras, let plain = name.removing(prefix: "_") {
-                (name, value, extra) = (plain, nil, member.value)
+            if hasExtras {
+                checkMember(members[at], amongExtrasOf: object, type: type, &present)
+            } else if let property = type.property(named: members[at].name) {
+                enter(property, &present)
+                checkProperty(property, value: members[at].value)
+                path.pop()
+            } else {
+                reportUnknown(members[at].name, in: type)
             }
-            guard let property = type.property(named: name), extra == nil || property.takesExtra
-            else {
-                if type.kind != .resource || member.name != "resourceType" {
-                    reportUnknown(member.name, in: type)
-                }
-                continue
-            }
-            if hasExtras, property.takesExtra {
-                // A value and its `_` property are checked together, when the value is reached.
-                if value == nil, object[name] != nil { continue }
-                extra = object["_" + name]
-            }
-            if present & property.element.bit != 0 { reportSecondValue(property) }
-            present |= property.element.bit
-            path.push(property)
-            checkProperty(property, value: value, extra: extra)
-            path.pop()
         }
         let missing = rules.types[type.index].required & ~present
         if missing != 0 { reportMissing(missing, in: type) }
         return present
+    }
+
+    private mutating func enter(_ property: Property, _ present: inout ElementSet) {
+        let bit: ElementSet = property.element.bit
+        if present & bit != 0 { reportSecondValue(property) }
+        present |= bit
+        path.push(property)
+    }
+
+    private mutating func checkMember(
+        _ member: JSONObject.Member, amongExtrasOf object: JSONObject, type: TypeDefinition,
+        _ present: inout ElementSet
+    ) {
+        var value: JSONValue? = member.value
+        var extra: JSONValue?
+        var name = member.name
+        if let plain = name.removing(prefix: "_") {
+            (name, value, extra) = (plain, nil, member.value)
+        }
+        guard let property = type.property(named: name), extra == nil || property.takesExtra
+        else { return reportUnknown(member.name, in: type) }
+        if property.takesExtra {
+            // A value and its `_` property are checked together, when the value is reached.
+            if value == nil, object[name] != nil { return }
+            extra = object["_" + name]
+        }
+        enter(property, &present)
+        checkProperty(property, value: value, extra: extra)
+        path.pop()
+    }
+
+    /// Takes the two usual shapes straight to their checks.
+    private mutating func checkProperty(_ property: Property, value: JSONValue) {
+        switch value {
+        case .string(let text) where !property.element.isRepeating:
+            guard let primitive = property.primitive, case .string = primitive.jsonKind,
+                property.element.invariants.isEmpty
+            else { break }
+            visit(textBytes: text.utf8.count)
+            if !isFull { checkText(text, as: primitive, property) }
+            return
+        case .object where !property.element.isRepeating:
+            return checkItem(property, value: value, extra: nil)
+        default: break
+        }
+        checkProperty(property, value: value, extra: nil)
     }
 
     /// - Parameter extra: the `_name` property, which holds the id and extensions of a primitive.
@@ -95,11 +130,10 @@ extension Walker {
     }
 
     private mutating func checkItem(_ property: Property, value: JSONValue?, extra: JSONValue?) {
-        visit(value)
+        visit(textBytes: value?.string?.utf8.count ?? 0)
         if isFull { return }
-        let type = property.type
         let errorsBefore = errors.count
-        if let primitive = type.primitive, value != nil || extra != nil {
+        if let primitive = property.primitive, value != nil || extra != nil {
             if let value { checkPrimitive(value, as: primitive, property) }
             if let extra { checkExtra(extra, property, hasValue: value != nil) }
             if !property.element.invariants.isEmpty, let value {
@@ -110,7 +144,8 @@ extension Walker {
         guard let value else {
             return report(.structure, "The array item is null. Remove it or give it a value.")
         }
-        if type.kind == .resource {
+        let type = property.type
+        if case .resource = type.kind {
             return checkResource(value, isContained: property.element.name == "contained")
         }
         guard case .object(let object) = value else {
@@ -169,6 +204,7 @@ extension Walker {
     }
 
     private mutating func reportUnknown(_ name: String, in type: TypeDefinition) {
+        if case .resource = type.kind, name == "resourceType" { return }
         var remedy = "Remove it, or put the data in an extension."
         let names = type.elements.flatMap { $0.types.map(\.propertyName) }
         let lowercase = String(name.unicodeScalars.prefix(100)).lowercased()
