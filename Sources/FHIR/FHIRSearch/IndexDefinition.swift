@@ -1,7 +1,6 @@
 import FHIRCore
 import FHIRPath
 import FHIRSchema
-import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -139,7 +138,7 @@ package struct IndexDefinition: Sendable {
         var values: [ElementValue] = []
         // The bit of `id` is always set, so that a parameter without leading elements is never skipped.
         let present = node.presentElements | 1
-        for parameters in [Parameter.standard(of: type), custom[type] ?? []] {
+        func add(_ parameters: [Parameter]) {
             for parameter in parameters
             where parameter.leadingElements & present != 0 && !unindexed.contains(parameter) {
                 parameter.findValues(in: node, zone: zone, &values)
@@ -148,10 +147,15 @@ package struct IndexDefinition: Sendable {
                 }
             }
         }
+        add(Parameter.standard(of: type))
+        if let own = custom[type] { add(own) }
         if type == "Patient", version >= 4 { terms += NamePairs.terms(joining: terms) }
         if type == "Patient" { terms += TraceTerms.terms(of: resource) }
-        terms += Self.referencedKeys(in: node.json).map(Term.referring)
-        if version >= 3 { terms += ResourceLink.terms(of: node.json) }
+        let scan = ReferenceScan(node.json)
+        for target in scan.keys { terms.append(Term.referring(to: target)) }
+        if version >= 3, scan.mayHaveOtherLinks || type == "Binary" {
+            terms += ResourceLink.terms(of: node.json)
+        }
         guard terms.reduce(0, { $0 + $1.count }) <= Self.termBytesMax else {
             return DerivedTerms(key: key, terms: nil)
         }
@@ -164,22 +168,7 @@ package struct IndexDefinition: Sendable {
 
     /// The targets of all relative references, except those of resources within a Bundle or Parameters.
     package static func referencedKeys(in resource: JSONValue) -> [Bytes] {
-        var keys: [Bytes] = []
-        func visit(_ json: JSONValue, _ name: String) {
-            switch json {
-            case .array(let values): for value in values { visit(value, name) }
-            case .object(let object):
-                if sameScalars(name, "resource"), object["resourceType"] != nil { return }
-                for member in object.members { visit(member.value, member.name) }
-            case .string(let text) where sameScalars(name, "reference"):
-                if case .relative(let type, let id, let version) = ReferenceTarget(text) {
-                    keys.append(Bytes((version == nil ? text : "\(type)/\(id)").utf8))
-                }
-            default: break
-            }
-        }
-        visit(resource, "")
-        return keys
+        ReferenceScan(resource).keys
     }
 }
 

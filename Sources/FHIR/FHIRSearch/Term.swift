@@ -70,7 +70,7 @@ enum Term {
     }
 
     static func bytes(_ number: UInt64) -> Bytes {
-        (0..<8).map { UInt8(truncatingIfNeeded: number >> (56 - 8 * $0)) }
+        withUnsafeBytes(of: number.bigEndian) { Bytes($0) }
     }
 
     /// Byte order is numeric order.

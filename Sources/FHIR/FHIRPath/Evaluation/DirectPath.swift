@@ -1,7 +1,7 @@
 import FHIRSchema
 import JSON
 
-/// An expression of only element names and type filters, such as `Observation.value.ofType(Quantity)`,
+/// An expression of only element names, type filters and an initial `[0]`, such as `Observation.value.ofType(Quantity)`,
 /// resolved against the schema once. Following it needs no evaluator and no lookups in the schema.
 package final class DirectPath: Sendable {
     /// The JSON properties that one name and its filters select.
@@ -9,6 +9,8 @@ package final class DirectPath: Sendable {
         var choices: [(name: String, property: Property, type: TypeDefinition)]
         /// Bit `n` is set if one of the names, or its `_` property, has `n` bytes.
         var lengths: UInt64 = 0
+        /// It is the first hop, and `[0]` follows it.
+        var takesFirst: Bool = false
     }
 
     /// The members and array items that one call may pass. No limit of the evaluator is within reach of so few.
@@ -36,6 +38,11 @@ package final class DirectPath: Sendable {
                 else { return nil }
                 hop.choices.removeAll { !filter.selects(.node(FHIRNode(.null, type: $0.type))) }
                 hops.append(hop)
+            case .subscripted(let index):
+                guard hops.count == 1, hops[0].choices.count == 1, index.literal?.count == 1,
+                    case .integer(0)? = index.literal?.first
+                else { return nil }
+                hops[0].takesFirst = true
             default: return nil
             }
             let types = hops[hops.count - 1].choices.map { $0.type }
@@ -86,7 +93,11 @@ package final class DirectPath: Sendable {
                 return follow(from: child, hop: hop + 1, &found, &passed)
             }
             if case .array(let items) = members[at].value {
-                for index in items.indices where !visit(items[index], index: index) { return false }
+                for index in items.indices {
+                    if case .null = items[index] { continue }
+                    guard visit(items[index], index: index) else { return false }
+                    if hops[hop].takesFirst { break }
+                }
             } else if !visit(members[at].value, index: nil) {
                 return false
             }
