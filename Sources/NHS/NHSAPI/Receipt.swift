@@ -20,8 +20,9 @@ struct Receipt: Sendable {
     ///   - identity: equal for a request and its repetitions.
     ///   - content: must be equal too, or the repetition is rejected.
     init(identity: [String], content: [JSONValue]) throws(CryptoError) {
-        name = try Self.hash(identity.map(JSONValue.string))
-        digest = try Self.hash(identity.map(JSONValue.string) + content)
+        let named: [JSONValue] = identity.map { .string($0) }
+        name = try Self.hash(named)
+        digest = content.isEmpty ? name : try Self.hash(named + content)
     }
 
     /// Not a refusal, which would tell the caller that nothing was written.
@@ -70,7 +71,14 @@ struct Receipt: Sendable {
 
     /// The first 128 bits of SHA-256, in hexadecimal.
     private static func hash(_ parts: [JSONValue]) throws(CryptoError) -> String {
-        try Crypto.sha256(JSONValue.array(parts).serialized()).prefix(16)
-            .map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        let digest: Bytes = try Crypto.sha256(JSONValue.array(parts).serialized())
+        // `Hex.encode` is generic, and so many times as slow from another module.
+        return String(unsafeUninitializedCapacity: 32) { text in
+            for index in 0..<32 {
+                let digit: UInt8 = index % 2 == 0 ? digest[index / 2] >> 4 : digest[index / 2] & 0xF
+                text[index] = digit + (digit < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10)
+            }
+            return 32
+        }
     }
 }

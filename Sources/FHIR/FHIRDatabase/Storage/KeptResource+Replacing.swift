@@ -13,7 +13,8 @@ extension KeptResource {
     /// Whether a client that sends this `meta` shows that it knows, or sets, the labels and tags.
     static func decidesLabels(_ meta: JSONObject?) -> Bool {
         guard let meta else { return false }
-        return (labelNames + ["versionId", "lastUpdated"]).contains { meta[$0] != nil }
+        return meta["versionId"] != nil || meta["lastUpdated"] != nil
+            || labelNames.contains { meta[$0] != nil }
     }
 
     /// Whether the stored version affects the content that is written.
@@ -50,8 +51,9 @@ extension KeptResource {
 
     /// For a confidentiality label that is meant to restrict the resource, and would not.
     var mistypedLabel: FHIRFailure? {
+        guard let labels = tree["meta"]?["security"]?.array else { return nil }
         let codes = ["R", "V", "REDACTED"]
-        let isMistyped = (tree["meta"]?["security"]?.array ?? []).contains { label in
+        let isMistyped = labels.contains { label in
             guard let code = label["code"]?.string, !codes.contains(code),
                 label["system"]?.string?.hasSuffix("Confidentiality") != false
             else { return false }

@@ -7,8 +7,9 @@ import RecordModel
 /// A resource as it is kept: one record with key `Type/id`, whose value is the resource's JSON with
 /// its id and without `meta.versionId` and `meta.lastUpdated`, which are those of the record.
 package struct KeptResource: Sendable {
-    package var type: String
-    package var id: String
+    package let type: String
+    package let id: String
+    package let key: Bytes
     private(set) var filing: Filing
     package var tree: JSONObject {
         get { filing.tree }
@@ -32,12 +33,16 @@ package struct KeptResource: Sendable {
 
     func located(_ failure: FHIRFailure) -> FHIRFailure { entry.map(failure.at(entry:)) ?? failure }
 
-    package static func key(_ type: String, _ id: String) -> Bytes { Array("\(type)/\(id)".utf8) }
-
-    package var key: Bytes { Self.key(type, id) }
+    package static func key(_ type: String, _ id: String) -> Bytes {
+        var key = Bytes()
+        key.reserveCapacity(type.utf8.count + 1 + id.utf8.count)
+        key += type.utf8
+        key.append(UInt8(ascii: "/"))
+        key += id.utf8
+        return key
+    }
 
     package var put: PutRequest {
-        let key = key
         let value = JSONValue.object(tree).serialized()
         return PutRequest(
             key: key, value: value, wantsPrevious: true, terms: terms,
@@ -58,6 +63,7 @@ package struct KeptResource: Sendable {
         }
         self.type = type
         self.id = id
+        key = Self.key(type, id)
         self.method = method
         isEdit = method == .patch
         keepsLabels = method == .put && !Self.decidesLabels(resource["meta"]?.object)

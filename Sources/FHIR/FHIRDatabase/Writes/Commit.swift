@@ -7,11 +7,18 @@ import RecordModel
 import RecordStore
 
 /// Takes a `WriteSet` through all checks, and applies it.
-struct Commit: Sendable {
+final class Commit: Sendable {
     let db: Database
     let base: String
     let wantsWarnings: Bool
     let subscriptions: SubscriptionRules
+
+    init(db: Database, base: String, wantsWarnings: Bool, subscriptions: SubscriptionRules) {
+        self.db = db
+        self.base = base
+        self.wantsWarnings = wantsWarnings
+        self.subscriptions = subscriptions
+    }
 
     /// It repeats the write itself if one of its own conditions fails. The caller repeats it for the others.
     func run(_ writes: WriteSet) async throws(FHIRFailure) -> Committed {
@@ -29,7 +36,7 @@ struct Commit: Sendable {
         var unique = UniquenessRule(db: db.unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
-        return try await db.transact(retries: db.limits.rereadsMax) { () -> Committed? in
+        return try await db.transact(retries: db.limits.rereadsMax) { [self] () -> Committed? in
             if let failed {
                 let before = allowed.allCompares
                 (_, allowed, rules) = try await prepared(writes)
@@ -86,7 +93,8 @@ struct Commit: Sendable {
             try resource.checkWhole(replacing: stored[resource.key])
         }
         try await LinkResolver(db: db, requestBase: base).resolve(&writes, stored: stored)
-        let (sent, pinned) = (writes.resources, Set(given.compares))
+        let sent: [KeptResource] = writes.resources
+        lazy var pinned: Set<Compare> = Set(given.compares)
         for (number, resource) in sent.enumerated() where resource.needsStoredVersion {
             if let tree = stored[resource.key] { writes.resources[number].inherit(from: tree) }
             let version = replaced[resource.key].map { Precondition.version($0.version) } ?? .absent

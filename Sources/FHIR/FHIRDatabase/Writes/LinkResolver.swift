@@ -91,12 +91,10 @@ struct LocalLinks: Sendable {
 
     /// The URLs of this base.
     let bases: [String]
-    private let prefixes: [Bytes]
     private let configured: String?
 
     init(bases: [String], configured: String?) {
         (self.bases, self.configured) = (bases, configured)
-        prefixes = bases.map { Bytes("\($0)/".utf8) }
     }
 
     /// - Parameter old: a version whose links stay as they are.
@@ -112,7 +110,10 @@ struct LocalLinks: Sendable {
         for (text, isURL) in ReferenceResolver.links(in: .object(resource.tree))
         where !kept.contains(text) {
             visit(text)
-            let base = prefixes.firstIndex { text.utf8.starts(with: $0) }.map { bases[$0] }
+            let base: String? = bases.first {
+                text.utf8.starts(with: $0.utf8)
+                    && text.utf8.dropFirst($0.utf8.count).first == UInt8(ascii: "/")
+            }
             // Most links are relative and literal already.
             guard
                 base != nil

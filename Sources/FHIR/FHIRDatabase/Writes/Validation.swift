@@ -189,15 +189,17 @@ package struct Validation: Sendable {
     }
 
     static func claimsProfile(_ resource: JSONValue) -> Bool {
-        resource["meta"]?["profile"] != nil || inner(resource).contains(where: claimsProfile)
+        resource["meta"]?["profile"] != nil || holdsResource(resource, where: claimsProfile)
     }
 
     private static func namesQuestionnaire(_ resource: JSONValue) -> Bool {
-        resource["questionnaire"] != nil || inner(resource).contains(where: namesQuestionnaire)
+        resource["questionnaire"] != nil || holdsResource(resource, where: namesQuestionnaire)
     }
 
-    private static func inner(_ resource: JSONValue) -> [JSONValue] {
-        (resource["contained"]?.array ?? [])
-            + (resource["entry"]?.array ?? []).compactMap { $0["resource"] }
+    private static func holdsResource(_ resource: JSONValue, where test: (JSONValue) -> Bool)
+        -> Bool
+    {
+        resource["contained"]?.array?.contains(where: test) == true
+            || resource["entry"]?.array?.contains { $0["resource"].map(test) == true } == true
     }
 }

@@ -10,7 +10,8 @@ struct MessageReview {
     private let prescription: Prescription
     private let read: PrescriptionRead
     private let store: ResourceStore
-    private var warnings: [EPSWarning]
+    /// A release's are left to `disclose`, which adds them to the order.
+    private var warnings: [EPSWarning] = []
     /// Of a release.
     private var signature: SignatureCheck?
 
@@ -30,9 +31,13 @@ struct MessageReview {
             }
         }
         (self.call, self.prescription, self.read, self.store) = (call, prescription, read, store)
-        warnings = prescription.warnings(
-            of: call.message, order: read.order.map { .object($0.tree) }, earlier: earlier,
-            zone: store.zone)
+        switch (call.message.content, read.order) {
+        case (.release, _?): break
+        default:
+            warnings = prescription.warnings(
+                of: call.message, order: read.order.map { .object($0.tree) }, earlier: earlier,
+                zone: store.zone)
+        }
         try checkSignature()
     }
 

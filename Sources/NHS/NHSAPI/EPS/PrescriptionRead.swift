@@ -36,10 +36,11 @@ extension PrescriptionRead {
         self.init()
         identity = try message?.identifiedPatient.flatMap(view.patientRecords.identity(ofNumber:))
         hold = try StoredPrescription.hold(on: id, in: view)
-        if hold == nil { stored = try StoredPrescription(id, in: view) }
+        let isOrder: Bool = if case .order? = message?.content { true } else { false }
+        if hold == nil { stored = try StoredPrescription(id, isExpected: !isOrder, in: view) }
         restoreTime = view.restoreTime
         guard let prescription = stored?.prescription else {
-            if hold == nil, case .order? = message?.content {
+            if hold == nil, isOrder {
                 hold = try StoredPrescription.reuse(of: id, in: view)
             }
             return

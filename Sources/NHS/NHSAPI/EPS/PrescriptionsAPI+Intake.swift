@@ -60,20 +60,21 @@ extension PrescriptionsAPI {
         guard let id = call.message.prescription else {
             return try await NominatedDownload(call: call, store: store).response()
         }
+        let receipt: Receipt = try call.receipt()
         if let fault = call.message.faultOfNewOrder {
             // Release 0.3.0 accepted such orders, and a retry must not be told that its order failed.
-            let key = try call.receipt().name
             let isRetry = try await store.read {
-                try StoredPrescription(id, in: $0)?.prescription.steps[0].request?.key == key
+                try StoredPrescription(id, in: $0)?.prescription.steps[0].request?.key
+                    == receipt.name
             }
             guard isRetry else { throw fault }
         }
-        var response = try await RefusalFence(try call.receipt().name, id, store).respond(
+        var response = try await RefusalFence(receipt.name, id, store).respond(
             to: call.message
-        ) { try await process(call, id, store) }
+        ) { try await process(call, id, receipt, store) }
         // The cancellation has been recorded, so a failed read only leaves out the pharmacy's details.
         if case .cancel = call.message.content, response.status == 400,
-            let release = try? await release(concernedBy: call, id, store)
+            let release = try? await release(concernedBy: call, id, receipt, store)
         {
             response.body = PrescriptionResponses.namingDispenser(
                 from: release, in: response.body, requestID: call.requestID)
@@ -112,10 +113,12 @@ extension PrescriptionsAPI {
             wantsWarnings: wantsWarnings)
     }
 
-    private func release(concernedBy call: Call, _ id: PrescriptionID, _ store: ResourceStore)
+    private func release(
+        concernedBy call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ store: ResourceStore
+    )
         async throws -> JSONValue?
     {
-        let (receipt, now) = (try call.receipt(), store.milliseconds)
+        let now: Int64 = store.milliseconds
         return try await store.read { view -> JSONValue? in
             guard let present = try StoredPrescription(id, in: view)?.prescription else {
                 return nil

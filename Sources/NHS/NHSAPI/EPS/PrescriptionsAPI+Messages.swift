@@ -6,11 +6,12 @@ import RecordModel
 
 extension PrescriptionsAPI {
     /// Applies a message that names its prescription. If another message commits first, this one is decided again.
-    func process(_ call: Call, _ id: PrescriptionID, _ store: ResourceStore) async throws
+    func process(_ call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ store: ResourceStore)
+        async throws
         -> FacadeResponse
     {
         store.warnOfSender(of: call.message)
-        let (message, receipt) = (call.message, try call.receipt())
+        let message: PrescriptionMessage = call.message
         return try await store.transact { () -> FacadeResponse? in
             let read = try await PrescriptionRead(id, for: message, store)
             if let hold = read.hold {

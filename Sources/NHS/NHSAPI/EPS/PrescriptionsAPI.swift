@@ -6,7 +6,7 @@ import JSON
 import NHSRecords
 
 /// The prescribing or dispensing API of the Electronic Prescription Service (docs/reference/eps.md): routes and access.
-struct PrescriptionsAPI: FHIRFacade {
+final class PrescriptionsAPI: FHIRFacade {
     enum Side: String, Sendable {
         case prescribing, dispensing
         /// The older API that has both, for clients with one base URL.
@@ -24,7 +24,10 @@ struct PrescriptionsAPI: FHIRFacade {
         case send(PrescriptionMessage.Endpoint?)
     }
 
+    typealias Route = (path: String, name: String, action: Action)
+
     let side: Side
+    let routes: [Route]
     let base: String
     let service = NHSService.eps
     let mount: String
@@ -34,14 +37,24 @@ struct PrescriptionsAPI: FHIRFacade {
     init(side: Side, base: String, settings: EPSSettings = EPSSettings()) {
         (self.side, self.base, self.settings) = (side, base, settings)
         mount = (side == .combined ? "/electronic-prescriptions" : "/fhir-\(side)") + "/FHIR/R4"
+        routes = Self.routes(of: side)
     }
 
     /// A message whose sender may act for its organisation.
-    struct Call: Sendable {
-        var message: PrescriptionMessage
+    final class Call: Sendable {
+        let message: PrescriptionMessage
         let owner: String
         let requestID: String
         let settings: EPSSettings
+
+        init(
+            _ message: PrescriptionMessage, owner: String, requestID: String, settings: EPSSettings
+        ) {
+            self.message = message
+            self.owner = owner
+            self.requestID = requestID
+            self.settings = settings
+        }
 
         /// - Parameter round: of a nominated download.
         func receipt(round: Int = 0) throws -> Receipt {
@@ -61,8 +74,8 @@ struct PrescriptionsAPI: FHIRFacade {
         }
     }
 
-    var routes: [(path: String, name: String, action: Action)] {
-        var all: [(path: String, name: String, action: Action)] =
+    private static func routes(of side: Side) -> [Route] {
+        var all: [Route] =
             switch side {
             case .prescribing: [("$process-message", "prescribe", .send(.prescribe))]
             case .dispensing: [("$process-message", "dispense", .send(.dispense))]
@@ -90,13 +103,13 @@ struct PrescriptionsAPI: FHIRFacade {
             throw ServiceError(.badRequest, "/\(path) takes only POST", status: 405)
         }
         let isWrite = route.action != .prepare && route.action != .validate
-        return FacadeOperation("eps-\(route.name)", isWrite: isWrite) {
+        return FacadeOperation("eps-\(route.name)", isWrite: isWrite) { [self] in
             guard side.allows(request.grant, for: nil) else { throw side.denial("ODS-CODE") }
             let requestID = try request.requestID(missing: .missingValue, invalid: .invalidValue)
             try request.requireNoQuery(.invalidValue)
             try request.requireMediaType(
                 ["application/fhir+json", "application/json"], .invalidValue)
-            return { store, bytes in
+            return { [self] store, bytes in
                 try store.requireLevelThree()
                 return try await perform(route.action, request, requestID, bytes, store).dated
             }
@@ -119,7 +132,7 @@ struct PrescriptionsAPI: FHIRFacade {
             if PrescriptionMessage.endpoint(of: body) == .dispense { endpoint = .dispense }
         }
         var call = Call(
-            message: try .read(
+            try .read(
                 body, at: endpoint, zone: store.zone, needsSignature: action != .prepare),
             owner: request.owner, requestID: requestID, settings: settings)
         let sender: Side = endpoint == .prescribe ? .prescribing : .dispensing
@@ -129,7 +142,7 @@ struct PrescriptionsAPI: FHIRFacade {
             store.warn(
                 "Task.requester has the prescriber's ODS code, so the Task is taken as from the pharmacy that holds the prescription"
             )
-            call.message = own
+            call = Call(own, owner: call.owner, requestID: requestID, settings: settings)
         }
         guard sender.allows(request.grant, for: call.message.organisation) else {
             if let id = call.message.prescription { store.noteWrite(about: "Task/\(id.taskID)") }

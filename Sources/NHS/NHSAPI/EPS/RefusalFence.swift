@@ -14,13 +14,16 @@ struct RefusalFence {
     /// No client is assumed to give up sooner, so a younger attempt need not look for notes. In microseconds.
     private static let timeoutMin: UInt64 = 1_000_000
 
-    private let name: String
+    private let request: String
+    private let id: PrescriptionID
     private let store: ResourceStore
 
     /// - Parameter request: the name of its receipt.
     init(_ request: String, _ id: PrescriptionID, _ store: ResourceStore) {
-        (name, self.store) = ("\(request)/\(id.text)", store)
+        (self.request, self.id, self.store) = (request, id, store)
     }
+
+    private var name: String { "\(request)/\(id.text)" }
 
     private var arrival: RequestArrival? { store.clusterLevel >= .four ? .current : nil }
 

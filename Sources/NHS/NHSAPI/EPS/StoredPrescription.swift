@@ -8,22 +8,28 @@ import RecordModel
 import RecordStore
 
 /// A prescription at one version of its Task.
-struct StoredPrescription: Sendable {
+final class StoredPrescription: Sendable {
     let prescription: Prescription
     let resource: Resource
 
     var version: Revision { resource.record.modRevision }
 
     /// nil if it does not exist.
-    init?(_ id: PrescriptionID, in view: SearchView) throws {
-        guard let record = try view.record(Self.key(id)) else { return nil }
-        guard let resource = try view.resource(record.key),
+    ///
+    /// - Parameter isExpected: whether it probably exists. The probable outcome takes one read, and the other two.
+    init?(_ id: PrescriptionID, isExpected: Bool = true, in view: SearchView) throws {
+        let key: Bytes = Self.key(id)
+        guard try isExpected || view.record(key) != nil else { return nil }
+        guard let resource = try view.resource(key),
             let prescription = Prescription(task: .object(resource.tree))
-        else { throw try Self.hold(on: id, in: view) ?? Self.damaged(id.taskID) }
+        else {
+            guard try view.record(key) != nil else { return nil }
+            throw try Self.hold(on: id, in: view) ?? Self.damaged(id.taskID)
+        }
         (self.prescription, self.resource) = (prescription, resource)
     }
 
-    static func key(_ id: PrescriptionID) -> Bytes { Bytes("Task/\(id.taskID)".utf8) }
+    static func key(_ id: PrescriptionID) -> Bytes { KeptResource.key("Task", id.taskID) }
 
     static func id(of key: Bytes) -> PrescriptionID? {
         let text = String(decoding: key, as: UTF8.self).dropFirst("Task/eps-".count)
@@ -60,7 +66,7 @@ struct StoredPrescription: Sendable {
 
     /// The message of a step; nil if it has been deleted.
     static func message(of step: Prescription.Step, in view: SearchView) throws -> Resource? {
-        try step.request.flatMap { try view.resource(Bytes("Bundle/\($0.bundle)".utf8)) }
+        try step.request.flatMap { try view.resource(KeptResource.key("Bundle", $0.bundle)) }
     }
 
     /// A revert of a forged order deletes its message, but keeps the Task if a pharmacy has changed that since.

@@ -15,11 +15,24 @@ enum EPSTerms {
         "https://fhir.nhs.uk/StructureDefinition/Extension-" + name
     }
 
-    static func identifier(_ system: String, _ value: String) -> JSONValue {
-        ["system": .string(system), "value": .string(value)]
+    /// A dictionary literal would allocate its members twice.
+    static func object(_ name: String, _ value: JSONValue) -> JSONValue {
+        .object(JSONObject([JSONObject.Member(name, value)]))
     }
 
-    static func organisation(_ code: String) -> JSONValue { ["identifier": identifier(ods, code)] }
+    static func object(_ first: String, _ one: JSONValue, _ second: String, _ other: JSONValue)
+        -> JSONValue
+    {
+        .object(JSONObject([JSONObject.Member(first, one), JSONObject.Member(second, other)]))
+    }
+
+    static func identifier(_ system: String, _ value: String) -> JSONValue {
+        object("system", .string(system), "value", .string(value))
+    }
+
+    static func organisation(_ code: String) -> JSONValue {
+        object("identifier", identifier(ods, code))
+    }
 
     static func coding(_ system: String, _ code: String, _ display: String? = nil) -> JSONValue {
         let coding: JSONValue = [
@@ -28,17 +41,21 @@ enum EPSTerms {
         return coding.with("display", display.map(JSONValue.string))
     }
 
-    static func coding(_ status: LifeCycle.Status) -> JSONValue {
-        coding("EPS-task-business-status", status.rawValue, status.display)
-    }
+    static func coding(_ status: LifeCycle.Status) -> JSONValue { statusCodings[status] ?? .null }
+    static func coding(_ status: LifeCycle.ItemStatus) -> JSONValue { itemCodings[status] ?? .null }
 
-    static func coding(_ status: LifeCycle.ItemStatus) -> JSONValue {
-        coding("medicationdispense-type", status.rawValue, status.display)
-    }
+    private static let statusCodings: [LifeCycle.Status: JSONValue] = LifeCycle.Status.allCases
+        .reduce(into: [:]) {
+            $0[$1] = coding("EPS-task-business-status", $1.rawValue, $1.display)
+        }
+    private static let itemCodings: [LifeCycle.ItemStatus: JSONValue] = LifeCycle.ItemStatus
+        .allCases.reduce(into: [:]) {
+            $0[$1] = coding("medicationdispense-type", $1.rawValue, $1.display)
+        }
 
     /// A simple extension.
     static func part(_ url: String, _ member: String, _ value: JSONValue) -> JSONValue {
-        ["url": .string(url), member: value]
+        object("url", .string(url), member, value)
     }
 
     static func part(_ url: String, _ parts: [JSONValue]) -> JSONValue {
@@ -70,8 +87,11 @@ enum EPSTerms {
 
     /// The value of an element's identifier in a system. The element has one identifier or a list.
     static func value(_ system: String, of element: JSONValue?) -> String? {
-        let given = element?["identifier"]
-        return (given?.array ?? given.map { [$0] } ?? []).first { $0["system"]?.string == system }?[
-            "value"]?.string
+        guard let given = element?["identifier"] else { return nil }
+        func isInSystem(_ identifier: JSONValue) -> Bool { identifier["system"]?.string == system }
+        guard let list = given.array else {
+            return isInSystem(given) ? given["value"]?.string : nil
+        }
+        return list.first(where: isInSystem)?["value"]?.string
     }
 }

@@ -4,28 +4,33 @@ extension MessageReader {
     private static let dispensesMax = 64
 
     func release() throws(ServiceError) -> PrescriptionMessage {
-        var named: [String: JSONValue] = [:]
+        var (owner, status, agent, group): (JSONValue?, JSONValue?, JSONValue?, JSONValue?) = (
+            nil, nil, nil, nil
+        )
         for parameter in body.items("parameter") {
             let name = parameter["name"]?.string ?? ""
-            // A misspelt group-identifier would otherwise download 25 other prescriptions.
-            guard ["owner", "status", "agent", "group-identifier"].contains(name),
-                named.updateValue(parameter, forKey: name) == nil
-            else {
+            switch name {
+            case "owner" where owner == nil: owner = parameter
+            case "status" where status == nil: status = parameter
+            case "agent" where agent == nil: agent = parameter
+            case "group-identifier" where group == nil: group = parameter
+            default:
+                // A misspelt group-identifier would otherwise download 25 other prescriptions.
                 throw ServiceError(
                     .invalidValue,
                     "The parameter \(quoted(name)) is repeated, or is not owner, status, agent or group-identifier"
                 )
             }
         }
-        guard named["status"]?["valueCode"] == "accepted" else {
+        guard status?["valueCode"] == "accepted" else {
             throw ServiceError(.invalidValue, "The parameter status must be 'accepted'")
         }
-        _ = try required(named["agent"]?["resource"], "The parameter agent")
-        let owner = try required(named["owner"]?["resource"], "The parameter owner")
+        _ = try required(agent?["resource"], "The parameter agent")
+        let pharmacy = try required(owner?["resource"], "The parameter owner")
         var message = PrescriptionMessage(
             body: body, content: .release,
-            organisation: try organisation(owner, from: body, "owner"))
-        if let group = named["group-identifier"] {
+            organisation: try organisation(pharmacy, from: body, "owner"))
+        if let group {
             message.prescription = try prescription(group["valueIdentifier"], "group-identifier")
         }
         return message

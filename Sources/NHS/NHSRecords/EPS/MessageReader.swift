@@ -9,8 +9,10 @@ struct MessageReader {
 
     /// The resources of a Bundle's entries.
     func resources(_ type: String) -> [JSONValue] {
-        body.items("entry").compactMap { $0["resource"] }.filter {
-            $0["resourceType"]?.string == type
+        body.items("entry").compactMap { entry in
+            guard let resource = entry["resource"], resource["resourceType"]?.string == type
+            else { return nil }
+            return resource
         }
     }
 
@@ -22,23 +24,26 @@ struct MessageReader {
             : body.items("entry").first { $0["fullUrl"]?.string == text }?["resource"]
     }
 
-    func required<Value>(_ value: Value?, _ path: String) throws(ServiceError) -> Value {
+    func required<Value>(_ value: Value?, _ path: @autoclosure () -> String) throws(ServiceError)
+        -> Value
+    {
         guard let value else {
-            throw ServiceError(.missingValue, "\(path) is missing, or does not have the right form")
+            throw ServiceError(
+                .missingValue, "\(path()) is missing, or does not have the right form")
         }
         return value
     }
 
     /// The value that all the resources have.
     func common<Value: Equatable>(
-        _ resources: [JSONValue], _ path: String,
+        _ resources: [JSONValue], _ path: @autoclosure () -> String,
         _ read: (JSONValue) throws(ServiceError) -> Value
     ) throws(ServiceError) -> Value {
         let values: [Value] = try resources.map(read)
         guard values.allSatisfy({ $0 == values.first }) else {
-            throw ServiceError(.invalidValue, "Expected the same value everywhere for \(path)")
+            throw ServiceError(.invalidValue, "Expected the same value everywhere for \(path())")
         }
-        return try required(values.first, path)
+        return try required(values.first, path())
     }
 
     func event(among events: [String]) throws(ServiceError) -> String {
@@ -65,7 +70,7 @@ struct MessageReader {
             throw ServiceError(
                 .invalidValue, "\(path) must be a UUID, or up to 64 letters, digits, - and .")
         }
-        return text.lowercased()
+        return text.inLowerCase
     }
 
     /// The message that an amendment replaces.
@@ -158,15 +163,16 @@ struct MessageReader {
     /// A reference may have the identifier, its target may, or both. The sender must not show one value to this server
     /// and another to the pharmacy.
     private func identifier(
-        _ system: String, _ reference: JSONValue?, from owner: JSONValue, _ path: String
+        _ system: String, _ reference: JSONValue?, from owner: JSONValue,
+        _ path: @autoclosure () -> String
     ) throws(ServiceError) -> String {
         let identifiers: [JSONValue] = [reference, target(reference, from: owner)].flatMap {
             element -> [JSONValue] in
             let given = element?["identifier"]
             return given?.array ?? given.map { [$0] } ?? []
         }
-        return try common(identifiers.filter { $0["system"]?.string == system }, path) {
-            identifier throws(ServiceError) in try required(identifier["value"]?.string, path)
+        return try common(identifiers.filter { $0["system"]?.string == system }, path()) {
+            identifier throws(ServiceError) in try required(identifier["value"]?.string, path())
         }
     }
 }

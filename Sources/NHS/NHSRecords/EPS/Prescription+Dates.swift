@@ -54,8 +54,10 @@ extension Prescription {
 
     /// The day from which the law counts: that of the signature, or the start of the validity if that is later. If the
     /// order gives several dates for its writing, the earliest counts.
-    func date(of order: JSONValue, _ zone: LocalZone) -> Int {
-        let requests = requests(in: order)
+    ///
+    /// - Parameter known: the result of `requests(in:)`, if the caller has it.
+    func date(of order: JSONValue, requests known: [JSONValue]? = nil, _ zone: LocalZone) -> Int {
+        let requests = known ?? requests(in: order)
         let signed: [JSONValue?] = MessageReader(body: order).resources("Provenance")
             .flatMap { $0.items("signature") }.map { $0["when"] }
         let written: Int = (signed + requests.map { $0["authoredOn"] }).compactMap(zone.day(of:))
@@ -68,8 +70,12 @@ extension Prescription {
 
     /// The MedicationRequest of each item; null for one that the order lacks.
     func requests(in order: JSONValue) -> [JSONValue] {
-        let all = MessageReader(body: order).resources("MedicationRequest")
-        return items.indices.map { item in all.first { index(of: $0) == item } ?? .null }
+        var found: [JSONValue] = Array(repeating: .null, count: items.count)
+        // If several have one ID, the first counts.
+        for request in MessageReader(body: order).resources("MedicationRequest").reversed() {
+            if let item = index(of: request) { found[item] = request }
+        }
+        return found
     }
 
     /// The same date so many months later, or the last of that month. Days count from 1970.
@@ -118,7 +124,7 @@ extension LocalZone {
 
     func day(at time: Int64) -> Int {
         let utc = Int(max(0, time) / Prescription.day)
-        return [utc + 1, utc].first { start(ofDay: $0) <= time } ?? utc - 1
+        return start(ofDay: utc + 1) <= time ? utc + 1 : start(ofDay: utc) <= time ? utc : utc - 1
     }
 
     func day(of dateTime: JSONValue?) -> Int? {

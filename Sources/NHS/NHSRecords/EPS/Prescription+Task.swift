@@ -5,8 +5,25 @@ import JSON
 
 /// A prescription is stored as a Task (docs/formats/fhir-records.md).
 extension Prescription {
-    /// The system of the Task's code, and the prefix of its extensions.
+    /// The extensions of the Task, and then those of an output.
+    private enum URL {
+        static let course: String = "urn:spine:eps:course"
+        static let nominated: String = "urn:spine:eps:nominated"
+        static let follows: String = "urn:spine:eps:follows"
+        static let schedule: String = "urn:spine:eps:schedule"
+        static let item: String = "urn:spine:eps:item"
+        static let result: String = "urn:spine:eps:result"
+        static let request: String = "urn:spine:eps:request"
+        static let subject: String = "urn:spine:eps:subject"
+        static let reason: String = "urn:spine:eps:reason"
+        static let outcome: String = "urn:spine:eps:outcome"
+    }
+
+    /// The system of the Task's code.
     private static let system = "urn:spine:eps"
+    private static let code: JSONValue = [
+        "coding": [["system": .string(system), "code": "prescription"]]
+    ]
     /// The system of an identifier that the Task has only while it awaits a nominated download, so that the index lists
     /// exactly a pharmacy's queue.
     private static let queueSystem = PharmacyQueue.system
@@ -37,8 +54,7 @@ extension Prescription {
     }
 
     package var task: JSONValue {
-        let (order, last) = (steps[0], steps[steps.count - 1])
-        let current = currentIssue(at: last.time)
+        let current = currentIssue(at: steps[steps.count - 1].time)
         let status: JSONValue =
             switch current.status {
             case .toBeDispensed, .futureIssue, .postDated: "requested"
@@ -48,117 +64,158 @@ extension Prescription {
             case .notDispensed, .noClaim: "failed"
             case .dispensed, .claimed: "completed"
             }
-        let facts: [JSONValue] =
-            [
-                Self.part("course", course), nominated.map { Self.part("nominated", $0) },
-                followsNomination ? Self.part("follows", "pds") : nil,
-                schedule.map { Self.part("schedule", $0.text) },
-            ]
-            .compactMap(\.self) + items.map { Self.part("item", "\($0.issues) \($0.id)") }
-        let task: JSONValue = [
-            "resourceType": "Task", "extension": .array(facts),
-            "groupIdentifier": EPSTerms.identifier(EPSTerms.orderNumber, id.text),
-            "status": status, "businessStatus": ["coding": [EPSTerms.coding(current.status)]],
-            "intent": "order",
-            "code": ["coding": [["system": .string(Self.system), "code": "prescription"]]],
-            "for": ["identifier": EPSTerms.identifier(NHSNumber.system, patient)],
-            "executionPeriod": [
-                "start": EPSTerms.instant(validity.lowerBound),
-                "end": EPSTerms.instant(validity.upperBound - 1),
-            ],
-            "requester": EPSTerms.organisation(order.organisation),
-            "output": .array(steps.map(Self.output)),
+        var facts: [JSONValue] = [Self.part(URL.course, course)]
+        if let nominated { facts.append(Self.part(URL.nominated, nominated)) }
+        if followsNomination { facts.append(Self.part(URL.follows, "pds")) }
+        if let schedule { facts.append(Self.part(URL.schedule, schedule.text)) }
+        for item in items { facts.append(Self.part(URL.item, "\(String(item.issues)) \(item.id)")) }
+        var members: [JSONObject.Member] = [
+            .init("resourceType", "Task"), .init("extension", .array(facts)),
+            .init("groupIdentifier", EPSTerms.identifier(EPSTerms.orderNumber, id.text)),
+            .init("status", status),
+            .init(
+                "businessStatus",
+                EPSTerms.object("coding", .array([EPSTerms.coding(current.status)]))),
+            .init("intent", "order"), .init("code", Self.code),
+            .init(
+                "for", EPSTerms.object("identifier", EPSTerms.identifier(NHSNumber.system, patient))
+            ),
+            .init(
+                "executionPeriod",
+                EPSTerms.object(
+                    "start", EPSTerms.instant(validity.lowerBound),
+                    "end", EPSTerms.instant(validity.upperBound - 1))),
+            .init("requester", EPSTerms.organisation(steps[0].organisation)),
+            .init("output", .array(steps.map(Self.output))),
         ]
-        return task.with(
-            "identifier", awaitedBy.map { [EPSTerms.identifier(Self.queueSystem, $0)] }
-        ).with("owner", holder(of: current.number).map { EPSTerms.organisation($0.organisation) })
+        if let awaitedBy {
+            members.append(.init("identifier", [EPSTerms.identifier(Self.queueSystem, awaitedBy)]))
+        }
+        if let holder = holder(of: current.number) {
+            members.append(.init("owner", EPSTerms.organisation(holder.organisation)))
+        }
+        return .object(JSONObject(members))
     }
 
     /// nil if EPS has not written the Task so.
     package init?(task: JSONValue) {
-        let items: [Item?] = Self.parts("item", of: task).map { text in
-            let fields = text.split(separator: " ", maxSplits: 1)
-            guard fields.count == 2, let issues = Int(fields[0]),
-                (1...Self.issuesMax).contains(issues)
-            else { return nil }
-            return Item(id: String(fields[1]), issues: issues)
+        var (course, nominated, schedule): (String?, String?, String?) = (nil, nil, nil)
+        var follows: [String] = []
+        var items: [Item] = []
+        for part in task.items("extension") {
+            guard let url = part["url"]?.string, let text = part["valueString"]?.string else {
+                continue
+            }
+            if sameScalars(url, URL.item) {
+                let fields: [String] = text.fields(separatedBy: " ", splitsMax: 1)
+                guard fields.count == 2, let issues = Int(fields[0]),
+                    (1...Self.issuesMax).contains(issues)
+                else { return nil }
+                items.append(Item(id: fields[1], issues: issues))
+            } else if sameScalars(url, URL.course) {
+                course = course ?? text
+            } else if sameScalars(url, URL.nominated) {
+                nominated = nominated ?? text
+            } else if sameScalars(url, URL.schedule) {
+                schedule = schedule ?? text
+            } else if sameScalars(url, URL.follows) {
+                follows.append(text)
+            }
         }
-        let steps: [Step?] = task.items("output").map(Self.step)
+        var steps: [Step] = []
+        for output in task.items("output") {
+            guard let step = Self.step(output), step.items.count == items.count else { return nil }
+            steps.append(step)
+        }
+        let period: JSONValue? = task["executionPeriod"]
         guard let id = task["groupIdentifier"]?["value"]?.string.flatMap(PrescriptionID.init),
             task["id"]?.string == id.taskID,
-            let patient = EPSTerms.value(NHSNumber.system, of: task["for"]),
-            let course = Self.parts("course", of: task).first,
-            let start = Self.time(task["executionPeriod"]?["start"]?.string),
-            let end = Self.time(task["executionPeriod"]?["end"]?.string), start <= end,
-            !items.isEmpty, !items.contains(nil), !steps.contains(nil),
-            steps.first??.kind == .order, steps.first??.request != nil
+            let patient = EPSTerms.value(NHSNumber.system, of: task["for"]), let course,
+            let start = Self.time(period?["start"]?.string),
+            let end = Self.time(period?["end"]?.string), start <= end,
+            !items.isEmpty, !steps.isEmpty, steps[0].kind == .order
         else { return nil }
         self.init(
-            id: id, patient: patient, nominated: Self.parts("nominated", of: task).first,
-            course: course, validity: start..<end + 1, items: items.compactMap(\.self),
-            steps: steps.compactMap(\.self),
-            followsNomination: Self.parts("follows", of: task) == ["pds"])
-        schedule = Self.parts("schedule", of: task).first.flatMap(Schedule.init(text:))
-        let issues = 1...issueCount
-        guard self.steps.allSatisfy({ $0.items.count == items.count && issues.contains($0.issue) })
-        else { return nil }
+            id: id, patient: patient, nominated: nominated, course: course,
+            validity: start..<end + 1, items: items, steps: steps,
+            followsNomination: follows.count == 1 && follows[0] == "pds",
+            schedule: schedule.flatMap(Schedule.init(text:)))
+        let issues: ClosedRange<Int> = 1...issueCount
+        guard steps.allSatisfy({ issues.contains($0.issue) }) else { return nil }
     }
 
     private static func output(_ step: Step) -> JSONValue {
-        let result: [String] = [
-            String(step.issue), step.status.rawValue,
-            step.items.map(\.rawValue).joined(separator: ","), step.organisation,
-            EPSTerms.instant(step.time).string ?? "",
-        ]
-        let parts: [JSONValue?] = [
-            part("result", result.joined(separator: " ")),
-            step.request.map { part("request", "\($0.key) \($0.digest)") },
-            step.subject.map { part("subject", $0) }, step.reason.map { part("reason", $0) },
-            step.outcome.map { part("outcome", $0.rawValue) },
-        ]
+        var result: String = ""
+        result.reserveCapacity(64)
+        result += String(step.issue) + " " + step.status.rawValue + " "
+        for index in step.items.indices {
+            result += index == 0 ? step.items[index].rawValue : "," + step.items[index].rawValue
+        }
+        result += " " + step.organisation + " "
+        result += EPSTerms.instant(step.time).string ?? ""
+        var parts: [JSONValue] = []
+        parts.reserveCapacity(3)
+        parts.append(part(URL.result, result))
+        if let request = step.request {
+            parts.append(part(URL.request, request.key + " " + request.digest))
+        }
+        if let subject = step.subject { parts.append(part(URL.subject, subject)) }
+        if let reason = step.reason { parts.append(part(URL.reason, reason)) }
+        if let outcome = step.outcome { parts.append(part(URL.outcome, outcome.rawValue)) }
         let message: JSONValue =
-            step.request.map { ["reference": .string("Bundle/\($0.bundle)")] } ?? [
-                "display": "No message"
-            ]
-        return [
-            "extension": .array(parts.compactMap(\.self)),
-            "type": ["text": .string(step.kind.rawValue)], "valueReference": message,
-        ]
+            step.request.map { EPSTerms.object("reference", .string("Bundle/" + $0.bundle)) }
+            ?? EPSTerms.object("display", "No message")
+        return .object(
+            JSONObject([
+                .init("extension", .array(parts)),
+                .init("type", EPSTerms.object("text", .string(step.kind.rawValue))),
+                .init("valueReference", message),
+            ]))
     }
 
+    /// Only a step of the kind `open` may lack its request.
     private static func step(_ output: JSONValue) -> Step? {
-        let fields: [String] =
-            parts("result", of: output).first?.split(separator: " ").map(String.init) ?? []
-        guard fields.count == 5, let kind = output["type"]?["text"]?.string.flatMap(Step.Kind.init),
+        var (result, request): (String?, String?) = (nil, nil)
+        var (subject, reason, outcome): (String?, String?, String?) = (nil, nil, nil)
+        for part in output.items("extension") {
+            guard let url = part["url"]?.string, let text = part["valueString"]?.string else {
+                continue
+            }
+            if sameScalars(url, URL.result) {
+                result = result ?? text
+            } else if sameScalars(url, URL.request) {
+                request = request ?? text
+            } else if sameScalars(url, URL.subject) {
+                subject = subject ?? text
+            } else if sameScalars(url, URL.reason) {
+                reason = reason ?? text
+            } else if sameScalars(url, URL.outcome) {
+                outcome = outcome ?? text
+            }
+        }
+        guard let fields = result?.fields(separatedBy: " "), fields.count == 5,
+            let kind = output["type"]?["text"]?.string.flatMap(Step.Kind.init),
             let issue = Int(fields[0]), let status = Status(rawValue: fields[1]),
             let time = time(fields[4])
         else { return nil }
         var step = Step(
             kind: kind, issue: issue, status: status,
-            items: fields[2].split(separator: ",").compactMap { ItemStatus(rawValue: String($0)) },
-            organisation: fields[3], time: time, subject: parts("subject", of: output).first,
-            reason: parts("reason", of: output).first,
-            outcome: parts("outcome", of: output).first.flatMap(LifeCycle.Cancellation.init))
-        guard let request = parts("request", of: output).first?.split(separator: " ") else {
+            items: fields[2].fields(separatedBy: ",").compactMap { ItemStatus(rawValue: $0) },
+            organisation: fields[3], time: time, subject: subject, reason: reason,
+            outcome: outcome.flatMap(LifeCycle.Cancellation.init))
+        guard let names = request?.fields(separatedBy: " ") else {
             return kind == .open ? step : nil
         }
-        guard request.count == 2,
+        guard names.count == 2,
             case .relative("Bundle", let id, _)? = output["valueReference"]?["reference"]?.string
                 .map(ReferenceTarget.init)
         else { return nil }
-        step.request = Request(key: String(request[0]), digest: String(request[1]), bundle: id)
+        step.request = Request(key: names[0], digest: names[1], bundle: id)
         return step
     }
 
-    private static func part(_ name: String, _ text: String) -> JSONValue {
-        EPSTerms.part("\(system):\(name)", "valueString", .string(text))
-    }
-
-    private static func parts(_ name: String, of element: JSONValue) -> [String] {
-        let url = "\(system):\(name)"
-        return element.items("extension").compactMap {
-            $0["url"]?.string == url ? $0["valueString"]?.string : nil
-        }
+    private static func part(_ url: String, _ text: String) -> JSONValue {
+        EPSTerms.part(url, "valueString", .string(text))
     }
 
     private static func time(_ text: String?) -> Int64? {

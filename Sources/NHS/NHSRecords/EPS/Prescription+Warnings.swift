@@ -6,6 +6,7 @@ import JSON
 extension Prescription {
     /// After the order's date, for Schedules 1 to 4.
     private static let controlledDays = 28
+    private static let controlledDrug: String = EPSTerms.url("DM-ControlledDrug")
 
     private var lastStep: Step { steps[steps.count - 1] }
 
@@ -87,8 +88,9 @@ extension Prescription {
     private func lapses(of concerned: [Int], on day: Int, _ order: JSONValue, _ zone: LocalZone)
         -> [EPSWarning]
     {
-        let (dated, requests, issue) = (date(of: order, zone), requests(in: order), lastStep.issue)
-        let origin = "The prescription is dated \(Self.text(ofDay: dated))"
+        let (requests, issue) = (requests(in: order), lastStep.issue)
+        let dated: Int = date(of: order, requests: requests, zone)
+        var origin: String { "The prescription is dated \(Self.text(ofDay: dated))" }
         var found: [EPSWarning] = []
         var last: Int = Self.months(issue > 1 ? 12 : 6, afterDay: dated) - 1
         // The response to an order has its own warning of a stated end.
@@ -210,7 +212,7 @@ extension Prescription {
     /// From a code such as `CD2` or `CD4-1`. Without one it is taken as 3, since only Schedules 2 and 3 need the
     /// extension's other part, the quantity in words.
     private static func drugSchedule(of request: JSONValue) -> Int? {
-        guard let part = request.part(EPSTerms.url("DM-ControlledDrug")) else { return nil }
+        guard let part = request.part(controlledDrug) else { return nil }
         let code: String = part.part("schedule")?["valueCoding"]?["code"]?.string ?? ""
         return code.compactMap(\.wholeNumberValue).first ?? 3
     }

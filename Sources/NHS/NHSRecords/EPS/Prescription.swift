@@ -78,7 +78,7 @@ package struct Prescription: Equatable, Sendable {
     /// nil for a single issue, and for an order from before cluster level 4 until `scheduled` has read it.
     package var schedule: Schedule?
 
-    package var issueCount: Int { items.map(\.issues).max() ?? 1 }
+    package var issueCount: Int { items.lazy.map { $0.issues }.max() ?? 1 }
 
     static let repeatDispensing = "continuous-repeat-dispensing"
     package var isRepeatDispensing: Bool { course == Self.repeatDispensing }
@@ -86,8 +86,8 @@ package struct Prescription: Equatable, Sendable {
     /// The issue as its last step left it, with the cancellations and the dates that have taken effect since.
     package func issue(_ number: Int, at now: Int64) -> Issue {
         var issue =
-            steps.last { $0.issue == number }.map {
-                Issue(number: number, status: $0.status, items: $0.items)
+            steps.indices.last { steps[$0].issue == number }.map {
+                Issue(number: number, status: steps[$0].status, items: steps[$0].items)
             }
             ?? Issue(
                 number: number, status: .futureIssue,
@@ -111,14 +111,15 @@ package struct Prescription: Equatable, Sendable {
 
     /// The issue that a release concerns: the first that is unfinished, or else the last that opened.
     package func currentIssue(at now: Int64) -> Issue {
-        let opened: Int = steps.map(\.issue).max() ?? 1
+        let opened: Int = steps.indices.lazy.map { steps[$0].issue }.max() ?? 1
         return (1..<opened).lazy.map { issue($0, at: now) }
             .first { $0.status.isWaiting || $0.status.isHeld } ?? issue(opened, at: now)
     }
 
     /// The step that asked to cancel an item. It counts even if it was refused, since a withdrawal can reopen the item.
     package func cancellation(of item: Int) -> Step? {
-        steps.first { $0.kind == .cancel && $0.subject == items[item].id }
+        steps.indices.first { steps[$0].kind == .cancel && steps[$0].subject == items[item].id }
+            .map { steps[$0] }
     }
 
     /// The release by the pharmacy that has the issue, or has completed it.
@@ -140,6 +141,7 @@ package struct Prescription: Equatable, Sendable {
     /// The pharmacy whose nominated download gets it, during its validity. One that has returned an issue does not get
     /// that issue again.
     package var awaitedBy: String? {
+        guard nominated != nil else { return nil }
         let issue = currentIssue(at: validity.lowerBound)
         let isReturned = steps.contains {
             $0.kind == .giveBack && $0.issue == issue.number && $0.organisation == nominated
@@ -151,6 +153,7 @@ package struct Prescription: Equatable, Sendable {
     package func after(request key: String, digest: String) throws(ServiceError) -> Prescription? {
         guard let index = steps.firstIndex(where: { $0.request?.key == key }) else { return nil }
         guard steps[index].request?.digest == digest else { throw .reusedRequestID }
+        guard index < steps.count - 1 else { return self }
         var earlier = self
         earlier.steps.removeSubrange((index + 1)...)
         return earlier

@@ -60,10 +60,12 @@ package enum PrescriptionResponses {
     /// - Parameter prescription: as the release left it.
     package static func released(_ order: JSONValue, of prescription: Prescription) -> JSONValue {
         let step = prescription.steps[prescription.steps.count - 1]
-        let stamped = order.with("meta", nil)
-            .with("timestamp", order["timestamp"] ?? EPSTerms.instant(prescription.steps[0].time))
-        return mapResources(of: arranged(stamped, by: leadingTypes)) { resource in
-            guard let index = prescription.index(of: resource) else { return resource }
+        guard var bundle = order.object else { return order }
+        bundle["meta"] = nil
+        if bundle["timestamp"] == nil {
+            bundle["timestamp"] = EPSTerms.instant(prescription.steps[0].time)
+        }
+        func released(_ resource: JSONValue, at index: Int) -> JSONValue {
             let isPending = step.items[index].isOpen && prescription.cancellation(of: index) != nil
             var added: [JSONValue] = []
             var status = EPSTerms.coding(step.items[index])
@@ -99,6 +101,15 @@ package enum PrescriptionResponses {
             ]
             return adding([issued], to: item).with("basedOn", [basis])
         }
+        var entries: [JSONValue] = arranged(order.items("entry"), by: leadingTypes)
+        for at in entries.indices {
+            guard let resource = entries[at]["resource"],
+                let index = prescription.index(of: resource)
+            else { continue }
+            entries[at] = entries[at].with("resource", released(resource, at: index))
+        }
+        bundle["entry"] = entries.isEmpty ? nil : .array(entries)
+        return .object(bundle)
     }
 
     /// A restricted patient's order without the nominated pharmacy, and with a label that says that it is redacted.
@@ -118,25 +129,27 @@ package enum PrescriptionResponses {
     package static func release(
         passed: [JSONValue], failed: [JSONValue], at time: Int64, requestID: String
     ) -> JSONValue {
+        let meta: JSONValue = EPSTerms.object("lastUpdated", EPSTerms.instant(time))
+        let identifier: JSONValue = EPSTerms.identifier(EPSTerms.uuid, requestID)
         func parameter(_ name: String, _ number: Int, _ resources: [JSONValue]) -> JSONValue {
-            // Relative, so that a retry gets the same bytes from every member.
-            let link: JSONValue = ["relation": "self", "url": "Task/$release"]
-            let bundle: JSONValue = [
-                "resourceType": "Bundle", "id": .string(derivedID(requestID, number)),
-                "meta": ["lastUpdated": EPSTerms.instant(time)],
-                "identifier": EPSTerms.identifier(EPSTerms.uuid, requestID), "type": "searchset",
-                "link": [link],
-                "total": EPSTerms.number(resources.count),
-            ]
             let entries: [JSONValue] = resources.map { resource in
-                let entry: JSONValue = [
-                    "search": ["mode": "match"], "resource": dated(resource, at: time),
-                ]
-                return entry.with(
-                    "fullUrl", resource["id"]?.string.map { .string("urn:uuid:" + $0) })
+                var entry: [JSONObject.Member] = []
+                entry.reserveCapacity(3)
+                entry.append(.init("search", matchMode))
+                entry.append(.init("resource", dated(resource, at: time)))
+                if let id = resource["id"]?.string {
+                    entry.append(.init("fullUrl", .string("urn:uuid:" + id)))
+                }
+                return .object(JSONObject(entry))
             }
-            // Clients take the length of `entry`, although FHIR allows no empty list.
-            return ["name": .string(name), "resource": bundle.with("entry", .array(entries))]
+            let bundle: [JSONObject.Member] = [
+                .init("resourceType", "Bundle"), .init("id", .string(derivedID(requestID, number))),
+                .init("meta", meta), .init("identifier", identifier), .init("type", "searchset"),
+                .init("link", releaseLinks), .init("total", EPSTerms.number(resources.count)),
+                // Clients take the length of `entry`, although FHIR allows no empty list.
+                .init("entry", .array(entries)),
+            ]
+            return EPSTerms.object("name", .string(name), "resource", .object(JSONObject(bundle)))
         }
         return [
             "resourceType": "Parameters", "id": .string(requestID),
@@ -146,6 +159,11 @@ package enum PrescriptionResponses {
             ],
         ]
     }
+
+    /// The link is relative, so that a retry gets the same bytes from every member.
+    private static let releaseLinks: JSONValue = [["relation": "self", "url": "Task/$release"]]
+    private static let matchMode: JSONValue = ["mode": "match"]
+    private static let dispensingURL: String = EPSTerms.url("EPS-DispensingInformation")
 
     /// Adds the pharmacy that has the prescription to an OperationOutcome.
     ///
@@ -186,7 +204,7 @@ package enum PrescriptionResponses {
                 EPSTerms.part("dateLastDispensed", "valueDate", .string(String(instant.prefix(10))))
             )
         }
-        return EPSTerms.part(EPSTerms.url("EPS-DispensingInformation"), parts)
+        return EPSTerms.part(dispensingURL, parts)
     }
 
     /// - Parameter flags: by `prescription` or `lineItem`.
@@ -219,23 +237,32 @@ package enum PrescriptionResponses {
 
     /// Puts the entries of these types first, and gives a resource without an id the UUID of its entry.
     static func arranged(_ bundle: JSONValue, by types: [String]) -> JSONValue {
-        var groups = [[JSONValue]](repeating: [], count: types.count + 1)
-        for var entry in bundle.items("entry") {
-            let resource = entry["resource"]
-            if resource?["id"] == nil,
-                let id = entry["fullUrl"]?.string.map({ String($0.suffix(36)) }), id.isUUID
+        bundle.with("entry", items: arranged(bundle.items("entry"), by: types))
+    }
+
+    private static func arranged(_ given: [JSONValue], by types: [String]) -> [JSONValue] {
+        var entries: [JSONValue] = given
+        let ranks: [Int] = given.indices.map { at in
+            guard let resource = given[at]["resource"] else { return types.count }
+            if resource["id"] == nil, let id = given[at]["fullUrl"]?.string?.lastCharacters(36),
+                id.isUUID
             {
-                entry = entry.with("resource", resource?.withID(id))
+                entries[at] = given[at].with("resource", resource.withID(id))
             }
-            groups[types.firstIndex(of: resource?["resourceType"]?.string ?? "") ?? types.count]
-                .append(entry)
+            return resource["resourceType"]?.string.flatMap { types.firstIndex(of: $0) }
+                ?? types.count
         }
-        return bundle.with("entry", items: Array(groups.joined()))
+        var ordered: [JSONValue] = []
+        ordered.reserveCapacity(entries.count)
+        for rank in 0...types.count {
+            for at in ranks.indices where ranks[at] == rank { ordered.append(entries[at]) }
+        }
+        return ordered
     }
 
     /// Another UUID for each number from 1 to 15, which a retry gets again.
     static func derivedID(_ uuid: String, _ number: Int) -> String {
-        String((uuid.first?.hexDigitValue ?? 0) ^ number, radix: 16) + uuid.dropFirst()
+        String((uuid.first?.hexDigitValue ?? 0) ^ number, radix: 16) + String(uuid.dropFirst())
     }
 }
 
@@ -243,7 +270,7 @@ extension Prescription {
     /// Of a MedicationRequest among the items; nil for another resource.
     func index(of resource: JSONValue) -> Int? {
         guard resource["resourceType"] == "MedicationRequest" else { return nil }
-        let id = EPSTerms.value(EPSTerms.itemNumber, of: resource)?.lowercased()
+        let id = EPSTerms.value(EPSTerms.itemNumber, of: resource)?.inLowerCase
         return items.firstIndex { $0.id == id }
     }
 
@@ -259,7 +286,9 @@ extension Prescription {
         let reason: JSONValue? = cancellation(of: index)?.reason.map {
             ["coding": [PrescriptionResponses.reason($0)]]
         }
-        return request.with("status", shown)
-            .with("statusReason", reason)
+        guard var item = request.object else { return request }
+        item["status"] = shown
+        item["statusReason"] = reason
+        return .object(item)
     }
 }
