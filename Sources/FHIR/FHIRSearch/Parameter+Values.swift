@@ -17,7 +17,10 @@ extension Parameter {
     /// - Parameter values: empty. Its capacity serves for one parameter after another.
     func findValues(in resource: FHIRNode, zone: LocalZone, _ values: inout [ElementValue]) {
         var contained = ContainedResources()
-        for item in Self.items(paths, in: resource, &contained) {
+        let items: FHIRPathCollection = Self.items(paths, in: resource, &contained)
+        // The collection's iterator is not specialised outside its module.
+        for index in 0..<items.count {
+            let item: FHIRPathValue = items[index]
             if kind != .composite {
                 Self.add(item, as: kind, zone, to: &values, &contained)
             } else if let parts = parts(of: item.node, zone, &contained) {
@@ -62,7 +65,8 @@ extension Parameter {
             let found =
                 context.flatMap { paths[at].direct?.follow(from: $0) }
                 ?? evaluate(paths[at].expression, on: context)
-            for item in found {
+            for index in 0..<found.count {
+                let item: FHIRPathValue = found[index]
                 if let node = item.node, node.type === extensionType {
                     for value in node.children(named: "value") { items.append(value) }
                 } else if paths[at].referenceType.map({ mayPoint(item, to: $0, &contained) })
@@ -210,7 +214,7 @@ extension Parameter {
         _ contained: inout ContainedResources
     ) {
         let json = item.json
-        if let node = item.node, node.type.kind == .resource {
+        if let node = item.node, case .resource = node.type.kind {
             values.append(.embedded(node))
             if let id = json["id"]?.string {
                 values.append(.reference(LocalReference(type: node.type.name, id: id)))
@@ -218,7 +222,7 @@ extension Parameter {
             return
         }
         if let identifier = json["identifier"], let value = identifier["value"]?.string,
-            !value.utf8.contains(0)
+            !value.containsByte(where: { $0 == 0 })
         {
             values.append(.identifier(system: identifier["system"]?.string ?? "", value: value))
         }

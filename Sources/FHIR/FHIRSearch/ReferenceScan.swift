@@ -3,13 +3,13 @@ import JSON
 import Primitives
 
 /// One pass over a resource that finds its relative references, and tells whether it may have other links.
-struct ReferenceScan {
+package struct ReferenceScan {
     /// The targets, except those of resources within a Bundle or Parameters.
     private(set) var keys: [Bytes] = []
-    /// If false, the resource has no absolute reference and no URL that locates something.
-    private(set) var mayHaveOtherLinks: Bool = false
+    /// If false, each reference is relative or names a contained resource, and no URL locates something.
+    package private(set) var mayHaveOtherLinks: Bool = false
 
-    init(_ resource: JSONValue) { visit(resource, as: .other) }
+    package init(_ resource: JSONValue) { visit(resource, as: .other) }
 
     /// What an element's name means for its value.
     private enum Role {
@@ -48,7 +48,7 @@ struct ReferenceScan {
         case .string(let text) where role == .reference:
             if case .relative(let type, let id, let version) = ReferenceTarget(text) {
                 keys.append(Bytes((version == nil ? text : "\(type)/\(id)").utf8))
-            } else if text.utf8.first == UInt8(ascii: "h") {
+            } else if text.utf8.first != UInt8(ascii: "#") {
                 mayHaveOtherLinks = true
             }
         case .string where role == .url: mayHaveOtherLinks = true

@@ -6,6 +6,8 @@ final class RuleTable: Sendable {
         let required: ElementSet
         let rule: TypeRule?
         let invariants: [CompiledInvariant]
+
+        var hasInvariants: Bool { !invariants.isEmpty }
     }
 
     static let r4 = RuleTable(Schema.r4)

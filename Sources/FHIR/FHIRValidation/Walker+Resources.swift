@@ -51,7 +51,8 @@ extension Walker {
             (outer.resource, outer.isInContained) = (scope.resource, scope.isInContained)
             scope.isInContained = true
         } else {
-            (outer, scope) = (scope, ResourceScope(root: value))
+            outer = ResourceScope(root: value)
+            swap(&outer, &scope)
         }
         scope.resource = FHIRNode(value, type: type)
         let rule = rules.types[type.index].rule
@@ -72,7 +73,7 @@ extension Walker {
         if isContained {
             (scope.resource, scope.isInContained) = (outer.resource, outer.isInContained)
         } else {
-            scope = outer
+            swap(&outer, &scope)
         }
     }
 

@@ -162,6 +162,8 @@ extension Walker {
             checkBinding(of: object, type: type, to: valueSet)
         }
         if let rule { check(rule, on: object, property: property) }
+        guard rules.types[property.typeIndex].hasInvariants || !property.element.invariants.isEmpty
+        else { return }
         checkInvariants(of: property, on: value, present: present, errorsBefore: errorsBefore)
     }
 

@@ -9,12 +9,14 @@ import RecordStore
 /// Takes a `WriteSet` through all checks, and applies it.
 final class Commit: Sendable {
     let db: Database
+    private let unscreened: Database
     let base: String
     let wantsWarnings: Bool
     let subscriptions: SubscriptionRules
 
     init(db: Database, base: String, wantsWarnings: Bool, subscriptions: SubscriptionRules) {
         self.db = db
+        unscreened = db.unscreened
         self.base = base
         self.wantsWarnings = wantsWarnings
         self.subscriptions = subscriptions
@@ -23,7 +25,7 @@ final class Commit: Sendable {
     /// It repeats the write itself if one of its own conditions fails. The caller repeats it for the others.
     func run(_ writes: WriteSet) async throws(FHIRFailure) -> Committed {
         let (sent, first, broken) = try await prepared(writes)
-        var validating = db.unscreened
+        var validating = unscreened
         // The same resources are validated again.
         if writes.ids?.isRenewal == true {
             (validating.validationBudget, validating.impliedRulesBudget) = (nil, nil)
@@ -33,7 +35,7 @@ final class Commit: Sendable {
             try await writes.wasValidated
             ? sent.map { _ in [] }
             : Validation(validating).validate(sent, base: base, wantsWarnings: wantsWarnings)
-        var unique = UniquenessRule(db: db.unscreened)
+        var unique = UniquenessRule(db: unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
         return try await db.transact(retries: db.limits.rereadsMax) { [self] () -> Committed? in
@@ -55,7 +57,7 @@ final class Commit: Sendable {
             if uniqueness.outdatesCriteria { return result }
             uniqueness.protect(&checked)
             if db.settings.checksReferences {
-                try await ReferentialIntegrity(db: db.unscreened).check(&checked)
+                try await ReferentialIntegrity(db: unscreened).check(&checked)
             }
             db.audit?.review?.noteWrite(breaking: rules)
             result.applied = try await applyAudited(checked)
@@ -102,7 +104,7 @@ final class Commit: Sendable {
             // Without a compare of its own, a conflict is left to the caller's retries.
             if !resource.isEdit { writes.compares += compares.filter { !pinned.contains($0) } }
         }
-        writes = try await ScopeCheck(db: db.unscreened).authorized(writes)
+        writes = try await ScopeCheck(db: unscreened).authorized(writes)
         let broken = try await db.policy?.check(&writes, in: db) ?? []
         writes.warnings = try await LinkRule(db: db).check(writes, stored: stored)
         for resource in sent {

@@ -17,11 +17,12 @@ struct LinkResolver: Sendable {
     func resolve(_ writes: inout WriteSet, stored: [Bytes: JSONObject])
         async throws(FHIRFailure)
     {
-        let links = LocalLinks(
+        lazy var links: LocalLinks = LocalLinks(
             bases: db.settings.localBases(requestBase) + db.settings.memberBases,
             configured: db.settings.baseURL)
         var matched: [String: Record] = [:]
-        for (number, resource) in writes.resources.enumerated() {
+        for (number, resource) in writes.resources.enumerated()
+        where LocalLinks.mayChange(resource) {
             do throws(FHIRFailure) {
                 var changes = try links.changes(
                     to: resource, keeping: resource.isEdit ? stored[resource.key] : nil)
@@ -97,6 +98,16 @@ struct LocalLinks: Sendable {
         (self.bases, self.configured) = (bases, configured)
     }
 
+    /// A quick test, which most resources fail.
+    static func mayChange(_ resource: KeptResource) -> Bool {
+        !holdsResources(resource) && ReferenceScan(.object(resource.tree)).mayHaveOtherLinks
+    }
+
+    /// The links in these two types lead to the resources that they hold.
+    private static func holdsResources(_ resource: KeptResource) -> Bool {
+        resource.type == "Bundle" || resource.type == "Parameters"
+    }
+
     /// - Parameter old: a version whose links stay as they are.
     /// - Parameter visit: sees every other link.
     func changes(
@@ -104,8 +115,7 @@ struct LocalLinks: Sendable {
         visit: (String) -> Void = { _ in }
     ) throws(FHIRFailure) -> Changes {
         var changes = Changes()
-        // The links in these two types lead to the resources that they hold.
-        guard resource.type != "Bundle", resource.type != "Parameters" else { return changes }
+        guard !Self.holdsResources(resource) else { return changes }
         let kept = Set(old.map { ReferenceResolver.links(in: .object($0)).map(\.text) } ?? [])
         for (text, isURL) in ReferenceResolver.links(in: .object(resource.tree))
         where !kept.contains(text) {

@@ -23,7 +23,7 @@ package final class FHIRNode: Sendable {
     ) {
         self.json = json
         self.primitiveElement = primitiveElement
-        self.type = type.kind == .resource && type.isAbstract ? Self.type(of: json) ?? type : type
+        self.type = type.isAbstract && type.kind == .resource ? Self.type(of: json) ?? type : type
         self.parent = parent
         self.property = property
         self.index = index
@@ -76,7 +76,9 @@ package final class FHIRNode: Sendable {
     }
 
     /// The object whose members are this node's children.
-    var object: JSONObject? { type.kind == .primitive ? primitiveElement : json.object }
+    var object: JSONObject? {
+        if case .primitive = type.kind { primitiveElement } else { json.object }
+    }
 
     /// The elements that may have values: one bit for each `ElementDefinition.position`.
     package var presentElements: UInt64 {
@@ -124,7 +126,7 @@ package final class FHIRNode: Sendable {
         to result: inout FHIRPathCollection
     ) {
         var extra: JSONValue?
-        if property.type.kind == .primitive {
+        if property.primitive != nil {
             for member in object.members where member.name.utf8.first == UInt8(ascii: "_") {
                 if member.name.utf8.dropFirst().elementsEqual(name.utf8) { extra = member.value }
             }

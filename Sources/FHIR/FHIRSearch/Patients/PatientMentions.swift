@@ -25,7 +25,7 @@ package struct PatientMentions: Sendable {
     /// The NHS number that stands for the target of a Reference which has no relative or contained target.
     static func number(ofReference element: JSONValue) -> String? {
         guard let number = element["identifier"].flatMap(value),
-            [nil, "Patient"].contains(element["type"]?.string)
+            element["type"]?.string ?? "Patient" == "Patient"
         else { return nil }
         switch element["reference"]?.string.map(ReferenceTarget.init) {
         case .relative?, .contained?: return nil

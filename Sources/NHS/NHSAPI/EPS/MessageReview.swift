@@ -5,7 +5,7 @@ import NHSRecords
 
 /// Checks a message that the life cycle has accepted against the signature and the rules of `EPSRule`, and makes its
 /// response.
-struct MessageReview {
+final class MessageReview {
     private let call: PrescriptionsAPI.Call
     private let prescription: Prescription
     private let read: PrescriptionRead
@@ -41,7 +41,7 @@ struct MessageReview {
         try checkSignature()
     }
 
-    private mutating func checkSignature() throws {
+    private func checkSignature() throws {
         var texts: [String] = []
         switch (call.message.content, read.order) {
         case (.order, _):

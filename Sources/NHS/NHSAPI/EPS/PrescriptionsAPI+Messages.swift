@@ -59,8 +59,9 @@ extension PrescriptionsAPI {
             try await checkLostRelease(of: next, call, store)
         }
         if let order = read.order.map({ JSONValue.object($0.tree) }) {
-            try next.enforce(call.settings.refused, order: order, zone: store.zone)
-            if store.clusterLevel >= .four { next = next.scheduled(by: order, zone: store.zone) }
+            let zone = store.zone
+            try next.enforce(call.settings.refused, order: order, zone: zone)
+            if store.clusterLevel >= .four { next = next.scheduled(by: order, zone: zone) }
         }
         let done = try next.after(request: receipt.name, digest: receipt.digest)
         let review = try await MessageReview(call, done ?? next, read, store)

@@ -58,10 +58,14 @@ extension Prescription {
     /// - Parameter known: the result of `requests(in:)`, if the caller has it.
     func date(of order: JSONValue, requests known: [JSONValue]? = nil, _ zone: LocalZone) -> Int {
         let requests = known ?? requests(in: order)
-        let signed: [JSONValue?] = MessageReader(body: order).resources("Provenance")
-            .flatMap { $0.items("signature") }.map { $0["when"] }
-        let written: Int = (signed + requests.map { $0["authoredOn"] }).compactMap(zone.day(of:))
-            .reduce(zone.day(at: steps[0].time), min)
+        var written: Int = zone.day(at: steps[0].time)
+        func include(_ dateTime: JSONValue?) {
+            written = min(written, zone.day(of: dateTime) ?? .max)
+        }
+        for provenance in MessageReader(body: order).resources("Provenance") {
+            for signature in provenance.items("signature") { include(signature["when"]) }
+        }
+        for request in requests { include(request["authoredOn"]) }
         return requests.compactMap {
             zone.day(of: $0["dispenseRequest"]?["validityPeriod"]?["start"])
         }
