@@ -7,16 +7,25 @@ import RecordModel
 import RecordStore
 
 /// Takes a `WriteSet` through all checks, and applies it.
-struct Commit: Sendable {
+final class Commit: Sendable {
     let db: Database
+    private let unscreened: Database
     let base: String
     let wantsWarnings: Bool
     let subscriptions: SubscriptionRules
 
+    init(db: Database, base: String, wantsWarnings: Bool, subscriptions: SubscriptionRules) {
+        self.db = db
+        unscreened = db.unscreened
+        self.base = base
+        self.wantsWarnings = wantsWarnings
+        self.subscriptions = subscriptions
+    }
+
     /// It repeats the write itself if one of its own conditions fails. The caller repeats it for the others.
     func run(_ writes: WriteSet) async throws(FHIRFailure) -> Committed {
         let (sent, first, broken) = try await prepared(writes)
-        var validating = db.unscreened
+        var validating = unscreened
         // The same resources are validated again.
         if writes.ids?.isRenewal == true { validating.dropValidationBudgets() }
         try await subscriptions.check(sent, base: base, db)
@@ -24,10 +33,10 @@ struct Commit: Sendable {
             try await writes.wasValidated
             ? sent.map { _ in [] }
             : Validation(validating).validate(sent, base: base, wantsWarnings: wantsWarnings)
-        var unique = UniquenessRule(db: db.unscreened)
+        var unique = UniquenessRule(db: unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
-        return try await db.transact(retries: db.limits.rereadsMax) { () -> Committed? in
+        return try await db.transact(retries: db.limits.rereadsMax) { [self] () -> Committed? in
             if let failed {
                 let before = allowed.allCompares
                 (_, allowed, rules) = try await prepared(writes)
@@ -46,7 +55,7 @@ struct Commit: Sendable {
             if uniqueness.outdatesCriteria { return result }
             uniqueness.protect(&checked)
             if db.settings.checksReferences {
-                try await ReferentialIntegrity(db: db.unscreened).check(&checked)
+                try await ReferentialIntegrity(db: unscreened).check(&checked)
             }
             db.audit?.review?.noteWrite(breaking: rules)
             result.applied = try await applyAudited(checked)
@@ -84,7 +93,8 @@ struct Commit: Sendable {
             try resource.checkWhole(replacing: stored[resource.key])
         }
         try await LinkResolver(db: db, requestBase: base).resolve(&writes, stored: stored)
-        let (sent, pinned) = (writes.resources, Set(given.compares))
+        let sent: [KeptResource] = writes.resources
+        lazy var pinned: Set<Compare> = Set(given.compares)
         for (number, resource) in sent.enumerated() where resource.needsStoredVersion {
             if let tree = stored[resource.key] { writes.resources[number].inherit(from: tree) }
             let version = replaced[resource.key].map { Precondition.version($0.version) } ?? .absent
@@ -92,7 +102,7 @@ struct Commit: Sendable {
             // Without a compare of its own, a conflict is left to the caller's retries.
             if !resource.isEdit { writes.compares += compares.filter { !pinned.contains($0) } }
         }
-        writes = try await ScopeCheck(db: db.unscreened).authorized(writes)
+        writes = try await ScopeCheck(db: unscreened).authorized(writes)
         let broken = try await db.policy?.check(&writes, in: db) ?? []
         writes.warnings = try await LinkRule(db: db).check(writes, stored: stored)
         for resource in sent {

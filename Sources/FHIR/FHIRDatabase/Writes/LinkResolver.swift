@@ -17,11 +17,12 @@ struct LinkResolver: Sendable {
     func resolve(_ writes: inout WriteSet, stored: [Bytes: JSONObject])
         async throws(FHIRFailure)
     {
-        let links = LocalLinks(
+        lazy var links: LocalLinks = LocalLinks(
             bases: db.settings.localBases(requestBase) + db.otherNames.urls,
             configured: db.settings.baseURL)
         var matched: [String: Record] = [:]
-        for (number, resource) in writes.resources.enumerated() {
+        for (number, resource) in writes.resources.enumerated()
+        where LocalLinks.mayChange(resource) {
             do throws(FHIRFailure) {
                 var changes = try links.changes(
                     to: resource, keeping: resource.isEdit ? stored[resource.key] : nil)
@@ -91,12 +92,20 @@ struct LocalLinks: Sendable {
 
     /// The URLs of this base.
     let bases: [String]
-    private let prefixes: [Bytes]
     private let configured: String?
 
     init(bases: [String], configured: String?) {
         (self.bases, self.configured) = (bases, configured)
-        prefixes = bases.map { Bytes("\($0)/".utf8) }
+    }
+
+    /// A quick test, which most resources fail.
+    static func mayChange(_ resource: KeptResource) -> Bool {
+        !holdsResources(resource) && ReferenceScan(.object(resource.tree)).mayHaveOtherLinks
+    }
+
+    /// The links in these two types lead to the resources that they hold.
+    private static func holdsResources(_ resource: KeptResource) -> Bool {
+        resource.type == "Bundle" || resource.type == "Parameters"
     }
 
     /// - Parameter old: a version whose links stay as they are.
@@ -106,13 +115,15 @@ struct LocalLinks: Sendable {
         visit: (String) -> Void = { _ in }
     ) throws(FHIRFailure) -> Changes {
         var changes = Changes()
-        // The links in these two types lead to the resources that they hold.
-        guard resource.type != "Bundle", resource.type != "Parameters" else { return changes }
+        guard !Self.holdsResources(resource) else { return changes }
         let kept = Set(old.map { ReferenceResolver.links(in: .object($0)).map(\.text) } ?? [])
         for (text, isURL) in ReferenceResolver.links(in: .object(resource.tree))
         where !kept.contains(text) {
             visit(text)
-            let base = prefixes.firstIndex { text.utf8.starts(with: $0) }.map { bases[$0] }
+            let base: String? = bases.first {
+                text.utf8.starts(with: $0.utf8)
+                    && text.utf8.dropFirst($0.utf8.count).first == UInt8(ascii: "/")
+            }
             // Most links are relative and literal already.
             guard
                 base != nil

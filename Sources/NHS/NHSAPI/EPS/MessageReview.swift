@@ -5,12 +5,13 @@ import NHSRecords
 
 /// Checks a message that the life cycle has accepted against the signature and the rules of `EPSRule`, and makes its
 /// response.
-struct MessageReview {
+final class MessageReview {
     private let call: PrescriptionsAPI.Call
     private let prescription: Prescription
     private let read: PrescriptionRead
     private let store: ResourceStore
-    private var warnings: [EPSWarning]
+    /// A release's are left to `disclose`, which adds them to the order.
+    private var warnings: [EPSWarning] = []
     /// Of a release.
     private var signature: SignatureCheck?
 
@@ -30,13 +31,17 @@ struct MessageReview {
             }
         }
         (self.call, self.prescription, self.read, self.store) = (call, prescription, read, store)
-        warnings = prescription.warnings(
-            of: call.message, order: read.order.map { .object($0.tree) }, earlier: earlier,
-            zone: store.zone)
+        switch (call.message.content, read.order) {
+        case (.release, _?): break
+        default:
+            warnings = prescription.warnings(
+                of: call.message, order: read.order.map { .object($0.tree) }, earlier: earlier,
+                zone: store.zone)
+        }
         try checkSignature()
     }
 
-    private mutating func checkSignature() throws {
+    private func checkSignature() throws {
         var texts: [String] = []
         switch (call.message.content, read.order) {
         case (.order, _):

@@ -6,11 +6,12 @@ import RecordModel
 
 extension PrescriptionsAPI {
     /// Applies a message that names its prescription. If another message commits first, this one is decided again.
-    func process(_ call: Call, _ id: PrescriptionID, _ store: ResourceStore) async throws
+    func process(_ call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ store: ResourceStore)
+        async throws
         -> FacadeResponse
     {
         store.warnOfSender(of: call.message)
-        let (message, receipt) = (call.message, try call.receipt())
+        let message: PrescriptionMessage = call.message
         return try await store.transact { () -> FacadeResponse? in
             let read = try await PrescriptionRead(id, for: message, store)
             if let hold = read.hold {
@@ -58,8 +59,9 @@ extension PrescriptionsAPI {
             try await checkLostRelease(of: next, call, store)
         }
         if let order = read.order.map({ JSONValue.object($0.tree) }) {
-            try next.enforce(call.settings.refused, order: order, zone: store.zone)
-            if store.clusterLevel >= .four { next = next.scheduled(by: order, zone: store.zone) }
+            let zone = store.zone
+            try next.enforce(call.settings.refused, order: order, zone: zone)
+            if store.clusterLevel >= .four { next = next.scheduled(by: order, zone: zone) }
         }
         let done = try next.after(request: receipt.name, digest: receipt.digest)
         let review = try await MessageReview(call, done ?? next, read, store)
