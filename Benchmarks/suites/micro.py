@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 
 from lib.cluster import ClusterError
 
@@ -45,6 +46,8 @@ def add_options(parser):
     parser.add_argument("--counts", type=some_of(list(request_costs.SERVERS)), default=list(request_costs.SERVERS),
                         help="of whole requests, with commas: instructions (with allocations), system-calls, wakeups. "
                              "Each needs its own run of the server")
+    parser.add_argument("--keep-profiles", type=Path, metavar="DIR",
+                        help="keep callgrind's profile of each whole request as DIR/KIND.cg, with demangled names")
     parser.add_argument("--record", action="store_true",
                         help="write the figures down as what is expected from now on")
 
@@ -60,12 +63,15 @@ def counts(options: argparse.Namespace) -> Iterator[tuple[str, str, float, float
         some, more = (instructions(options, program, part, count) for count in (COUNT, 2 * COUNT))
         yield part, "instructions", round((more - some) / COUNT), WORSE_MAX
     if kinds := [part for part in options.only if part in request_costs.KINDS]:
-        for kind, found in request_costs.measure(options.dir, options.bin / "spined", kinds, options.counts).items():
+        measured = request_costs.measure(options.dir, options.bin / "spined", kinds, options.counts, options.keep_profiles)
+        for kind, found in measured.items():
             for unit, count in found.items():
                 yield f"{kind}: {unit}", unit, count, request_costs.TOLERANCES[unit]
 
 
 def run(options, results):
+    if options.keep_profiles and not ("instructions" in options.counts and set(options.only) & set(request_costs.KINDS)):
+        sys.exit("Cluster/run bench: --keep-profiles needs a whole request in --only, and instructions in --counts")
     expected = json.loads(EXPECTED.read_text()) if EXPECTED.exists() else {}
     rows, worse = [], []
     for part, unit, each, tolerance in counts(options):

@@ -1,29 +1,36 @@
-"""What one request costs a whole server: a single member without protections, and one client.
+"""What one request costs a whole server: a single member, with or without the protections, and one client.
 
 Callgrind and strace distort each other's counts, and both add wakeups, so each has a run of its own. Timers and the scheduler would
 decide much of each count. So the timers of background tasks are held, the server runs on one core without preemption
 at wakeups, and each request finds all threads asleep. The remaining idle work, such as Raft's ticks, is subtracted.
+
+A secured member renews its policy and reloads its key set when a request finds them old, so the clock of their ages
+stops with the timers. The audit entries of the counted requests are written as one block, inside the count.
 """
 
 import fcntl
+import itertools
 import os
 import re
+import ssl
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from lib import etcd, fhir, reindexing
 from lib.cluster import ClusterError, LocalCluster
 from lib.processes import wait_until
 
-from . import http_load, spine_people
+from . import http_load, secured_member, spine_people
 from .national_requests import National
 from .progress import say
 from .spine_requests import Request, Workload, checked
 
-KINDS = {"get": "get", "put": "put", "pds-read": "PDS read", "pds-search": "PDS search", "eps-release": "EPS release"}
+PLAIN = {"get": "get", "put": "put", "pds-read": "PDS read", "pds-search": "PDS search", "eps-release": "EPS release"}
+SECURED = {f"secured-{kind}": request for kind, request in PLAIN.items()}
+KINDS = PLAIN | SECURED
 # How far each count may exceed the recorded one. The last two depend on the scheduler, and need an idle machine.
 TOLERANCES = {"instructions": 0.1, "allocations": 0.1, "system calls": 0.3, "wakeups": 0.3}
 PATIENTS, REQUESTS, WARM_UP = 200, 100, 10
@@ -32,15 +39,31 @@ ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc", 
 SECONDS_MAX = 600
 SHIM = r"""
 #define _GNU_SOURCE
+#include <dlfcn.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/file.h>
 #include <sys/prctl.h>
+#include <time.h>
 #include <unistd.h>
 
 // Valgrind 3.19 writes to the mask, and crashes on libdispatch's constant one. Its thread only has to sleep.
 int sigsuspend(const sigset_t *mask) { return pause(); }
+
+static struct timespec stopped_at;
+static _Atomic int is_stopped;
+
+#ifdef STOPS_AGES
+// The server measures ages and leases by CLOCK_BOOTTIME. Raft's ticks and all timestamps use other clocks.
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    static int (*real)(clockid_t, struct timespec *);
+    if (!real) real = dlsym(RTLD_NEXT, "clock_gettime");
+    if (clock != CLOCK_BOOTTIME || !is_stopped) return real(clock, time);
+    *time = stopped_at;
+    return 0;
+}
+#endif
 
 // One thread of libdispatch ends every Task.sleep. It waits here while the file TIMERS is locked. The other callers are
 // NIO's event loops.
@@ -49,7 +72,13 @@ int epoll_wait(int poll, struct epoll_event *events, int count, int timeout) {
     if (!thread[0]) prctl(PR_GET_NAME, thread);
     if (strncmp(thread, "NIO-", 4) != 0) {
         int file = open(TIMERS, O_RDONLY);
-        flock(file, LOCK_SH);
+        if (file >= 0 && flock(file, LOCK_SH | LOCK_NB) != 0) {
+            clock_gettime(CLOCK_BOOTTIME, &stopped_at);
+            // Another thread may read the clock before it stops, and must not see it go back.
+            stopped_at.tv_sec += 1;
+            is_stopped = 1;
+            flock(file, LOCK_SH);
+        }
         close(file);
     }
     return epoll_pwait(poll, events, count, timeout, NULL);
@@ -67,12 +96,17 @@ class Anonymous(National):
 class Server:
     """Counts wakeups."""
 
-    def __init__(self, folder: Path, spined: Path) -> None:
+    def __init__(self, folder: Path, spined: Path, is_secured: bool) -> None:
         self.output = folder / "output"
         self.timers = folder / "timers"
-        self.cluster = LocalCluster(folder, spined, 1, wrap=lambda _: self._wrapper(), flags=["--scrub-bytes-per-second=0"])
+        people, flags = spine_people.population(1), ["--scrub-bytes-per-second=0"]
+        self.secured = secured_member.SecuredMember(folder, spined.parent, lambda _: self._wrapper(), flags) if is_secured else None
+        self.cluster = self.secured or LocalCluster(folder, spined, 1, wrap=lambda _: self._wrapper(), flags=flags)
         self.node = self.cluster.nodes[0]
-        self.workload = Anonymous(spine_people.population(1), PATIENTS, {})
+        self.tls: ssl.SSLContext | None = self.secured.tls if self.secured else None
+        self.workload = National(people, PATIENTS, self.secured.tokens) if self.secured else Anonymous(people, PATIENTS, {})
+        # Root's connection to a secured member.
+        self.root: etcd.Client | None = None
         # By thread, including those that have ended.
         self.wakeups: dict[Path, str] = {}
 
@@ -84,20 +118,31 @@ class Server:
         self.wakeups |= self._of_threads("voluntary_ctxt_switches")
         return {"wakeups": sum(map(int, self.wakeups.values()))}
 
-    def measure(self, kinds: Sequence[str]) -> dict[str, Counts]:
+    def keep_profile(self, path: Path) -> None:
+        """Of the latest kind, if this server has profiles."""
+
+    def measure(self, kinds: Sequence[str], profiles: Path | None) -> dict[str, Counts]:
         self.cluster.start()
         try:
             self.cluster.wait_serving(seconds=SECONDS_MAX)
             # Compiling the search parameters and building the first index must not fall into the counted requests.
             self.cluster.get(f"{self.node.fhir}/metadata", SECONDS_MAX)
-            reindexing.wait_complete(fhir.Server(self.node.fhir), SECONDS_MAX)
-            self.workload.load(self.node.fhir, None, iter(range(PATIENTS)))
-            with closing(etcd.Client(self.node.endpoint)) as client:
-                for key in range(REQUESTS if {"get", "put"} & set(kinds) else 0):
+            reindexing.wait_complete(fhir.Server(self.node.fhir, tls=self.tls), SECONDS_MAX)
+            self.workload.load(self.node.fhir, self.tls, iter(range(PATIENTS)))
+            with ExitStack() as stack:
+                client = stack.enter_context(closing(self.secured.connect() if self.secured else etcd.Client(self.node.endpoint)))
+                if self.secured:
+                    self.root = stack.enter_context(closing(self.secured.connect()))
+                    self.secured.control_access(self.root, client)
+                for key in range(REQUESTS if {"get", "put"} & {KINDS[kind] for kind in kinds} else 0):
                     client.put(b"%d" % key, bytes(256), SECONDS_MAX)
                 runs = {kind: [self._prepare(KINDS[kind], count, client) for count in (WARM_UP, REQUESTS)] for kind in kinds}
+                counts = {}
                 with self._timers_held():
-                    counts = {kind: self._per_request(*runs[kind]) for kind in kinds}
+                    for kind in kinds:
+                        counts[kind] = self._per_request(*runs[kind])
+                        if profiles:
+                            self.keep_profile(profiles / f"{kind}.cg")
         finally:
             # An orderly stop takes seconds under valgrind.
             self.cluster.kill()
@@ -106,7 +151,8 @@ class Server:
 
     def _wrapper(self) -> list[str]:
         library = self.output.with_name("shim.so")
-        subprocess.run(["cc", "-shared", "-fPIC", f'-DTIMERS="{self.timers}"', "-o", library, "-xc", "-"], input=SHIM, text=True, check=True)
+        macros = [f'-DTIMERS="{self.timers}"', *(["-DSTOPS_AGES"] if self.secured else [])]
+        subprocess.run(["cc", "-shared", "-fPIC", *macros, "-o", library, "-xc", "-"], input=SHIM, text=True, check=True)
         return ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), "chrt", "--batch", "0",
                 "env", f"LD_PRELOAD={library}", "SWIFT_DETERMINISTIC_HASHING=1", *self.tool()]
 
@@ -140,17 +186,26 @@ class Server:
         return lambda: self._send(requests)
 
     def _send(self, requests: Sequence[Request]) -> object:
-        with closing(http_load.Connection(self.node.fhir_port)) as connection:
+        with closing(http_load.Connection(self.node.fhir_port, self.tls)) as connection:
             return checked(requests, [connection.exchange(requests[index].encoded) for index in self._paced(len(requests))])
+
+    def _write_audit_entries(self) -> None:
+        for _ in self._paced(1 if self.root else 0):
+            secured_member.write_audit_entries(self.root)
 
     def _per_request(self, warm_up: Callable[[], object], run: Callable[[], object]) -> Counts:
         self.totals()
         warm_up()
+        self._write_audit_entries()
+        entries = secured_member.audit_entries(self.root) if self.root else 0
         began, before = time.monotonic(), self.totals()
         run()
+        self._write_audit_entries()
         ended, after = time.monotonic(), self.totals()
         time.sleep(min(max(ended - began, 2), 10))
         share, later = (ended - began) / (time.monotonic() - ended), self.totals()
+        if self.root and (added := secured_member.audit_entries(self.root) - entries) < REQUESTS:
+            raise ClusterError(f"the audit log has {added} new entries for {REQUESTS} requests")
         return {name: round((after[name] - before[name] - (later[name] - after[name]) * share) / REQUESTS, 1) for name in after}
 
 
@@ -163,8 +218,8 @@ class TracedServer(Server):
 
 
 class ProfiledServer(Server):
-    def __init__(self, folder: Path, spined: Path) -> None:
-        super().__init__(folder, spined)
+    def __init__(self, folder: Path, spined: Path, is_secured: bool) -> None:
+        super().__init__(folder, spined, is_secured)
         self.counts: Counts = {"instructions": 0, "allocations": 0}
         self.dumps = 0
         # A killed valgrind leaves its pipes behind.
@@ -186,18 +241,27 @@ class ProfiledServer(Server):
         self.counts["allocations"] += sum(int(count) for function, count in calls if function in ALLOCATORS)
         return dict(self.counts)
 
+    def keep_profile(self, path: Path) -> None:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        # The last dump has the idle period.
+        with open(f"{self.output}.{self.dumps - 1}") as raw, path.open("w") as kept:
+            subprocess.run(["swift", "demangle", "--simplified"], stdin=raw, stdout=kept, check=True, timeout=SECONDS_MAX)
+
 
 SERVERS = {"instructions": ProfiledServer, "system-calls": TracedServer, "wakeups": Server}
 
 
-def measure(folder: Path, spined: Path, kinds: Sequence[str], wanted: Sequence[str]) -> dict[str, Counts]:
-    """`wanted` has keys of `SERVERS`."""
+def measure(folder: Path, spined: Path, kinds: Sequence[str], wanted: Sequence[str], profiles: Path | None = None) -> dict[str, Counts]:
+    """`wanted` has keys of `SERVERS`. The folder `profiles` gets callgrind's profile of each kind."""
     # Valgrind gives up on the debug information that Swift writes.
     subprocess.run(["strip", "--strip-debug", "-o", folder / "spined", spined], check=True)
     found: dict[str, Counts] = {kind: {} for kind in kinds}
-    for name in (name for name in SERVERS if name in wanted):
-        say(f"Counting the {name} of {', '.join(kinds)}")
-        for kind, counts in SERVERS[name](folder / name, folder / "spined").measure(kinds).items():
+    for name, is_secured in itertools.product((name for name in SERVERS if name in wanted), (False, True)):
+        if not (chosen := [kind for kind in kinds if (kind in SECURED) == is_secured]):
+            continue
+        say(f"Counting the {name} of {', '.join(chosen)}")
+        server = SERVERS[name](folder / (f"secured-{name}" if is_secured else name), folder / "spined", is_secured)
+        for kind, counts in server.measure(chosen, profiles).items():
             if min(counts.values()) <= 0:
                 raise ClusterError(f"background work has hidden the cost of {kind}: {counts}")
             found[kind] |= counts

@@ -175,7 +175,8 @@ def test_a_silent_step_is_repeated(monkeypatch, capsys):
 
 
 @pytest.mark.parametrize(("words", "needed"), [
-    ("micro --only pds-read", "spined"), ("micro --only apply", "microbench"), ("micro", "spined microbench"),
+    ("micro --only pds-read", "spined"), ("micro --only secured-get,secured-pds-read", "spined"),
+    ("micro --only apply", "microbench"), ("micro", "spined microbench"),
     ("national", "spined spinectl"), ("security", "spined spinectl loadgenerator etcd"),
     ("head-to-head --servers spined", "spined loadgenerator"), ("head-to-head --report file", ""),
     ("publish --output draft", "spined spinectl loadgenerator etcd"), ("publish --output draft --only size", "spined spinectl etcd"),
@@ -306,13 +307,14 @@ def test_overload_suite(binaries, folder):
 
 @pytest.mark.full
 @pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
-def test_one_kind_of_request_is_counted_with_spined_alone(binaries, folder):
+@pytest.mark.parametrize("kind", ["pds-read", "secured-pds-read", "secured-put"])
+def test_one_kind_of_request_is_counted_with_spined_alone(binaries, folder, kind):
     (folder / "spined").symlink_to(binaries / "spined")
-    result = run_suite("micro", folder, folder, "--only", "pds-read", "--counts", "system-calls")
+    result = run_suite("micro", folder, folder, "--only", kind, "--counts", "system-calls")
     # The recorded counts are those of a release build.
     assert result.returncode == 0 or "slower than expected" in result.stderr, result
     line = json.loads((folder / "lines").read_text())
-    assert line["case"] == "pds-read: system calls" and line["system_calls"] > 0, line
+    assert line["case"] == f"{kind}: system calls" and line["system_calls"] > 0, line
 
 
 @pytest.mark.full
