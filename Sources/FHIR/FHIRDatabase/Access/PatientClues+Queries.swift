@@ -14,8 +14,12 @@ extension PatientClues {
 
     /// - Parameter name: `Type/id`.
     package mutating func add(resource name: String) {
-        guard let key = ResourceKey(Bytes(name.utf8)) else { return }
-        if key.type == "Patient" { add(patient: key.id) } else { add(key: Bytes(name.utf8)) }
+        add(resourceKey: Bytes(name.utf8))
+    }
+
+    package mutating func add(resourceKey bytes: Bytes) {
+        guard let key = ResourceKey(bytes) else { return }
+        if key.type == "Patient" { add(patient: key.id) } else { add(key: bytes) }
     }
 
     package mutating func add(body: JSONValue) {
@@ -42,6 +46,7 @@ extension PatientClues {
 
     /// - Parameter type: nil for a search of several types.
     package mutating func add(_ items: [QueryItem], of type: String?) {
+        guard !items.isEmpty else { return }
         let listed = items.filter { $0.name == "_type" }.flatMap { $0.value.split(separator: ",") }
         let types = type.map { [$0] } ?? listed.map(String.init).filter { ResourceType.exists($0) }
         var budget = Self.valuesMax
@@ -57,7 +62,11 @@ extension PatientClues {
                 continue
             }
             let (code, owners) = Self.lastLink(of: item.name, on: types)
-            for value in item.value.split(separator: ",", maxSplits: budget).prefix(budget) {
+            let values: ArraySlice<Substring> =
+                item.value.isEmpty || item.value.has(",")
+                ? item.value.split(separator: ",", maxSplits: budget).prefix(budget)
+                : [item.value[...]]
+            for value in values {
                 budget -= 1
                 add(
                     String(value), of: code, isIdentifier: item.name.hasSuffix(":identifier"),
@@ -81,14 +90,15 @@ extension PatientClues {
     private mutating func add(
         _ value: String, of code: String, isIdentifier: Bool, _ owners: [String]
     ) {
-        switch ReferenceTarget(value) {
+        switch value.has("/") ? ReferenceTarget(value) : .malformed {
         case .relative(let type, let id, _), .absolute(_, let type, let id, _):
             return add(resource: "\(type)/\(id)")
         default: break
         }
         let isOfPatient = code == "patient" || code == "subject"
-        let tail = String(value.split(separator: "|").last ?? "")
-        if value == "\(NHSNumber.system)|\(tail)", NHSNumber.isValid(tail) {
+        let tail: String =
+            value.has("|") ? String(decoding: value.utf8.suffix(10), as: UTF8.self) : ""
+        if NHSNumber.isValid(tail), value == "\(NHSNumber.system)|\(tail)" {
             add(nhsNumber: tail)
         } else if isIdentifier && isOfPatient || code == "identifier" && owners.contains("Patient")
         {
@@ -109,6 +119,7 @@ extension PatientClues {
 
     /// Follows a chain or `_has` to its last parameter.
     private static func lastLink(of name: String, on types: [String]) -> (String, [String]) {
+        guard name.isEmpty || name.has(".") || name.has(":") else { return (name, types) }
         var owners = types
         var links = name.split(separator: ".")[...]
         while let link = links.popFirst() {
@@ -132,5 +143,13 @@ extension PatientClues {
         }
         return Set(parameters.flatMap { $0.targets.isEmpty ? ResourceType.all : $0.targets })
             .sorted()
+    }
+}
+
+extension String {
+    /// Far cheaper than a split, which examines characters. Most names and values have no separator.
+    fileprivate func has(_ separator: Unicode.Scalar) -> Bool {
+        let byte = UInt8(ascii: separator)
+        return containsByte { $0 == byte }
     }
 }

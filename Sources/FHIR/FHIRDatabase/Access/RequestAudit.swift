@@ -21,15 +21,30 @@ package final class RequestAudit: Sendable {
 
         var isEmpty: Bool { resources.isEmpty && clues.ids.isEmpty && !clues.needsLookup }
 
-        init() {}
-
         /// - Parameter content: nil leaves it to the lookup.
-        init(_ key: Bytes, _ content: Filing?, _ use: RecordUse) {
-            resources = [key: use]
-            clues.add(resource: String(decoding: key, as: UTF8.self))
+        mutating func add(_ key: Bytes, _ content: Filing?, _ use: RecordUse) {
+            resources[key, default: use].formUnion(use)
+            clues.add(resourceKey: key)
             guard let content else { return }
             clues.add(content, key: key)
-            seen = [key]
+            seen.insert(key)
+        }
+
+        mutating func add(_ resource: Resource, _ use: RecordUse) {
+            let key: Bytes = resource.record.key
+            guard resource.key.type == "Patient",
+                PatientMentions.areOnlyItself(inPatient: resource.record.value)
+            else { return add(key, Filing(resource.tree), use) }
+            resources[key, default: use].formUnion(use)
+            clues.add(patient: resource.key.id, owning: key)
+            seen.insert(key)
+        }
+
+        /// Without the resources whose content has been seen.
+        var openClues: PatientClues {
+            var open: PatientClues = clues
+            open.markAsRead(seen)
+            return open
         }
 
         mutating func formUnion(_ other: Subjects) {
@@ -53,7 +68,7 @@ package final class RequestAudit: Sendable {
         var written = Subjects()
         var denied: [Kind: Subjects] = [:]
         /// The resources in the URLs, which are listed if the request fails.
-        var named: Set<Bytes> = []
+        var named: [String] = []
     }
 
     package let gatekeeper: any FHIRGatekeeper
@@ -91,7 +106,7 @@ package final class RequestAudit: Sendable {
         state.withLock { state in
             for id in patients { state.read.clues.add(patient: id) }
             for key in resources {
-                state.read.resources[key, default: RecordUse()].actions.insert(.read)
+                state.read.resources[key, default: RecordUse()].formUnion(RecordUse(.read))
             }
         }
     }
@@ -111,15 +126,15 @@ package final class RequestAudit: Sendable {
     /// - Parameter resource: the `Type/id` that a request, or an entry of a bundle, asks for.
     package func noteNamed(_ resource: String) {
         guard admission.auditsReads || admission.auditsWrites else { return }
-        state.withLock { _ = $0.named.insert(Bytes(resource.utf8)) }
+        state.withLock { $0.named.append(resource) }
     }
 
     /// For an entry of a batch that has failed.
     package func noteAttempt(on resource: String, isWrite: Bool) {
         guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
-        let subjects = Subjects(Bytes(resource.utf8), nil, RecordUse(.attempt))
+        let (key, use) = (Bytes(resource.utf8), RecordUse(.attempt))
         state.withLock {
-            if isWrite { $0.written.formUnion(subjects) } else { $0.read.formUnion(subjects) }
+            if isWrite { $0.written.add(key, nil, use) } else { $0.read.add(key, nil, use) }
         }
     }
 
@@ -131,12 +146,14 @@ package final class RequestAudit: Sendable {
         review?.noteRead(key, filing ?? content().map(Filing.init))
         guard admission.auditsReads else { return }
         let version = version ?? filing.flatMap { Self.version(of: $0.tree) }
-        let subjects = Subjects(key, filing, RecordUse(.read, version: version))
-        state.withLock { $0.read.formUnion(subjects) }
+        state.withLock { $0.read.add(key, filing, RecordUse(.read, version: version)) }
     }
 
     package func noteRead(_ resource: Resource) {
-        noteRead(resource.record.key, resource.tree, version: resource.record.modRevision)
+        review?.noteRead(resource.record.key, Filing(resource.tree))
+        guard admission.auditsReads else { return }
+        let use = RecordUse(.read, version: resource.record.modRevision)
+        state.withLock { $0.read.add(resource, use) }
     }
 
     package func noteRead(_ record: Record) {
@@ -145,8 +162,8 @@ package final class RequestAudit: Sendable {
 
     func noteWritten(_ key: Bytes, _ content: @autoclosure () -> Filing?, _ use: RecordUse) {
         guard admission.auditsWrites else { return }
-        let subjects = Subjects(key, content(), use)
-        state.withLock { $0.written.formUnion(subjects) }
+        let content: Filing? = content()
+        state.withLock { $0.written.add(key, content, use) }
     }
 
     /// For a version that was replaced, deleted or erased.
@@ -159,8 +176,8 @@ package final class RequestAudit: Sendable {
         of interaction: String, isWrite: Bool, status: Int, resource: String?, asked: PatientClues
     ) {
         let kind = Kind(interaction: interaction, isWrite: isWrite, status: status)
-        var subjects =
-            resource.map { Subjects(Bytes($0.utf8), nil, RecordUse(.attempt)) } ?? Subjects()
+        var subjects = Subjects()
+        if let resource { subjects.add(Bytes(resource.utf8), nil, RecordUse(.attempt)) }
         subjects.clues.formUnion(asked)
         state.withLock { $0.denied[kind, default: Subjects()].formUnion(subjects) }
     }
@@ -170,10 +187,8 @@ package final class RequestAudit: Sendable {
         _ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true,
         destination: String? = nil
     ) async -> FHIRFailure? {
-        var noted = state.withLock { state in
-            defer { state = State() }
-            return state
-        }
+        var noted = State()
+        state.withLock { swap(&$0, &noted) }
         if let overrides = await review?.conclude(in: db) {
             (noted.read.overrides, noted.written.overrides) = overrides
         }
@@ -182,14 +197,18 @@ package final class RequestAudit: Sendable {
         if status >= 400 { Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites) }
         let needsEvent = isFirst && noted.denied.isEmpty
         let hasWritten = !noted.written.isEmpty
-        for (kind, subjects) in noted.denied.sorted(by: {
-            ($0.key.interaction, $0.key.status) < ($1.key.interaction, $1.key.status)
-        }) {
-            _ = await record(kind, subjects, isDenied: true)
+        if !noted.denied.isEmpty {
+            for (kind, subjects) in noted.denied.sorted(by: {
+                ($0.key.interaction, $0.key.status) < ($1.key.interaction, $1.key.status)
+            }) {
+                _ = await record(kind, subjects, isDenied: true)
+            }
         }
+        let found: [FoundPatients]? = hasWritten ? await lookUpTogether(noted) : nil
         if admission.auditsWrites, hasWritten || needsEvent && isWrite {
             let denial = await record(
-                Kind(interaction: interaction, isWrite: true, status: status), noted.written)
+                Kind(interaction: interaction, isWrite: true, status: status), noted.written,
+                found: found?[0])
             if let denial, denial.kind == .unrecorded, hasWritten, status < 400 {
                 return FHIRFailure(denial)
             }
@@ -197,7 +216,7 @@ package final class RequestAudit: Sendable {
         guard admission.auditsReads, !noted.read.isEmpty || needsEvent && !isWrite && !hasWritten,
             let denial = await record(
                 Kind(interaction: interaction, isWrite: false, status: status), noted.read,
-                destination: destination),
+                found: found?[1], destination: destination),
             status < 400
         else { return nil }
         guard isWrite || interaction == "bundle" else {
@@ -210,9 +229,9 @@ package final class RequestAudit: Sendable {
     /// A request that fails returns no resource. It gets one event, which still names all its patients.
     private static func foldFailure(_ noted: inout State, isWrite: Bool) {
         noted.read.resources = [:]
-        for key in noted.named where noted.denied.isEmpty && noted.written.resources[key] == nil {
-            guard ResourceKey(key) != nil else { continue }
-            noted.read.formUnion(Subjects(key, nil, RecordUse(.attempt)))
+        for key in noted.named.map({ Bytes($0.utf8) }) where noted.denied.isEmpty {
+            guard noted.written.resources[key] == nil, ResourceKey(key) != nil else { continue }
+            noted.read.add(key, nil, RecordUse(.attempt))
         }
         if let kind = noted.denied.keys.first, noted.written.resources.isEmpty {
             noted.denied[kind]?.formUnion(noted.read)
@@ -224,24 +243,44 @@ package final class RequestAudit: Sendable {
         }
     }
 
+    /// The reads and writes of one request mostly lead to the same records, so one view serves both of its events.
+    ///
+    /// - Returns: the patients of the writes, then those of the reads; nil leaves each event to its own lookup.
+    private func lookUpTogether(_ noted: State) async -> [FoundPatients]? {
+        let clues: [PatientClues] = [noted.written.openClues, noted.read.openClues]
+        guard admission.auditsWrites, admission.auditsReads, clues.allSatisfy(\.needsLookup) else {
+            return nil
+        }
+        return try? await db.withView(linearizable: false) {
+            try $0.patientRecords.patients(fromEach: clues)
+        }
+    }
+
+    /// - Parameter found: the result of the lookup, if it has been made.
     private func record(
-        _ kind: Kind, _ subjects: Subjects, isDenied: Bool = false, destination: String? = nil
+        _ kind: Kind, _ subjects: Subjects, found: FoundPatients? = nil, isDenied: Bool = false,
+        destination: String? = nil
     ) async -> FHIRDenial? {
-        var clues = subjects.clues
-        clues.markAsRead(subjects.seen)
+        let clues: PatientClues = subjects.openClues
         var event = FHIRAuditEvent(
             interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
             status: kind.status,
-            resources: subjects.resources.keys.map { String(decoding: $0, as: UTF8.self) }.sorted(),
-            patients: clues.ids.sorted())
+            resources: subjects.resources.keys.map { String(decoding: $0, as: UTF8.self) },
+            patients: Array(clues.ids))
+        if event.resources.count > 1 { event.resources.sort() }
+        if event.patients.count > 1 { event.patients.sort() }
         (event.destination, event.emergencyReason) = (destination, emergencyReason)
-        event.overrides = subjects.overrides.map(\.rawValue).sorted()
+        if !subjects.overrides.isEmpty {
+            event.overrides = subjects.overrides.map(\.rawValue).sorted()
+        }
         var failure: FHIRDenial?
         var owners = clues.owners
-        if clues.needsLookup {
+        if let found {
+            (event.patients, event.omission, owners) = (found.ids, found.omission, found.owners)
+        } else if clues.needsLookup {
             do throws(FHIRFailure) {
                 // This node has applied all that the request has read or written.
-                let found = try await db.withView(linearizable: false) { [clues] in
+                let found = try await db.withView(linearizable: false) {
                     try $0.patientRecords.patients(from: clues)
                 }
                 (event.patients, event.omission, owners) = (found.ids, found.omission, found.owners)
@@ -253,7 +292,7 @@ package final class RequestAudit: Sendable {
         }
         event.omission = event.omission ?? subjects.omission
         event.uses = subjects.resources
-        for (key, patients) in owners { event.uses[key]?.patients.formUnion(patients) }
+        for (key, patients) in owners { event.uses[key]?.add(patients: patients) }
         return await gatekeeper.record(event, admission) ?? failure
     }
 
