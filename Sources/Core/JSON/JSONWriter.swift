@@ -12,6 +12,16 @@ extension JSONValue {
         return bytes
     }
 
+    /// nil if the compact text is longer than `bytesMax`, in which case it stops soon after that length.
+    package func serialized(upTo bytesMax: Int) -> [UInt8]? {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: JSONWriter.bufferBytes) { buffer in
+            var writer = JSONWriter(layout: .compact, buffer: buffer, bytesMax: bytesMax)
+            writer.write(self, level: 0)
+            writer.flush()
+            return writer.isTooLong ? nil : writer.output
+        }
+    }
+
     /// Appends the text of this value (RFC 8259). Text outside ASCII is written as it is.
     package func write(
         into bytes: inout [UInt8], _ layout: JSONLayout = .compact, level: Int = 0
@@ -33,6 +43,8 @@ private struct JSONWriter {
 
     let layout: JSONLayout
     let buffer: UnsafeMutableBufferPointer<UInt8>
+    var bytesMax = Int.max
+    var isTooLong = false
     var used = 0
     var output: [UInt8] = []
 
@@ -52,7 +64,7 @@ private struct JSONWriter {
     @inline(never)
     private mutating func write(array values: UnsafeBufferPointer<JSONValue>, level: Int) {
         put("[")
-        for index in values.indices {
+        for index in values.indices where !isTooLong {
             if index > 0 { put(",") }
             newLine(level &+ 1)
             write(values[index], level: level &+ 1)
@@ -65,7 +77,7 @@ private struct JSONWriter {
     private mutating func write(object members: UnsafeBufferPointer<JSONObject.Member>, level: Int)
     {
         put("{")
-        for index in members.indices {
+        for index in members.indices where !isTooLong {
             if index > 0 { put(",") }
             newLine(level &+ 1)
             put(quoted: members[index].name)
@@ -80,7 +92,7 @@ private struct JSONWriter {
     @inline(never)
     mutating func flush() {
         output.append(contentsOf: UnsafeBufferPointer(rebasing: buffer[..<used]))
-        used = 0
+        (used, isTooLong) = (0, output.count > bytesMax)
     }
 
     @inline(__always)

@@ -124,6 +124,7 @@ extension ByteWriter {
 }
 
 extension ByteReader {
+    @inlinable
     package mutating func readList<Element>(
         _ field: StaticStringName, _ read: (inout ByteReader) throws(DecodingFailure) -> Element
     ) throws(DecodingFailure) -> [Element] {

@@ -48,9 +48,26 @@ package enum Moment {
     /// - Parameter microseconds: since 1970-01-01T00:00:00Z; what is below a millisecond is cut.
     package static func instant(microseconds: UInt64) -> String {
         let parts = Parts(microseconds)
-        return "\(digits(parts.year, 4))-\(digits(parts.month))-\(digits(parts.day))"
-            + "T\(digits(parts.hour)):\(digits(parts.minute)):\(digits(parts.second))"
-            + ".\(digits(parts.millisecond, 3))Z"
+        let yearDigits: Int = parts.year < 10_000 ? 4 : String(parts.year).utf8.count
+        return String(unsafeUninitializedCapacity: yearDigits + 20) { text in
+            var end: Int = 0
+            func put(_ value: Int, _ width: Int, _ mark: Unicode.Scalar) {
+                var rest: Int = value
+                for at in (end..<end + width).reversed() {
+                    (text[at], rest) = (UInt8(truncatingIfNeeded: 0x30 + rest % 10), rest / 10)
+                }
+                text[end + width] = UInt8(ascii: mark)
+                end += width + 1
+            }
+            put(parts.year, yearDigits, "-")
+            put(parts.month, 2, "-")
+            put(parts.day, 2, "T")
+            put(parts.hour, 2, ":")
+            put(parts.minute, 2, ":")
+            put(parts.second, 2, ".")
+            put(parts.millisecond, 3, "Z")
+            return end
+        }
     }
 
     /// An IMF-fixdate (RFC 9110 section 5.6.7): `Fri, 01 Mar 2024 09:30:00 GMT`.
@@ -67,7 +84,7 @@ package enum Moment {
 
     private static func digits(_ value: Int, _ width: Int = 2) -> String {
         let text = String(value)
-        return String(repeating: "0", count: max(0, width - text.count)) + text
+        return String(repeating: "0", count: max(0, width - text.utf8.count)) + text
     }
 
     private struct Parts {

@@ -1,4 +1,3 @@
-import JSON
 import NIOCore
 import RecordModel
 
@@ -32,25 +31,5 @@ package final class EventLoopExecutor: TaskExecutor {
         toParse records: some Sequence<Record>, _ body: () throws(Failure) -> Value
     ) async throws(Failure) -> Value {
         try await leave(unless: records.reduce(0) { $0 + $1.value.count } <= briefBytesMax, body)
-    }
-}
-
-extension JSONValue {
-    /// Whether its text has at most about `briefBytesMax` bytes. It looks no further.
-    package var isBrief: Bool {
-        var left: Int = EventLoopExecutor.briefBytesMax
-        return fits(in: &left)
-    }
-
-    private func fits(in left: inout Int) -> Bool {
-        // For a name and punctuation.
-        left -= 16
-        switch self {
-        case .string(let text): left -= text.utf8.count
-        case .array(let values): return values.allSatisfy { $0.fits(in: &left) }
-        case .object(let object): return object.members.allSatisfy { $0.value.fits(in: &left) }
-        case .number, .bool, .null: break
-        }
-        return left >= 0
     }
 }

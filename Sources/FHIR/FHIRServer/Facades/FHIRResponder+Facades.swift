@@ -87,8 +87,8 @@ extension FHIRResponder {
             }
             if let withheld { result = Self.response(of: mounted.facade, for: withheld) }
         }
-        if result.body.isBrief {
-            return (encode(result, mounted, head, client: upload.client), operation?.name)
+        if let text = result.body.serialized(upTo: EventLoopExecutor.briefBytesMax) {
+            return (encode(result, as: text, mounted, head, client: upload.client), operation?.name)
         }
         let response = await EventLoopExecutor.leave {
             encode(result, mounted, head, client: upload.client)
@@ -147,11 +147,12 @@ extension FHIRResponder {
         return response
     }
 
+    /// - Parameter text: of the body, if it has been written.
     func encode(
-        _ result: FacadeResponse, _ facade: MountedFacade, _ head: RequestHead,
+        _ result: FacadeResponse, as text: [UInt8]? = nil, _ facade: MountedFacade, _ head: RequestHead,
         client: any FHIRConnection
     ) -> ServerResponse {
-        func plain(_ result: FacadeResponse) -> ServerResponse {
+        func plain(_ result: FacadeResponse, _ text: [UInt8]? = nil) -> ServerResponse {
             var headers = MessageHeaders()
             headers.reserveCapacity(10)
             headers[.contentType] = facade.contentType
@@ -169,10 +170,10 @@ extension FHIRResponder {
                 headers[.contentType] = nil
                 return ServerResponse(status: 204, headers: headers)
             }
-            return BodyEncoder(head).response(result.status, headers, result.body.serialized())
+            return BodyEncoder(head).response(result.status, headers, text ?? result.body.serialized())
         }
         do {
-            return try plain(result).reserved(
+            return try plain(result, text).reserved(
                 in: memory, client: client, mayDrop: head.method == .get)
         } catch {
             return plain(Self.response(of: facade.facade, for: error))
