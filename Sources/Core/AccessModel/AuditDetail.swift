@@ -16,13 +16,36 @@ package struct AuditDetail: Hashable, Sendable {
         case emergency
         /// Of the archived write that the actor has replayed.
         case author
+
+        /// In the stored form. Comparing or hashing fields themselves would use their names.
+        fileprivate var position: UInt8 {
+            switch self {
+            case .client: 0
+            case .fhirUser: 1
+            case .name: 2
+            case .role: 3
+            case .organisation: 4
+            case .statedRole: 5
+            case .statedOrganisation: 6
+            case .asPatient: 7
+            case .overrides: 8
+            case .emergency: 9
+            case .author: 10
+            }
+        }
+    }
+
+    private struct Word: Hashable {
+        var field: Field
+        var value: String
     }
 
     /// Longer values are cut. With all fields, the text still fits in an entry.
     private static let valueBytesMax = 256
     private static let omissionLabel = "patients may be missing: "
 
-    private var values: [Field: String] = [:]
+    /// In the order of their fields.
+    private var words: [Word] = []
     /// Why the entry may concern patients that it does not name.
     package var omission: String?
 
@@ -47,8 +70,16 @@ package struct AuditDetail: Hashable, Sendable {
 
     /// An empty value counts as none.
     package subscript(field: Field) -> String? {
-        get { values[field] }
-        set { values[field] = newValue == "" ? nil : newValue }
+        get { words.first { $0.field.position == field.position }?.value }
+        set {
+            let index: Int = words.firstIndex { $0.field.position >= field.position } ?? words.count
+            if index < words.count, words[index].field.position == field.position {
+                words.remove(at: index)
+            }
+            if let newValue, !newValue.isEmpty {
+                words.insert(Word(field: field, value: newValue), at: index)
+            }
+        }
     }
 
     package var person: String? { self[.name] ?? self[.fhirUser] }
@@ -66,11 +97,18 @@ package struct AuditDetail: Hashable, Sendable {
     }
 
     private func text(_ word: (String) -> String) -> String {
-        var words: [String] = Field.allCases.compactMap { field in
-            values[field].map { "\(field.rawValue)=\(word($0))" }
+        if words.isEmpty, omission == nil { return "" }
+        var writer = ByteWriter(reserving: 128)
+        for each in words {
+            if writer.count > 0 { writer.write(UInt8(ascii: " ")) }
+            writer.writeText(each.field.rawValue)
+            writer.write(UInt8(ascii: "="))
+            writer.writeText(word(each.value))
         }
-        if let omission { words.append(Self.omissionLabel + omission) }
-        return words.joined(separator: " ")
+        if let omission {
+            writer.writeText((words.isEmpty ? "" : " ") + Self.omissionLabel + omission)
+        }
+        return String(decoding: writer.bytes, as: UTF8.self)
     }
 
     private func combined(_ verified: Field, _ stated: Field) -> String? {
@@ -79,9 +117,13 @@ package struct AuditDetail: Hashable, Sendable {
     }
 
     private static func encoded(_ text: String) -> String {
+        func isPlain(_ byte: UInt8) -> Bool { 0x21...0x7E ~= byte && byte != UInt8(ascii: "%") }
+        if text.withUTF8Bytes({ $0.count <= valueBytesMax && $0.allSatisfy(isPlain) }) {
+            return text
+        }
         var word = Bytes()
         for byte in text.utf8.prefix(valueBytesMax) {
-            if (0x21...0x7E).contains(byte), byte != UInt8(ascii: "%") {
+            if isPlain(byte) {
                 word.append(byte)
             } else {
                 word += "%\(Hex.encode([byte]))".utf8

@@ -59,13 +59,14 @@ package struct AuditEntry: Hashable, Sendable {
     package var mayLackPatients: Bool {
         // Only an omission has ": ", and most entries are spared the parsing.
         isKeyValueAccess
-            || zip(detail.utf8, detail.utf8.dropFirst()).contains { $0 == 0x3A && $1 == 0x20 }
-                && AuditDetail(of: self).omission != nil
+            || detail.withUTF8Bytes { text in
+                text.indices.dropFirst().contains { text[$0] == 0x20 && text[$0 - 1] == 0x3A }
+            } && AuditDetail(of: self).omission != nil
     }
 
     package func encode(into writer: inout ByteWriter) {
         func write(_ text: String, limit: Int = Self.fieldBytesMax) {
-            writer.writeLengthPrefixed(text.utf8.prefix(limit))
+            writer.writeString(text, bytesMax: limit)
         }
         writer.write(time.microseconds)
         writer.write(kind.rawValue)
@@ -76,8 +77,10 @@ package struct AuditEntry: Hashable, Sendable {
         writer.writeVarint(UInt64(keyspace.rawValue))
         keyspace.writeName(to: &writer)
         write(outcome)
-        let uses = encodedUses
-        write(uses + detail, limit: uses.utf8.count + Self.detailBytesMax)
+        let uses: Bytes = encodedUses
+        writer.writeVarint(UInt64(uses.count + min(detail.utf8.count, Self.detailBytesMax)))
+        writer.writeRaw(uses)
+        writer.writeText(detail, bytesMax: Self.detailBytesMax)
         writer.writeList(keys) { Self.write($1, into: &$0) }
         writer.writeList(patients) { $0.writeString($1) }
         writer.writeVarint(count)
@@ -98,7 +101,8 @@ package struct AuditEntry: Hashable, Sendable {
         }
     }
 
-    package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    /// - Parameter withUses: false leaves them in `detail`, which saves most of the work.
+    package init(decoding reader: inout ByteReader, withUses: Bool = true) throws(DecodingFailure) {
         func text(_ field: StaticStringName) throws(DecodingFailure) -> String {
             String(decoding: try reader.readLengthPrefixed(field), as: UTF8.self)
         }
@@ -124,7 +128,7 @@ package struct AuditEntry: Hashable, Sendable {
         }
         patients = try reader.readStrings("patients")
         count = try reader.readVarint("count")
-        takeUsesFromDetail()
+        if withUses { takeUsesFromDetail() }
     }
 }
 

@@ -1,7 +1,29 @@
 import Primitives
 
+extension String {
+    /// Several times as fast as `utf8`, which decodes an index for each byte.
+    @inline(__always)
+    func withUTF8Bytes<Value>(_ body: (UnsafeBufferPointer<UInt8>) -> Value) -> Value {
+        var text: String = self
+        return text.withUTF8(body)
+    }
+}
+
 extension ByteWriter {
-    package mutating func writeString(_ text: String) { writeLengthPrefixed(text.utf8) }
+    package mutating func writeString(_ text: String) { writeString(text, bytesMax: .max) }
+
+    /// A longer text is cut.
+    mutating func writeString(_ text: String, bytesMax: Int) {
+        writeVarint(UInt64(min(text.utf8.count, bytesMax)))
+        writeText(text, bytesMax: bytesMax)
+    }
+
+    /// Without a length.
+    mutating func writeText(_ text: String, bytesMax: Int = .max) {
+        text.withUTF8Bytes {
+            writeRaw(UnsafeBufferPointer(start: $0.baseAddress, count: min($0.count, bytesMax)))
+        }
+    }
 
     package mutating func writeList<Element>(
         _ elements: [Element], _ write: (inout ByteWriter, Element) -> Void

@@ -14,12 +14,33 @@ package struct RecordUse: Hashable, Sendable {
         case attempt = "A"
 
         package var name: String { "\(self)" }
+
+        /// In the order of their letters, as they are stored.
+        fileprivate static let sorted: [(bit: UInt8, letter: UInt8)] = allCases.sorted {
+            $0.rawValue < $1.rawValue
+        }.map { ($0.bit, $0.rawValue.asciiValue ?? 0) }
+
+        fileprivate var bit: UInt8 {
+            switch self {
+            case .create: 1
+            case .read: 2
+            case .update: 4
+            case .delete: 8
+            case .write: 16
+            case .attempt: 32
+            }
+        }
     }
 
     /// The patients of a resource about more people are not stored, which bounds an entry's size.
     package static let patientsMax = 4
 
-    package var actions: Set<Action> = []
+    /// A set would cost every audited resource an allocation.
+    fileprivate var actionBits: UInt8 = 0
+    package var actions: Set<Action> {
+        get { Set(Action.allCases.filter { actionBits & $0.bit != 0 }) }
+        set { actionBits = newValue.reduce(0) { $0 | $1.bit } }
+    }
     /// The lowest and the highest.
     package var versions: ClosedRange<Int64>?
     /// Ids and NHS numbers of the resource's subjects; empty if it has none, or if they are unknown.
@@ -28,15 +49,19 @@ package struct RecordUse: Hashable, Sendable {
     package init() {}
 
     package init(_ action: Action, version: Revision? = nil) {
-        (actions, versions) = ([action], version.map { $0.rawValue...$0.rawValue })
+        (actionBits, versions) = (action.bit, version.map { $0.rawValue...$0.rawValue })
     }
 
     package mutating func formUnion(_ other: RecordUse) {
-        actions.formUnion(other.actions)
-        patients.formUnion(other.patients)
+        actionBits |= other.actionBits
+        add(patients: other.patients)
         guard let more = other.versions else { return }
         let own = versions ?? more
         versions = min(own.lowerBound, more.lowerBound)...max(own.upperBound, more.upperBound)
+    }
+
+    package mutating func add(patients more: Set<String>) {
+        if patients.isEmpty { patients = more } else { patients.formUnion(more) }
     }
 
     /// Such as `create+delete`.
@@ -47,7 +72,8 @@ package struct RecordUse: Hashable, Sendable {
     /// `7`, or `3-7` for several.
     package var version: String? {
         versions.map {
-            "\($0.lowerBound)" + ($0.lowerBound == $0.upperBound ? "" : "-\($0.upperBound)")
+            $0.lowerBound == $0.upperBound
+                ? $0.lowerBound.description : "\($0.lowerBound)-\($0.upperBound)"
         }
     }
 }
@@ -83,18 +109,34 @@ extension AuditEntry {
     }
 
     /// With a space at the end; empty if there are none.
-    var encodedUses: String {
-        guard !uses.isEmpty, !keys.isEmpty, isAboutResources else { return "" }
-        let positions = Dictionary(zip(patients, 0...)) { first, _ in first }
-        let items: [String] = keys.map { range in
-            let use = use(of: range)
-            let owners: [Int] =
-                use.patients.count > RecordUse.patientsMax
-                ? [] : use.patients.compactMap { positions[$0] }.sorted()
-            return String(use.actions.map(\.rawValue).sorted()) + (use.version ?? "")
-                + owners.map { ":\($0)" }.joined()
+    var encodedUses: Bytes {
+        guard !uses.isEmpty, !keys.isEmpty, isAboutResources else { return [] }
+        // Most entries have one patient.
+        let positions: [String: Int]? =
+            patients.count > 8 ? Dictionary(zip(patients, 0...)) { first, _ in first } : nil
+        func position(of patient: String) -> Int? {
+            guard let positions else { return patients.firstIndex(of: patient) }
+            return positions[patient]
         }
-        return Self.usesLabel + items.joined(separator: ",") + " "
+        var writer = ByteWriter(reserving: 16 + 16 * keys.count)
+        writer.writeText(Self.usesLabel)
+        for (index, range) in keys.enumerated() {
+            let use: RecordUse = use(of: range)
+            for (bit, letter) in RecordUse.Action.sorted where use.actionBits & bit != 0 {
+                writer.write(letter)
+            }
+            writer.writeText(use.version ?? "")
+            if use.patients.count <= RecordUse.patientsMax {
+                var owners: [Int] = use.patients.compactMap(position)
+                if owners.count > 1 { owners.sort() }
+                for owner in owners {
+                    writer.write(UInt8(ascii: ":"))
+                    writer.writeText(owner.description)
+                }
+            }
+            writer.write(UInt8(ascii: index + 1 < keys.count ? "," : " "))
+        }
+        return writer.bytes
     }
 
     /// A malformed word stays in the detail, where an auditor sees it.
@@ -119,11 +161,11 @@ extension AuditEntry {
         while let byte = rest.first,
             let action = RecordUse.Action(rawValue: Character(Unicode.Scalar(byte)))
         {
-            use.actions.insert(action)
+            use.actionBits |= action.bit
             rest = rest.dropFirst()
         }
         let version = rest.prefix { $0 != UInt8(ascii: ":") }
-        guard !use.actions.isEmpty, let bounds = numbers(version, "-"),
+        guard use.actionBits != 0, let bounds = numbers(version, "-"),
             let owners = numbers(rest[version.endIndex...], ":"),
             owners.allSatisfy({ patients.indices.contains(Int($0)) })
         else { return nil }

@@ -28,12 +28,11 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     }
 
     package func admit(_ request: FHIRAdmissionRequest) async -> Result<FHIRAdmission, FHIRDenial> {
-        let open = FHIRAdmission(actor: nil, grant: .unrestricted)
+        var open: FHIRAdmission { FHIRAdmission(actor: nil, grant: .unrestricted) }
         guard access.isEnabled else { return .success(open) }
         let token = request.bearerToken
         var verified: Result<VerifiedToken, BearerError>?
-        // A login token has one dot, and a JWT two.
-        if let token, token.utf8.count(where: { $0 == UInt8(ascii: ".") }) > 1 {
+        if let token, Self.isJWT(token) {
             guard let verifier else {
                 access.countDenial(AccessDenial.invalidToken.code)
                 return .failure(
@@ -79,15 +78,33 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             access.countDenial(AccessDenial.auditUnavailable.code)
             return .failure(FHIRDenial(.auditUnavailable))
         }
-        let grant = (try? verified?.get().grant) ?? SMARTGrant(principal.privileges, in: keyspace)
+        let claims: VerifiedToken? = try? verified?.get()
+        let grant: SMARTGrant = claims?.grant ?? SMARTGrant(principal.privileges, in: keyspace)
+        let roles: Set<String> = admitted.roles
+        var detail: AuditDetail =
+            if let claims, roles.isEmpty, request.statedOrganisation == nil {
+                claims.caller
+            } else {
+                AuditDetail(
+                    claimed: claims?.parties, roles: roles, grant,
+                    statedOrganisation: request.statedOrganisation)
+            }
+        detail[.statedRole] = request.statedRole
         var admission = FHIRAdmission(
             actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
-            auditDetail: AuditDetail(
-                claimed: try? verified?.get().parties, roles: admitted.roles, grant, request),
-            ticket: admitted)
-        admission.isClusterUser = verified == nil
+            auditDetail: detail, ticket: admitted)
+        admission.isClusterUser = claims == nil
         admission.policy = admitted.enforcesRecordPolicy ? .enforced : .counting
         return .success(admission)
+    }
+
+    /// A login token has one dot, and a JWT two.
+    private static func isJWT(_ token: String) -> Bool {
+        var token: String = token
+        return token.withUTF8 { text in
+            let dot = UInt8(ascii: ".")
+            return text.firstIndex(of: dot) != text.lastIndex(of: dot)
+        }
     }
 
     package func policyMode() async -> Result<RecordPolicy.Mode, FHIRDenial> {
@@ -145,16 +162,16 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     package func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) async -> FHIRDenial? {
         let kind: AuditEntry.Kind = event.isDenied ? .denied : event.isWrite ? .write : .read
         var entry = AuditEntry(
-            kind, actor: admission.actor, operation: "FHIR/\(event.interaction)", context)
+            kind, actor: admission.actor, operation: "FHIR/" + event.interaction, context)
         entry.outcome =
-            event.isDenied ? AccessDenial.permissionDenied(.method).code : "\(event.status)"
+            event.isDenied ? AccessDenial.permissionDenied(.method).code : event.status.description
         (entry.keys, entry.patients) = (
             event.resources.map { .key(Bytes($0.utf8)) }, event.patients
         )
         if let destination = event.destination { entry.address = destination }
         var detail = admission.auditDetail
         (detail.omission, detail[.emergency]) = (event.omission, event.emergencyReason)
-        detail[.overrides] = event.overrides.joined(separator: ",")
+        detail[.overrides] = event.overrides.isEmpty ? nil : event.overrides.joined(separator: ",")
         (entry.detail, entry.uses) = (detail.text, event.uses)
         let isAudited = event.isWrite ? admission.auditsWrites : admission.auditsReads
         if event.isDenied, isAudited, !entry.patients.isEmpty, !access.isAuditFull {

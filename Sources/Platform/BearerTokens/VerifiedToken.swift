@@ -4,7 +4,7 @@ import AccessModel
 import JSON
 
 /// The claims of an access token (RFC 9068) whose signature, issuer and audience have been checked.
-package struct VerifiedToken: Equatable, Sendable {
+package final class VerifiedToken: Equatable, Sendable {
     /// The difference that is allowed between this node's clock and the issuer's.
     static let leewaySeconds = 30.0
     /// It must fit in a version's author.
@@ -15,6 +15,8 @@ package struct VerifiedToken: Equatable, Sendable {
     package let grant: SMARTGrant
     /// The client and the user, for the audit log, as far as the token names them.
     package let parties: AuditDetail
+    /// `parties` with the roles and organisations of the scopes, for a request that states no organisation.
+    package let caller: AuditDetail
     /// Seconds since 1970.
     package let expiry: Double
     private let notBefore: Double
@@ -50,8 +52,14 @@ package struct VerifiedToken: Equatable, Sendable {
             scope: issuer.scopes(in: claims), patient: try Self.patient(in: claims, issuer))
         grant.namesPatientByNumber = issuer.namesPatientByNumber
         self.grant = grant
+        caller = AuditDetail(claimed: parties, roles: [], grant, statedOrganisation: nil)
         self.expiry = expiry
         self.notBefore = notBefore
+    }
+
+    package static func == (a: VerifiedToken, b: VerifiedToken) -> Bool {
+        (a.actor, a.grant, a.parties, a.expiry, a.notBefore)
+            == (b.actor, b.grant, b.parties, b.expiry, b.notBefore)
     }
 
     /// - Parameter now: seconds since 1970.

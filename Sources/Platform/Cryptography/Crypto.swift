@@ -21,10 +21,19 @@ package struct CryptoError: Error, Equatable, Sendable, CustomStringConvertible 
 
 /// Hashes, key derivation and randomness from the system's libcrypto.
 package enum Crypto {
+    /// With `EVP_sha256()`, libcrypto looks the algorithm up for each use, which costs more than hashing a short text.
+    nonisolated(unsafe) private static let sha256Algorithm: OpaquePointer? =
+        EVP_MD_fetch(nil, "SHA2-256", nil) ?? EVP_sha256()
+
+    /// Other modules cannot specialise the generic form.
+    package static func sha256(_ content: Bytes) throws(CryptoError) -> Bytes {
+        try sha256(content[...])
+    }
+
     package static func sha256(_ content: some Collection<UInt8>) throws(CryptoError) -> Bytes {
         var digest = Bytes(repeating: 0, count: 32)
         func hash(_ raw: UnsafeRawBufferPointer) -> Int32 {
-            EVP_Digest(raw.baseAddress, raw.count, &digest, nil, EVP_sha256(), nil)
+            EVP_Digest(raw.baseAddress, raw.count, &digest, nil, sha256Algorithm, nil)
         }
         let done =
             content.withContiguousStorageIfAvailable { hash(UnsafeRawBufferPointer($0)) }

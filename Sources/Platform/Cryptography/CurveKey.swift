@@ -1,8 +1,8 @@
 import COpenSSL
 import Primitives
 
-/// An X25519 (RFC 7748) or Ed25519 (RFC 8032) key in libcrypto.
-final class CurveKey {
+/// An X25519 (RFC 7748) or Ed25519 (RFC 8032) key in libcrypto. It is never changed, so threads can share it.
+final class CurveKey: @unchecked Sendable {
     enum Curve {
         case x25519, ed25519
 

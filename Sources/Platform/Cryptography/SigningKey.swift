@@ -56,10 +56,13 @@ package struct SigningKey: Sendable, CustomStringConvertible {
     package let seed: Bytes
     package let signer: Signer
     package var succession = KeySuccession()
+    /// Loading it costs as much as a signature.
+    private let key: CurveKey
 
     package init(seed: Bytes) throws(CryptoError) {
         self.seed = seed
-        signer = Signer(bytes: try CurveKey(.ed25519, secret: seed).publicKey())
+        key = try CurveKey(.ed25519, secret: seed)
+        signer = Signer(bytes: try key.publicKey())
     }
 
     package static func generate() throws(CryptoError) -> SigningKey {
@@ -81,6 +84,6 @@ package struct SigningKey: Sendable, CustomStringConvertible {
     package var description: String { "the signing key of \(signer)" }
 
     package func signature(of message: Bytes) throws(CryptoError) -> Bytes {
-        try CurveKey(.ed25519, secret: seed).signature(of: message)
+        try key.signature(of: message)
     }
 }

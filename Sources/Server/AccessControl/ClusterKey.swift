@@ -15,8 +15,12 @@ package enum ClusterKey: String, CaseIterable, Sendable {
         /// Any client could read it before authentication was enabled.
         let isExposed: Bool
 
-        package func key() throws -> SigningKey {
-            var key = try SigningKey(seed: seed)
+        /// - Parameter known: an earlier result, which saves deriving the public key if the seed is the same.
+        package func key(reusing known: SigningKey? = nil) throws -> SigningKey {
+            var key: SigningKey =
+                if let known, Crypto.areEqual(known.seed, seed) { known } else {
+                    try SigningKey(seed: seed)
+                }
             key.succession = try KeySuccession(decoding: succession)
             return key
         }

@@ -41,8 +41,9 @@ final class Tenants: Sendable {
 
     /// Counts one request. A burst may be one second's worth, and one request may exceed the byte limit by itself.
     func request(by principal: Principal, bytes count: Int) throws(AccessDenial) -> Reservation? {
-        let (name, limits) = (principal.name, principal.limits)
+        let limits: TenantLimits = principal.limits
         guard limits.requestsPerSecond > 0 || limits.bytesInFlight > 0 else { return nil }
+        let name: String = principal.name
         let bytes = limits.bytesInFlight > 0 ? UInt64(count) : 0
         let (rate, now) = (Double(limits.requestsPerSecond), monotonicNanoseconds())
         let exceeded = usage.withLock { usage -> String? in

@@ -47,10 +47,10 @@ final class Tokens: Sendable {
         guard !key.isEmpty, token.utf8.count <= Self.textBytesMax else { return nil }
         let claims = state.withLock { state -> Claims? in
             if state.key != key { state = State(key: key) }
-            guard var claims = state.cached[token] ?? Self.decode(token, key: key),
-                isLive(claims, at: now)
+            let cached: Claims? = state.cached[token]
+            guard var claims = cached ?? Self.decode(token, key: key), isLive(claims, at: now)
             else { return nil }
-            if claims.lastUsed < now || state.cached[token] == nil {
+            if claims.lastUsed < now || cached == nil {
                 claims.lastUsed = max(claims.lastUsed, now)
                 if state.cached.count >= Self.cachedMax { evict(&state.cached, at: now) }
                 state.cached[token] = claims

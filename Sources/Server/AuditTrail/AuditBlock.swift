@@ -113,10 +113,13 @@ package struct AuditBlock: Sendable {
 
     package var encoded: Bytes { checkpoint.encoded + encodedEntries }
 
-    package func entries() throws(DecodingFailure) -> [AuditEntry] {
+    /// - Parameter withUses: as in `AuditEntry.init(decoding:withUses:)`. An `AuditIndex` does not need them.
+    package func entries(withUses: Bool = true) throws(DecodingFailure) -> [AuditEntry] {
         var reader = ByteReader(encodedEntries)
         var entries: [AuditEntry] = []
-        while reader.remaining > 0 { entries.append(try AuditEntry(decoding: &reader)) }
+        while reader.remaining > 0 {
+            entries.append(try AuditEntry(decoding: &reader, withUses: withUses))
+        }
         return entries
     }
 }

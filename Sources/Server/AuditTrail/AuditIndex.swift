@@ -20,15 +20,24 @@ package struct AuditIndex {
     }
 
     /// Each token, with the minutes of the entries that have it.
-    private(set) var postings: [(token: Bytes, minute: UInt32)] = []
+    var postings: [(token: Bytes, minute: UInt32)] {
+        numbered.map { (withUnsafeBytes(of: $0.token.bigEndian, Bytes.init), $0.minute) }
+    }
+
+    /// The same with each token as a big-endian number, which sorts as its bytes do.
+    private var numbered: [(token: UInt64, minute: UInt32)] = []
 
     package init(of entries: [AuditEntry]) throws(CryptoError) {
         let prefix = Bytes("Patient/".utf8)
         var (named, minutes, ranges) = (Set<Posting>(), Set<UInt32>(), Set<UInt32>())
+        var previous: (actor: String, minute: UInt32)?
         for entry in entries {
             let minute: UInt32 = Self.minute(of: entry.time)
-            minutes.insert(minute)
-            named.insert(Posting(name: "a" + entry.actor, minute: minute))
+            if previous?.minute != minute { minutes.insert(minute) }
+            if previous?.minute != minute || previous?.actor != entry.actor {
+                named.insert(Posting(name: "a" + entry.actor, minute: minute))
+                previous = (entry.actor, minute)
+            }
             for patient in entry.patients {
                 named.insert(Posting(name: "p" + patient, minute: minute))
             }
@@ -38,18 +47,28 @@ package struct AuditIndex {
                     ranges.insert(minute)
                 } else if range.lower.starts(with: prefix) {
                     let id = String(decoding: range.lower.dropFirst(prefix.count), as: UTF8.self)
+                    if id == entry.patients.first { continue }
                     named.insert(Posting(name: "p" + id, minute: minute))
                 }
             }
         }
-        postings = minutes.map { (Self.anyEntry, $0) } + ranges.map { (Self.anyPatient, $0) }
-        for posting in named { postings.append((try Self.token(posting.name), posting.minute)) }
+        numbered =
+            minutes.map { (Self.number(Self.anyEntry), $0) }
+            + ranges.map { (Self.number(Self.anyPatient), $0) }
+        for posting in named {
+            numbered.append((Self.number(try Self.token(posting.name)), posting.minute))
+        }
     }
 
     /// For the block's record.
     package var terms: [IndexTerm] {
-        postings.map { IndexTerm(name: Self.termName, value: Self.value($0.token, $0.minute)) }
-            .sortedWithoutDuplicates()
+        numbered.sorted { $0.token < $1.token || $0.token == $1.token && $0.minute < $1.minute }
+            .map { token, minute in
+                var value = ByteWriter(reserving: Self.tokenBytes + 4)
+                value.writeBigEndian(token)
+                value.writeBigEndian(minute)
+                return IndexTerm(name: Self.termName, value: value.bytes)
+            }.sortedWithoutDuplicates()
     }
 
     package static func clause(for selection: AuditSelection) -> RecordQuery.Clause {
@@ -68,7 +87,13 @@ package struct AuditIndex {
     }
 
     fileprivate static func token(_ name: String) throws(CryptoError) -> Bytes {
-        Bytes(try Crypto.sha256(Bytes(name.utf8)).prefix(tokenBytes))
+        var digest: Bytes = try Crypto.sha256(Bytes(name.utf8))
+        digest.removeLast(digest.count - tokenBytes)
+        return digest
+    }
+
+    private static func number(_ token: Bytes) -> UInt64 {
+        token.reduce(0) { $0 << 8 | UInt64($1) }
     }
 
     fileprivate static func minute(of time: UTCTime) -> UInt32 {

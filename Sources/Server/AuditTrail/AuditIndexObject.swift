@@ -39,7 +39,7 @@ package struct AuditIndexObject: Sendable {
 
     /// - Parameter block: the one after the last that was added.
     package mutating func add(_ block: AuditBlock) throws {
-        let postings = try AuditIndex(of: try block.entries()).postings
+        let postings = try AuditIndex(of: try block.entries(withUses: false)).postings
         let minutes: [UInt32] = postings.map(\.minute)
         let tokens = Set(postings.map { $0.token.prefix(Self.prefixBytes) })
             .sorted { $0.lexicographicallyPrecedes($1) }

@@ -45,33 +45,59 @@ package struct ServiceGrant: Hashable, Sendable {
         case override = "spine/override"
     }
 
-    package private(set) var rights: Set<RecordRight> = []
-    package private(set) var summaries: Set<SummaryRole> = []
-    package private(set) var prescriptions: Set<PrescriptionRole> = []
-    package private(set) var demographics: Set<DemographicsMode> = []
-    package private(set) var locators: Set<Locator> = []
+    private struct Parts: Hashable {
+        var rights: Set<RecordRight> = []
+        var summaries: Set<SummaryRole> = []
+        var prescriptions: Set<PrescriptionRole> = []
+        var demographics: Set<DemographicsMode> = []
+        var locators: Set<Locator> = []
+    }
 
-    package var isEmpty: Bool { self == ServiceGrant() }
+    /// A request copies its grant many times, so the sets share one reference.
+    private enum Storage: Hashable {
+        case empty
+        indirect case holding(Parts)
+    }
+
+    private let storage: Storage
+
+    package var rights: Set<RecordRight> { part { $0.rights } }
+    package var summaries: Set<SummaryRole> { part { $0.summaries } }
+    package var prescriptions: Set<PrescriptionRole> { part { $0.prescriptions } }
+    package var demographics: Set<DemographicsMode> { part { $0.demographics } }
+    package var locators: Set<Locator> { part { $0.locators } }
+
+    package var isEmpty: Bool { storage == .empty }
 
     /// Other names, and malformed ones, grant nothing.
-    package init(names: some Sequence<String> = []) {
+    package init(names: some Sequence<String>) {
+        var parts = Parts()
         for name in names {
             if let mode = Self.suffix(of: name, after: "spine/pds.").flatMap(DemographicsMode.init)
             {
-                demographics.insert(mode)
+                parts.demographics.insert(mode)
             } else if let locator = Self.suffix(of: name, after: "spine/nrl.").flatMap(Self.locator)
             {
-                locators.insert(locator)
+                parts.locators.insert(locator)
             } else if let role = Self.suffix(of: name, after: "spine/eps.").flatMap(Self.role) {
-                prescriptions.insert(role)
+                parts.prescriptions.insert(role)
             } else if let role = Self.suffix(of: name, after: "spine/scr.").flatMap(
                 SummaryRole.init)
             {
-                summaries.insert(role)
+                parts.summaries.insert(role)
             } else if let right = RecordRight(rawValue: name) {
-                rights.insert(right)
+                parts.rights.insert(right)
             }
         }
+        storage = parts == Parts() ? .empty : .holding(parts)
+    }
+
+    package init() { storage = .empty }
+
+    @inline(__always)
+    private func part<Element>(_ select: (Parts) -> Set<Element>) -> Set<Element> {
+        guard case .holding(let parts) = storage else { return [] }
+        return select(parts)
     }
 
     /// Whether the text has the form of an ODS code: 3 to 10 capitals and digits.

@@ -73,10 +73,15 @@ package struct FHIRAdmissionRequest: Sendable {
 
     /// The credentials, if their scheme is `Bearer` (RFC 6750 §2.1).
     package var bearerToken: String? {
-        guard let bytes = authorization?.utf8,
-            String(decoding: bytes.prefix(7), as: UTF8.self).lowercased() == "bearer "
-        else { return nil }
-        return String(bytes.dropFirst(7).drop { $0 == 0x20 })
+        guard var text = authorization else { return nil }
+        return text.withUTF8 { bytes in
+            // Setting bit 5 makes a capital a lower-case letter.
+            guard bytes.count > 6, bytes[6] == 0x20,
+                bytes[..<6].elementsEqual("bearer".utf8, by: { $0 | 0x20 == $1 })
+            else { return nil }
+            let token = UnsafeBufferPointer(rebasing: bytes[7...].drop { $0 == 0x20 })
+            return String(decoding: token, as: UTF8.self)
+        }
     }
 }
 

@@ -14,8 +14,12 @@ extension PatientClues {
 
     /// - Parameter name: `Type/id`.
     package mutating func add(resource name: String) {
-        guard let key = ResourceKey(Bytes(name.utf8)) else { return }
-        if key.type == "Patient" { add(patient: key.id) } else { add(key: Bytes(name.utf8)) }
+        add(resourceKey: Bytes(name.utf8))
+    }
+
+    package mutating func add(resourceKey bytes: Bytes) {
+        guard let key = ResourceKey(bytes) else { return }
+        if key.type == "Patient" { add(patient: key.id) } else { add(key: bytes) }
     }
 
     package mutating func add(body: JSONValue) {
@@ -42,6 +46,7 @@ extension PatientClues {
 
     /// - Parameter type: nil for a search of several types.
     package mutating func add(_ items: [QueryItem], of type: String?) {
+        guard !items.isEmpty else { return }
         let listed = items.filter { $0.name == "_type" }.flatMap { $0.value.split(separator: ",") }
         let types = type.map { [$0] } ?? listed.map(String.init).filter { ResourceType.exists($0) }
         var budget = Self.valuesMax

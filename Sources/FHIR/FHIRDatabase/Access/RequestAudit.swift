@@ -1,6 +1,7 @@
 import AccessModel
 import FHIRCore
 import FHIRSearch
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -21,15 +22,23 @@ package final class RequestAudit: Sendable {
 
         var isEmpty: Bool { resources.isEmpty && clues.ids.isEmpty && !clues.needsLookup }
 
-        init() {}
-
         /// - Parameter content: nil leaves it to the lookup.
-        init(_ key: Bytes, _ content: Filing?, _ use: RecordUse) {
-            resources = [key: use]
-            clues.add(resource: String(decoding: key, as: UTF8.self))
+        mutating func add(_ key: Bytes, _ content: Filing?, _ use: RecordUse) {
+            resources[key, default: use].formUnion(use)
+            clues.add(resourceKey: key)
             guard let content else { return }
             clues.add(content, key: key)
-            seen = [key]
+            seen.insert(key)
+        }
+
+        mutating func add(_ resource: Resource, _ use: RecordUse) {
+            let key: Bytes = resource.record.key
+            guard resource.key.type == "Patient",
+                PatientMentions.areOnlyItself(inPatient: resource.record.value)
+            else { return add(key, Filing(resource.tree), use) }
+            resources[key, default: use].formUnion(use)
+            clues.add(patient: resource.key.id, owning: key)
+            seen.insert(key)
         }
 
         mutating func formUnion(_ other: Subjects) {
@@ -53,7 +62,9 @@ package final class RequestAudit: Sendable {
         var written = Subjects()
         var denied: [Kind: Subjects] = [:]
         /// The resources in the URLs, which are listed if the request fails.
-        var named: Set<Bytes> = []
+        var named: [String] = []
+        /// The other Patients with each NHS number, as a view of the request has seen them.
+        var resolved: [(number: String, others: [String])] = []
     }
 
     package let gatekeeper: any FHIRGatekeeper
@@ -91,7 +102,7 @@ package final class RequestAudit: Sendable {
         state.withLock { state in
             for id in patients { state.read.clues.add(patient: id) }
             for key in resources {
-                state.read.resources[key, default: RecordUse()].actions.insert(.read)
+                state.read.resources[key, default: RecordUse()].formUnion(RecordUse(.read))
             }
         }
     }
@@ -111,15 +122,15 @@ package final class RequestAudit: Sendable {
     /// - Parameter resource: the `Type/id` that a request, or an entry of a bundle, asks for.
     package func noteNamed(_ resource: String) {
         guard admission.auditsReads || admission.auditsWrites else { return }
-        state.withLock { _ = $0.named.insert(Bytes(resource.utf8)) }
+        state.withLock { $0.named.append(resource) }
     }
 
     /// For an entry of a batch that has failed.
     package func noteAttempt(on resource: String, isWrite: Bool) {
         guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
-        let subjects = Subjects(Bytes(resource.utf8), nil, RecordUse(.attempt))
+        let (key, use) = (Bytes(resource.utf8), RecordUse(.attempt))
         state.withLock {
-            if isWrite { $0.written.formUnion(subjects) } else { $0.read.formUnion(subjects) }
+            if isWrite { $0.written.add(key, nil, use) } else { $0.read.add(key, nil, use) }
         }
     }
 
@@ -131,12 +142,27 @@ package final class RequestAudit: Sendable {
         review?.noteRead(key, filing ?? content().map(Filing.init))
         guard admission.auditsReads else { return }
         let version = version ?? filing.flatMap { Self.version(of: $0.tree) }
-        let subjects = Subjects(key, filing, RecordUse(.read, version: version))
-        state.withLock { $0.read.formUnion(subjects) }
+        state.withLock { $0.read.add(key, filing, RecordUse(.read, version: version)) }
     }
 
     package func noteRead(_ resource: Resource) {
-        noteRead(resource.record.key, resource.tree, version: resource.record.modRevision)
+        review?.noteRead(resource.record.key, Filing(resource.tree))
+        guard admission.auditsReads else { return }
+        let use = RecordUse(.read, version: resource.record.modRevision)
+        state.withLock { $0.read.add(resource, use) }
+    }
+
+    /// Looks up the Patients with a number that the request names, which saves its entry a view of its own. A request
+    /// that writes does not use the result.
+    package func resolve(nhsNumber number: String, in view: SearchView) {
+        // Another partition would take a further round. `flush` repeats a lookup that fails, and reports the cause.
+        guard admission.auditsReads, view.partitions == nil, NHSNumber.isValid(number),
+            let others = try? view.patientRecords.otherPatients(withNumber: number)
+        else { return }
+        state.withLock { state in
+            state.resolved.removeAll { $0.number == number }
+            state.resolved.append((number, others))
+        }
     }
 
     package func noteRead(_ record: Record) {
@@ -145,8 +171,8 @@ package final class RequestAudit: Sendable {
 
     func noteWritten(_ key: Bytes, _ content: @autoclosure () -> Filing?, _ use: RecordUse) {
         guard admission.auditsWrites else { return }
-        let subjects = Subjects(key, content(), use)
-        state.withLock { $0.written.formUnion(subjects) }
+        let content: Filing? = content()
+        state.withLock { $0.written.add(key, content, use) }
     }
 
     /// For a version that was replaced, deleted or erased.
@@ -159,8 +185,8 @@ package final class RequestAudit: Sendable {
         of interaction: String, isWrite: Bool, status: Int, resource: String?, asked: PatientClues
     ) {
         let kind = Kind(interaction: interaction, isWrite: isWrite, status: status)
-        var subjects =
-            resource.map { Subjects(Bytes($0.utf8), nil, RecordUse(.attempt)) } ?? Subjects()
+        var subjects = Subjects()
+        if let resource { subjects.add(Bytes(resource.utf8), nil, RecordUse(.attempt)) }
         subjects.clues.formUnion(asked)
         state.withLock { $0.denied[kind, default: Subjects()].formUnion(subjects) }
     }
@@ -170,9 +196,12 @@ package final class RequestAudit: Sendable {
         _ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true,
         destination: String? = nil
     ) async -> FHIRFailure? {
-        var noted = state.withLock { state in
-            defer { state = State() }
-            return state
+        var noted = State()
+        state.withLock { swap(&$0, &noted) }
+        if !isWrite, noted.written.isEmpty {
+            for (number, others) in noted.resolved {
+                noted.read.clues.resolve(nhsNumber: number, to: others)
+            }
         }
         if let overrides = await review?.conclude(in: db) {
             (noted.read.overrides, noted.written.overrides) = overrides
@@ -182,10 +211,12 @@ package final class RequestAudit: Sendable {
         if status >= 400 { Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites) }
         let needsEvent = isFirst && noted.denied.isEmpty
         let hasWritten = !noted.written.isEmpty
-        for (kind, subjects) in noted.denied.sorted(by: {
-            ($0.key.interaction, $0.key.status) < ($1.key.interaction, $1.key.status)
-        }) {
-            _ = await record(kind, subjects, isDenied: true)
+        if !noted.denied.isEmpty {
+            for (kind, subjects) in noted.denied.sorted(by: {
+                ($0.key.interaction, $0.key.status) < ($1.key.interaction, $1.key.status)
+            }) {
+                _ = await record(kind, subjects, isDenied: true)
+            }
         }
         if admission.auditsWrites, hasWritten || needsEvent && isWrite {
             let denial = await record(
@@ -210,9 +241,9 @@ package final class RequestAudit: Sendable {
     /// A request that fails returns no resource. It gets one event, which still names all its patients.
     private static func foldFailure(_ noted: inout State, isWrite: Bool) {
         noted.read.resources = [:]
-        for key in noted.named where noted.denied.isEmpty && noted.written.resources[key] == nil {
-            guard ResourceKey(key) != nil else { continue }
-            noted.read.formUnion(Subjects(key, nil, RecordUse(.attempt)))
+        for key in noted.named.map({ Bytes($0.utf8) }) where noted.denied.isEmpty {
+            guard noted.written.resources[key] == nil, ResourceKey(key) != nil else { continue }
+            noted.read.add(key, nil, RecordUse(.attempt))
         }
         if let kind = noted.denied.keys.first, noted.written.resources.isEmpty {
             noted.denied[kind]?.formUnion(noted.read)
@@ -232,10 +263,14 @@ package final class RequestAudit: Sendable {
         var event = FHIRAuditEvent(
             interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
             status: kind.status,
-            resources: subjects.resources.keys.map { String(decoding: $0, as: UTF8.self) }.sorted(),
-            patients: clues.ids.sorted())
+            resources: subjects.resources.keys.map { String(decoding: $0, as: UTF8.self) },
+            patients: Array(clues.ids))
+        if event.resources.count > 1 { event.resources.sort() }
+        if event.patients.count > 1 { event.patients.sort() }
         (event.destination, event.emergencyReason) = (destination, emergencyReason)
-        event.overrides = subjects.overrides.map(\.rawValue).sorted()
+        if !subjects.overrides.isEmpty {
+            event.overrides = subjects.overrides.map(\.rawValue).sorted()
+        }
         var failure: FHIRDenial?
         var owners = clues.owners
         if clues.needsLookup {
@@ -253,7 +288,7 @@ package final class RequestAudit: Sendable {
         }
         event.omission = event.omission ?? subjects.omission
         event.uses = subjects.resources
-        for (key, patients) in owners { event.uses[key]?.patients.formUnion(patients) }
+        for (key, patients) in owners { event.uses[key]?.add(patients: patients) }
         return await gatekeeper.record(event, admission) ?? failure
     }
 

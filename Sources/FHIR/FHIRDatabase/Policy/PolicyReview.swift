@@ -54,11 +54,13 @@ package final class PolicyReview: Sendable {
     func conclude(in db: Database) async -> (
         read: Set<RecordPolicy.Rule>, written: Set<RecordPolicy.Rule>
     ) {
-        let caller = check.caller
-        var noted = state.withLock { state in
+        let taken: State? = state.withLock { state in
+            if state.disclosed.isEmpty, state.read.isEmpty, state.written.isEmpty { return nil }
             defer { (state.disclosed, state.read, state.written) = ([:], [], []) }
             return state
         }
+        guard var noted = taken else { return ([], []) }
+        let caller = check.caller
         if !noted.disclosed.isEmpty {
             let found = try? await db.withView(linearizable: false) {
                 [check, disclosed = noted.disclosed] view in

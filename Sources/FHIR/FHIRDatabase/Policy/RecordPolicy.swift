@@ -45,17 +45,18 @@ package enum RecordPolicy {
 
         /// - Parameter administers: false on a route that cannot write.
         package init(_ grant: SMARTGrant, _ mode: Mode, administers: Bool) {
-            let contexts = grant.scopes.map(\.context)
+            func has(_ context: SMARTScope.Context) -> Bool {
+                grant.scopes.contains { $0.context == context }
+            }
             let mayUpdate = grant.scopes(giving: .update, on: "Patient").contains {
                 $0.context == .system && $0.filters.isEmpty
             }
             self.mode = grant.isUnrestricted ? .off : mode
             kind =
                 mayUpdate && administers
-                ? .administrator
-                : contexts.contains(.user)
-                    ? .user : contexts.contains(.patient) ? .patient : .system
-            rights = kind == .patient ? [] : grant.services.rights.subtracting([.emergency])
+                ? .administrator : has(.user) ? .user : has(.patient) ? .patient : .system
+            let granted: Set<Right> = grant.services.rights
+            if kind != .patient, !granted.isEmpty { rights = granted.subtracting([.emergency]) }
         }
     }
 

@@ -11,7 +11,9 @@ package struct PatientClues: Sendable {
     package private(set) var ids: Set<String> = []
     /// The patients that each stored resource is about, as far as that is known without a lookup.
     package fileprivate(set) var owners: [Bytes: Set<String>] = [:]
-    /// Search tokens for `Patient.identifier`.
+    /// Valid NHS numbers, which other Patients may have too. They are among `ids`.
+    fileprivate var numbers: Set<String> = []
+    /// Other search tokens for `Patient.identifier`.
     fileprivate var identifiers: Set<String> = []
     /// Resources whose content has not been seen.
     fileprivate var unread: Set<Bytes> = []
@@ -23,15 +25,33 @@ package struct PatientClues: Sendable {
     package init() {}
 
     package var needsLookup: Bool {
-        !(identifiers.isEmpty && unread.isEmpty && targets.isEmpty && unfiled.isEmpty)
+        !(numbers.isEmpty && identifiers.isEmpty && unread.isEmpty && targets.isEmpty
+            && unfiled.isEmpty)
     }
 
     package mutating func add(patient id: String) { ids.insert(id) }
 
     package mutating func add(nhsNumber: String) {
+        guard NHSNumber.isValid(nhsNumber) else {
+            return add(patientIdentifier: "\(NHSNumber.system)|\(nhsNumber)")
+        }
         // PDS and the NRL know a patient by the number alone.
-        if NHSNumber.isValid(nhsNumber) { ids.insert(nhsNumber) }
-        identifiers.insert("\(NHSNumber.system)|\(nhsNumber)")
+        ids.insert(nhsNumber)
+        numbers.insert(nhsNumber)
+    }
+
+    /// Stands for the content of a stored Patient that names no other patient.
+    package mutating func add(patient id: String, owning key: Bytes) {
+        ids.insert(id)
+        owners[key, default: []].insert(id)
+    }
+
+    /// Saves the lookup of a number.
+    ///
+    /// - Parameter others: the result of `PatientRecords.otherPatients(withNumber:)`.
+    package mutating func resolve(nhsNumber: String, to others: [String]) {
+        guard numbers.remove(nhsNumber) != nil else { return }
+        for id in others { ids.insert(id) }
     }
 
     package mutating func add(patientIdentifier token: String) { identifiers.insert(token) }
@@ -69,28 +89,40 @@ package struct PatientClues: Sendable {
     }
 
     package mutating func formUnion(_ other: PatientClues) {
-        ids.formUnion(other.ids)
-        identifiers.formUnion(other.identifiers)
-        unread.formUnion(other.unread)
-        targets.merge(other.targets) { $0.union($1) }
-        owners.merge(other.owners) { $0.union($1) }
-        unfiled.formUnion(other.unfiled)
+        ids.add(other.ids)
+        numbers.add(other.numbers)
+        identifiers.add(other.identifiers)
+        unread.add(other.unread)
+        if !other.targets.isEmpty { targets.merge(other.targets) { $0.union($1) } }
+        if !other.owners.isEmpty { owners.merge(other.owners) { $0.union($1) } }
+        unfiled.add(other.unfiled)
     }
 
     /// Saves reading the resources whose content has been added.
-    package mutating func markAsRead(_ keys: some Sequence<Bytes>) { unread.subtract(keys) }
+    package mutating func markAsRead(_ keys: Set<Bytes>) {
+        if !unread.isEmpty { unread.subtract(keys) }
+    }
 
-    fileprivate mutating func add(_ filing: Filing, asOwnerOf keys: Set<Bytes>) {
+    fileprivate mutating func add(_ filing: Filing, asOwnerOf keys: [Bytes]) {
         let mentions = filing.mentions
-        ids.formUnion(mentions.ids)
+        ids.add(mentions.ids)
         for number in mentions.numbers { add(nhsNumber: number) }
-        var people = mentions.ids.union(mentions.numbers)
-        guard !keys.isEmpty, !people.isEmpty else { return }
+        guard !keys.isEmpty else { return }
+        var people: Set<String> = mentions.ids
+        people.add(mentions.numbers)
+        guard !people.isEmpty else { return }
         if people.count > 1 {
             let subjects = filing.type == "Patient" ? [filing.id] : filing.subjects
             if !people.isDisjoint(with: subjects) { people.formIntersection(subjects) }
         }
-        for key in keys { owners[key, default: []].formUnion(people) }
+        for key in keys { owners[key, default: []].add(people) }
+    }
+}
+
+extension Set {
+    /// As `formUnion`, but an empty set shares the other's storage.
+    fileprivate mutating func add(_ other: Set) {
+        if isEmpty { self = other } else if !other.isEmpty { formUnion(other) }
     }
 }
 
@@ -124,7 +156,9 @@ extension PatientRecords {
             if let content = try content(of: key) { clues.add(content, key: key) }
         }
         for (key, sources) in clues.targets {
-            if let content = try content(of: key) { clues.add(Filing(content), asOwnerOf: sources) }
+            if let content = try content(of: key) {
+                clues.add(Filing(content), asOwnerOf: Array(sources))
+            }
         }
         if !withReferrers, !clues.unfiled.isEmpty { omission = "the search index is being built" }
         for key in clues.unfiled where withReferrers {
@@ -132,8 +166,11 @@ extension PatientRecords {
                 clues.add(Filing(referrer.tree), asOwnerOf: [key])
             }
         }
-        let ids = try clues.ids.union(
-            clues.identifiers.flatMap { try patients(withIdentifier: $0).map(\.key.id) })
+        var ids: Set<String> = clues.ids
+        for number in clues.numbers { ids.formUnion(try otherPatients(withNumber: number)) }
+        for token in clues.identifiers {
+            ids.formUnion(try patients(withIdentifier: token).map(\.key.id))
+        }
         return FoundPatients(ids: ids.sorted(), omission: omission, owners: clues.owners)
     }
 

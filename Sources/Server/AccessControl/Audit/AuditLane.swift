@@ -32,7 +32,7 @@ final class AuditLane: Sendable {
     private let wakeups = AsyncStream.makeStream(
         of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
-    var queuedBytes: Int { state.withLock(\.queue.bytes) }
+    var queuedBytes: Int { state.withLock { $0.queue.bytes } }
 
     func append(_ entry: AuditEntry, isDenial: Bool) {
         let wakes = state.withLock { state in

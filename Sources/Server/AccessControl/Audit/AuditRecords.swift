@@ -151,7 +151,8 @@ package struct AuditRecords: Sendable {
         if conditions: [Compare] = [], in store: any Store
     ) async throws -> AuditRecords? {
         let (key, value) = (chain.key(ofBlock: block.checkpoint.sequence), block.encoded)
-        let terms: [IndexTerm] = isIndexed ? try AuditIndex(of: try block.entries()).terms : []
+        let terms: [IndexTerm] =
+            isIndexed ? try AuditIndex(of: try block.entries(withUses: false)).terms : []
         var writes: [Operation] = [
             .put(PutRequest(key: key, value: value, terms: terms)),
             .put(PutRequest(key: chain.key("head"), value: block.checkpoint.encoded)),

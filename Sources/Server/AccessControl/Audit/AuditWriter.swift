@@ -33,6 +33,7 @@ package final class AuditWriter: Sendable {
     private let logger: Logger
     private let (shared, own) = (AuditLane(), AuditLane())
     private let isStopping = Atomic(false)
+    private let lastKey = Mutex<SigningKey?>(nil)
     private var store: any Store { replicas.store }
 
     init(replicas: AuditReplicas, cache: PolicyCache, logger: Logger) {
@@ -178,9 +179,16 @@ package final class AuditWriter: Sendable {
 
     /// The group's leader may have signed the head with a key that this member has not applied yet.
     private func key(toFollow head: AuditCheckpoint?) async throws -> SigningKey {
-        let key = try await ClusterKey.audit.current(.probe(linearizable: false), in: store).key()
+        let key = try signingKey(
+            await ClusterKey.audit.current(.probe(linearizable: false), in: store))
         guard let head, head.signer != key.signer.description else { return key }
-        return try await ClusterKey.audit.current(.linearizable, in: store).key()
+        return try signingKey(await ClusterKey.audit.current(.linearizable, in: store))
+    }
+
+    private func signingKey(_ stored: ClusterKey.Stored) throws -> SigningKey {
+        let key: SigningKey = try stored.key(reusing: lastKey.withLock { $0 })
+        lastKey.withLock { $0 = key }
+        return key
     }
 
     /// Appends the batch exactly once. An attempt is conditional on the head that it saw, so after an unknown outcome
@@ -206,7 +214,7 @@ package final class AuditWriter: Sendable {
                     .system, .probe(linearizable: false), from: store)
                 try await replicas.repair(base)
                 attempt = (
-                    try block(of: batch, after: base.head, try key.key()), base, key.isCurrent
+                    try block(of: batch, after: base.head, try signingKey(key)), base, key.isCurrent
                 )
             } catch {
                 failures += 1

@@ -1,27 +1,23 @@
-import AccessModel
-import FHIRDatabase
-
 extension AuditDetail {
     /// Describes the caller of a request. Where a token names no role or organisation, its NHS scopes do.
     ///
     /// - Parameters:
     ///   - claimed: by a token.
     ///   - roles: of one of the cluster's users.
-    init(
-        claimed: AuditDetail?, roles: Set<String>, _ grant: SMARTGrant,
-        _ request: FHIRAdmissionRequest
+    ///   - statedOrganisation: from a header. It chooses among the organisations of the scopes.
+    package init(
+        claimed: AuditDetail?, roles: Set<String>, _ grant: SMARTGrant, statedOrganisation: String?
     ) {
         self = claimed ?? AuditDetail()
         let posts = grant.services.posts
         var organisations = Set(posts.compactMap(\.organisation))
-        if let chosen = request.statedOrganisation, organisations.contains(chosen) {
+        if let chosen = statedOrganisation, organisations.contains(chosen) {
             organisations = [chosen]
         }
         let held: Set<String> = roles.isEmpty ? Set(posts.map(\.role)) : roles
         self[.role] = self[.role] ?? held.sorted().joined(separator: ",")
         self[.organisation] = self[.organisation] ?? organisations.sorted().joined(separator: ",")
-        self[.statedRole] = request.statedRole
-        self[.statedOrganisation] = request.statedOrganisation
+        self[.statedOrganisation] = statedOrganisation
 
         guard let patient = grant.patient else { return }
         // A clinician's app can have a patient in context too.

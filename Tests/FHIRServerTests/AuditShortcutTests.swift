@@ -1,0 +1,76 @@
+import FHIRValidation
+import JSON
+import Primitives
+import Testing
+
+@testable import FHIRSearch
+
+/// The audit log's fast paths agree with the general ones.
+@Suite struct AuditShortcutTests {
+    private static let names: [String] = [
+        "identifier", "system", "value", "reference", "resourceType", "id", "contained", "type",
+    ]
+    private static let texts: [String] = [
+        NHSNumber.system, "9990000018", "Patient", "Patient/ben", "http://a.example/Patient/cy",
+        "Practitioner/gp", "ben", "a\":{\\", "}",
+    ]
+
+    private func value(depth: Int, _ chance: inout SeededGenerator) -> JSONValue {
+        switch Int.random(in: 0..<(depth == 0 ? 2 : 6), using: &chance) {
+        case 0: return .string(Self.texts.randomElement(using: &chance) ?? "")
+        case 1: return ["system": .string(NHSNumber.system), "value": "9990000026"]
+        case 2, 3: return .array([value(depth: depth - 1, &chance), value(depth: 0, &chance)])
+        default:
+            var object = JSONObject()
+            for name in Self.names.shuffled(using: &chance).prefix(2) {
+                object[name] = value(depth: depth - 1, &chance)
+            }
+            return .object(object)
+        }
+    }
+
+    @Test func aPatientsTextShowsThatItNamesNobodyElse() {
+        var (chance, accepted) = (SeededGenerator(seed: 1), 0)
+        for _ in 0..<2_000 {
+            let tree = JSONObject([
+                "resourceType": "Patient", "id": "ada", "link": value(depth: 3, &chance),
+            ])
+            let json = JSONValue.object(tree)
+            let text: Bytes =
+                Bool.random(using: &chance) ? json.serialized() : json.serialized(.pretty)
+            guard PatientMentions.areOnlyItself(inPatient: text) else { continue }
+            accepted += 1
+            let mentions = PatientMentions(in: tree)
+            #expect(mentions.ids == ["ada"] && mentions.numbers.isEmpty, "\(json)")
+        }
+        #expect(accepted > 100)
+    }
+
+    @Test(arguments: [#"Patient\/ben"#, #"\u0050atient/ben"#])
+    func anEscapeDoesNotHideAReference(reference: String) {
+        let text: String = #"{"resourceType":"Patient","link":{"reference":"\#(reference)"}}"#
+        #expect(!PatientMentions.areOnlyItself(inPatient: Bytes(text.utf8)))
+    }
+
+    @Test func otherPatientsWithANumberAreFound() async throws {
+        func patient(_ id: String, _ number: String) -> String {
+            "Patient/\(id) 'identifier':[{'system':'\(NHSNumber.system)','value':'\(number)'}]"
+        }
+        let others: [String: [String]] = [
+            "9990000018": [], "9990000026": ["ben"], "9990000034": ["cy"], "9990000042": [],
+        ]
+        try await withFHIR { fhir in
+            guard fhir.partitions == nil else { return }
+            try await fhir.store(
+                [
+                    patient("9990000018", "9990000018"), patient("9990000026", "9990000026"),
+                    patient("ben", "9990000026"), patient("cy", "9990000034"),
+                ].joined(separator: "\n"))
+            let view = try SearchView(fhir.service.reader())
+            defer { withExtendedLifetime(view) {} }
+            for (number, expected) in others {
+                #expect(try view.patientRecords.otherPatients(withNumber: number) == expected)
+            }
+        }
+    }
+}
