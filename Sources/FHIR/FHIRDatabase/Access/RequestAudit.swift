@@ -155,13 +155,15 @@ package final class RequestAudit: Sendable {
     /// Looks up the Patients with a number that the request names, which saves its entry a view of its own. A request
     /// that writes does not use the result.
     package func resolve(nhsNumber number: String, in view: SearchView) {
-        // Another partition would take a further round. `flush` repeats a lookup that fails, and reports the cause.
-        guard admission.auditsReads, view.partitions == nil, NHSNumber.isValid(number),
-            let others = try? view.patientRecords.otherPatients(withNumber: number)
-        else { return }
+        // Another partition would take a further round.
+        guard admission.auditsReads, view.partitions == nil, NHSNumber.isValid(number) else {
+            return
+        }
+        // `flush` repeats a lookup that fails, and reports the cause. Only the view's last run counts.
+        let others: [String]? = try? view.patientRecords.otherPatients(withNumber: number)
         state.withLock { state in
             state.resolved.removeAll { $0.number == number }
-            state.resolved.append((number, others))
+            if let others { state.resolved.append((number, others)) }
         }
     }
 
