@@ -22,7 +22,8 @@ from .security import TOKEN_FLAGS
 ACCESS = "/spine.v1.Access"
 etcd.MESSAGES["SetAuditingRequest"] = {1: ("keyspace", "bytes"), 2: ("reads", "int"), 3: ("writes", "int")}
 etcd.MESSAGES["ReadAuditRequest"] = {2: ("status_only", "int")}
-etcd.MESSAGES["ReadAuditResponse"] = {3: ("head", "bytes")}
+etcd.MESSAGES["ReadAuditResponse"] = {
+    2: ("last_sequence", "uint"), 3: ("head", "bytes"), 6: ("succession", "bytes"), 7: ("indexed_from", "uint")}
 # The number of a block's last entry, in its checkpoint (docs/formats/access.md).
 LAST_ENTRY = slice(37, 45)
 USER = b"service"
