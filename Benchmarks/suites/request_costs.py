@@ -16,7 +16,7 @@ import ssl
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 
 from lib import etcd, fhir, reindexing
@@ -107,6 +107,8 @@ class Server:
         self.workload = National(people, PATIENTS, self.secured.tokens) if self.secured else Anonymous(people, PATIENTS, {})
         # Root's connection to a secured member.
         self.root: etcd.Client | None = None
+        # With TLS, the counted requests use the connection of their warm-up. A handshake costs as much as many requests.
+        self.connection: http_load.Connection | None = None
         # By thread, including those that have ended.
         self.wakeups: dict[Path, str] = {}
 
@@ -140,7 +142,10 @@ class Server:
                 counts = {}
                 with self._timers_held():
                     for kind in kinds:
+                        self.connection = stack.enter_context(closing(self._connect())) if self.tls else None
                         counts[kind] = self._per_request(*runs[kind])
+                        if self.connection:
+                            self.connection.close()
                         if profiles:
                             self.keep_profile(profiles / f"{kind}.cg")
         finally:
@@ -185,8 +190,11 @@ class Server:
         requests = self.workload.phase([kind] * count, self._send)
         return lambda: self._send(requests)
 
+    def _connect(self) -> http_load.Connection:
+        return http_load.Connection(self.node.fhir_port, self.tls)
+
     def _send(self, requests: Sequence[Request]) -> object:
-        with closing(http_load.Connection(self.node.fhir_port, self.tls)) as connection:
+        with nullcontext(self.connection) if self.connection else closing(self._connect()) as connection:
             return checked(requests, [connection.exchange(requests[index].encoded) for index in self._paced(len(requests))])
 
     def _write_audit_entries(self) -> None:
