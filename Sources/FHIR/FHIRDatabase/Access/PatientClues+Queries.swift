@@ -62,7 +62,11 @@ extension PatientClues {
                 continue
             }
             let (code, owners) = Self.lastLink(of: item.name, on: types)
-            for value in item.value.split(separator: ",", maxSplits: budget).prefix(budget) {
+            let values: ArraySlice<Substring> =
+                item.value.isEmpty || item.value.has(",")
+                ? item.value.split(separator: ",", maxSplits: budget).prefix(budget)
+                : [item.value[...]]
+            for value in values {
                 budget -= 1
                 add(
                     String(value), of: code, isIdentifier: item.name.hasSuffix(":identifier"),
@@ -86,14 +90,15 @@ extension PatientClues {
     private mutating func add(
         _ value: String, of code: String, isIdentifier: Bool, _ owners: [String]
     ) {
-        switch ReferenceTarget(value) {
+        switch value.has("/") ? ReferenceTarget(value) : .malformed {
         case .relative(let type, let id, _), .absolute(_, let type, let id, _):
             return add(resource: "\(type)/\(id)")
         default: break
         }
         let isOfPatient = code == "patient" || code == "subject"
-        let tail = String(value.split(separator: "|").last ?? "")
-        if value == "\(NHSNumber.system)|\(tail)", NHSNumber.isValid(tail) {
+        let tail: String =
+            value.has("|") ? String(decoding: value.utf8.suffix(10), as: UTF8.self) : ""
+        if NHSNumber.isValid(tail), value == "\(NHSNumber.system)|\(tail)" {
             add(nhsNumber: tail)
         } else if isIdentifier && isOfPatient || code == "identifier" && owners.contains("Patient")
         {
@@ -114,6 +119,7 @@ extension PatientClues {
 
     /// Follows a chain or `_has` to its last parameter.
     private static func lastLink(of name: String, on types: [String]) -> (String, [String]) {
+        guard name.isEmpty || name.has(".") || name.has(":") else { return (name, types) }
         var owners = types
         var links = name.split(separator: ".")[...]
         while let link = links.popFirst() {
@@ -137,5 +143,13 @@ extension PatientClues {
         }
         return Set(parameters.flatMap { $0.targets.isEmpty ? ResourceType.all : $0.targets })
             .sorted()
+    }
+}
+
+extension String {
+    /// Far cheaper than a split, which examines characters. Most names and values have no separator.
+    fileprivate func has(_ separator: Unicode.Scalar) -> Bool {
+        let byte = UInt8(ascii: separator)
+        return containsByte { $0 == byte }
     }
 }

@@ -1,7 +1,6 @@
 import AccessModel
 import FHIRCore
 import FHIRSearch
-import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -41,6 +40,13 @@ package final class RequestAudit: Sendable {
             seen.insert(key)
         }
 
+        /// Without the resources whose content has been seen.
+        var openClues: PatientClues {
+            var open: PatientClues = clues
+            open.markAsRead(seen)
+            return open
+        }
+
         mutating func formUnion(_ other: Subjects) {
             for (key, use) in other.resources { resources[key, default: use].formUnion(use) }
             seen.formUnion(other.seen)
@@ -63,8 +69,6 @@ package final class RequestAudit: Sendable {
         var denied: [Kind: Subjects] = [:]
         /// The resources in the URLs, which are listed if the request fails.
         var named: [String] = []
-        /// The other Patients with each NHS number, as a view of the request has seen them.
-        var resolved: [(number: String, others: [String])] = []
     }
 
     package let gatekeeper: any FHIRGatekeeper
@@ -152,21 +156,6 @@ package final class RequestAudit: Sendable {
         state.withLock { $0.read.add(resource, use) }
     }
 
-    /// Looks up the Patients with a number that the request names, which saves its entry a view of its own. A request
-    /// that writes does not use the result.
-    package func resolve(nhsNumber number: String, in view: SearchView) {
-        // Another partition would take a further round.
-        guard admission.auditsReads, view.partitions == nil, NHSNumber.isValid(number) else {
-            return
-        }
-        // `flush` repeats a lookup that fails, and reports the cause. Only the view's last run counts.
-        let others: [String]? = try? view.patientRecords.otherPatients(withNumber: number)
-        state.withLock { state in
-            state.resolved.removeAll { $0.number == number }
-            if let others { state.resolved.append((number, others)) }
-        }
-    }
-
     package func noteRead(_ record: Record) {
         noteRead(record.key, Self.content(record), version: record.modRevision)
     }
@@ -200,11 +189,6 @@ package final class RequestAudit: Sendable {
     ) async -> FHIRFailure? {
         var noted = State()
         state.withLock { swap(&$0, &noted) }
-        if !isWrite, noted.written.isEmpty {
-            for (number, others) in noted.resolved {
-                noted.read.clues.resolve(nhsNumber: number, to: others)
-            }
-        }
         if let overrides = await review?.conclude(in: db) {
             (noted.read.overrides, noted.written.overrides) = overrides
         }
@@ -220,9 +204,11 @@ package final class RequestAudit: Sendable {
                 _ = await record(kind, subjects, isDenied: true)
             }
         }
+        let found: [FoundPatients]? = hasWritten ? await lookUpTogether(noted) : nil
         if admission.auditsWrites, hasWritten || needsEvent && isWrite {
             let denial = await record(
-                Kind(interaction: interaction, isWrite: true, status: status), noted.written)
+                Kind(interaction: interaction, isWrite: true, status: status), noted.written,
+                found: found?[0])
             if let denial, denial.kind == .unrecorded, hasWritten, status < 400 {
                 return FHIRFailure(denial)
             }
@@ -230,7 +216,7 @@ package final class RequestAudit: Sendable {
         guard admission.auditsReads, !noted.read.isEmpty || needsEvent && !isWrite && !hasWritten,
             let denial = await record(
                 Kind(interaction: interaction, isWrite: false, status: status), noted.read,
-                destination: destination),
+                found: found?[1], destination: destination),
             status < 400
         else { return nil }
         guard isWrite || interaction == "bundle" else {
@@ -257,11 +243,25 @@ package final class RequestAudit: Sendable {
         }
     }
 
+    /// The reads and writes of one request mostly lead to the same records, so one view serves both of its events.
+    ///
+    /// - Returns: the patients of the writes, then those of the reads; nil leaves each event to its own lookup.
+    private func lookUpTogether(_ noted: State) async -> [FoundPatients]? {
+        let clues: [PatientClues] = [noted.written.openClues, noted.read.openClues]
+        guard admission.auditsWrites, admission.auditsReads, clues.allSatisfy(\.needsLookup) else {
+            return nil
+        }
+        return try? await db.withView(linearizable: false) {
+            try $0.patientRecords.patients(fromEach: clues)
+        }
+    }
+
+    /// - Parameter found: the result of the lookup, if it has been made.
     private func record(
-        _ kind: Kind, _ subjects: Subjects, isDenied: Bool = false, destination: String? = nil
+        _ kind: Kind, _ subjects: Subjects, found: FoundPatients? = nil, isDenied: Bool = false,
+        destination: String? = nil
     ) async -> FHIRDenial? {
-        var clues = subjects.clues
-        clues.markAsRead(subjects.seen)
+        let clues: PatientClues = subjects.openClues
         var event = FHIRAuditEvent(
             interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
             status: kind.status,
@@ -275,10 +275,12 @@ package final class RequestAudit: Sendable {
         }
         var failure: FHIRDenial?
         var owners = clues.owners
-        if clues.needsLookup {
+        if let found {
+            (event.patients, event.omission, owners) = (found.ids, found.omission, found.owners)
+        } else if clues.needsLookup {
             do throws(FHIRFailure) {
                 // This node has applied all that the request has read or written.
-                let found = try await db.withView(linearizable: false) { [clues] in
+                let found = try await db.withView(linearizable: false) {
                     try $0.patientRecords.patients(from: clues)
                 }
                 (event.patients, event.omission, owners) = (found.ids, found.omission, found.owners)

@@ -32,6 +32,7 @@ package struct PatientClues: Sendable {
     package mutating func add(patient id: String) { ids.insert(id) }
 
     package mutating func add(nhsNumber: String) {
+        if numbers.contains(nhsNumber) { return }
         guard NHSNumber.isValid(nhsNumber) else {
             return add(patientIdentifier: "\(NHSNumber.system)|\(nhsNumber)")
         }
@@ -44,14 +45,6 @@ package struct PatientClues: Sendable {
     package mutating func add(patient id: String, owning key: Bytes) {
         ids.insert(id)
         owners[key, default: []].insert(id)
-    }
-
-    /// Saves the lookup of a number.
-    ///
-    /// - Parameter others: the result of `PatientRecords.otherPatients(withNumber:)`.
-    package mutating func resolve(nhsNumber: String, to others: [String]) {
-        guard numbers.remove(nhsNumber) != nil else { return }
-        for id in others { ids.insert(id) }
     }
 
     package mutating func add(patientIdentifier token: String) { identifiers.insert(token) }
@@ -137,11 +130,37 @@ package struct FoundPatients: Sendable {
 }
 
 extension PatientRecords {
+    /// The results that the lookups of one request share.
+    private struct Shared {
+        var othersByNumber: [String: [String]] = [:]
+        var lastReferrer: (resource: Resource, filing: Filing)?
+
+        mutating func filing(of referrer: Resource) -> Filing {
+            if let lastReferrer, lastReferrer.resource === referrer { return lastReferrer.filing }
+            let filing = Filing(referrer.tree)
+            lastReferrer = (referrer, filing)
+            return filing
+        }
+    }
+
     /// The patients to whom the clues lead.
     ///
     /// - Parameter withReferrers: false needs no search index.
     package func patients(from given: PatientClues, withReferrers: Bool = true) throws
         -> FoundPatients
+    {
+        var shared = Shared()
+        return try patients(from: given, withReferrers: withReferrers, &shared)
+    }
+
+    /// As `patients(from:)` for each, with less work.
+    package func patients(fromEach all: [PatientClues]) throws -> [FoundPatients] {
+        var shared = Shared()
+        return try all.map { try patients(from: $0, withReferrers: true, &shared) }
+    }
+
+    private func patients(from given: PatientClues, withReferrers: Bool, _ shared: inout Shared)
+        throws -> FoundPatients
     {
         var (clues, omission) = (given, String?.none)
         func content(of key: Bytes) throws -> JSONObject? {
@@ -163,11 +182,16 @@ extension PatientRecords {
         if !withReferrers, !clues.unfiled.isEmpty { omission = "the search index is being built" }
         for key in clues.unfiled where withReferrers {
             for referrer in try referrers(of: key, anyBase: true) ?? [] {
-                clues.add(Filing(referrer.tree), asOwnerOf: [key])
+                clues.add(shared.filing(of: referrer), asOwnerOf: [key])
             }
         }
         var ids: Set<String> = clues.ids
-        for number in clues.numbers { ids.formUnion(try otherPatients(withNumber: number)) }
+        for number in clues.numbers {
+            let others: [String] =
+                try shared.othersByNumber[number] ?? otherPatients(withNumber: number)
+            shared.othersByNumber[number] = others
+            ids.formUnion(others)
+        }
         for token in clues.identifiers {
             ids.formUnion(try patients(withIdentifier: token).map(\.key.id))
         }

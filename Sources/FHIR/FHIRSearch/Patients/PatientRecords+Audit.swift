@@ -34,7 +34,7 @@ extension PatientRecords {
 
     /// The ids of the Patients that have a valid NHS number among their identifiers, apart from the number itself. The
     /// Patient with that id, which is usually the only one, is not parsed.
-    package func otherPatients(withNumber number: String) throws -> [String] {
+    func otherPatients(withNumber number: String) throws -> [String] {
         if view.partitions == nil, view.state == nil, let reader = view.ownReader,
             let term = Self.numberTerm, case .exact(var value) = term.values
         {
