@@ -31,6 +31,7 @@ from .spine_requests import Request, Workload, checked
 PLAIN = {"get": "get", "put": "put", "pds-read": "PDS read", "pds-search": "PDS search", "eps-release": "EPS release"}
 SECURED = {f"secured-{kind}": request for kind, request in PLAIN.items()}
 KINDS = PLAIN | SECURED
+KEY_VALUE = {"get", "put"}
 # How far each count may exceed the recorded one. The last two depend on the scheduler, and need an idle machine.
 TOLERANCES = {"instructions": 0.1, "allocations": 0.1, "system calls": 0.3, "wakeups": 0.3}
 PATIENTS, REQUESTS, WARM_UP = 200, 100, 10
@@ -136,13 +137,14 @@ class Server:
                 if self.secured:
                     self.root = stack.enter_context(closing(self.secured.connect()))
                     self.secured.control_access(self.root, client)
-                for key in range(REQUESTS if {"get", "put"} & {KINDS[kind] for kind in kinds} else 0):
+                for key in range(REQUESTS if KEY_VALUE & {KINDS[kind] for kind in kinds} else 0):
                     client.put(b"%d" % key, bytes(256), SECONDS_MAX)
                 runs = {kind: [self._prepare(KINDS[kind], count, client) for count in (WARM_UP, REQUESTS)] for kind in kinds}
                 counts = {}
                 with self._timers_held():
                     for kind in kinds:
-                        self.connection = stack.enter_context(closing(self._connect())) if self.tls else None
+                        is_https = self.tls and KINDS[kind] not in KEY_VALUE
+                        self.connection = stack.enter_context(closing(self._connect())) if is_https else None
                         counts[kind] = self._per_request(*runs[kind])
                         if self.connection:
                             self.connection.close()

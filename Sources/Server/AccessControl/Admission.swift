@@ -53,7 +53,7 @@ package final class Admission: RPCCallObserver {
         snapshot.policy.auditedWrites.contains(keyspace)
     }
 
-    package var enforcesRecordPolicy: Bool { snapshot.policy.enforcesRecordPolicy }
+    package var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }
 
     var isApproved: Bool { approved.load(ordering: .relaxed) }
 

@@ -27,12 +27,15 @@ final class PolicySnapshot: Sendable {
     let policy: Policy
     /// Of the record; `Revision.none` if there is none.
     let modRevision: Revision
+    /// Asking the policy would copy it for each request.
+    let enforcesRecordPolicy: Bool
     /// The users that are not locked.
     private let principals: [String: Principal]
 
     init(_ policy: Policy = Policy(), modRevision: Revision = .none) {
         self.policy = policy
         self.modRevision = modRevision
+        enforcesRecordPolicy = policy.enforcesRecordPolicy
         var principals: [String: Principal] = [:]
         for (name, user) in policy.users where !user.isLocked {
             principals[name] = Principal(
