@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test func otherPatientsWithANumberAreFound() async throws {
-        func patient(_ id: String, _ number: String) -> String {
+        @Sendable func patient(_ id: String, _ number: String) -> String {
             "Patient/\(id) 'identifier':[{'system':'\(NHSNumber.system)','value':'\(number)'}]"
         }
         let others: [String: [String]] = [
