@@ -40,6 +40,22 @@ package struct PatientMentions: Sendable {
         return value
     }
 
+    /// A reference to a Patient has `Patient/` at its start, or in a URL.
+    private static func mayNamePatient(_ text: String) -> Bool {
+        guard text.utf8.count > 8 else { return false }
+        var text: String = text
+        return text.withUTF8 { bytes in
+            func isMarked(at offset: Int) -> Bool {
+                let word = UnsafeRawBufferPointer(bytes).loadUnaligned(
+                    fromByteOffset: offset, as: UInt64.self)
+                // The eight bytes of `Patient/`.
+                return UInt64(bigEndian: word) == 0x5061_7469_656E_742F
+            }
+            return isMarked(at: 0)
+                || bytes.starts(with: "http".utf8) && (1..<bytes.count - 7).contains(where: isMarked(at:))
+        }
+    }
+
     private mutating func visit(_ json: JSONValue, name: String) {
         switch json {
         case .array(let values): for value in values { visit(value, name: name) }
@@ -55,9 +71,7 @@ package struct PatientMentions: Sendable {
                 numbers.insert(number)
             }
             for member in object.members { visit(member.value, name: member.name) }
-        case .string(let text)
-        where text.utf8.starts(with: "Patient/".utf8)
-            || text.utf8.starts(with: "http".utf8) && text.utf8.contains(UInt8(ascii: "P")):
+        case .string(let text) where Self.mayNamePatient(text):
             let unversioned = text.utf8.prefix { $0 != UInt8(ascii: "|") }
             switch ReferenceTarget(String(decoding: unversioned, as: UTF8.self)) {
             case .relative("Patient", let id, _), .absolute(_, "Patient", let id, _): ids.insert(id)
