@@ -1,4 +1,5 @@
 import JSON
+import NIOCore
 import Testing
 
 @testable import FHIRDatabase
@@ -38,7 +39,7 @@ extension FHIRServerSettings {
 
     @Test func bucketsAreCumulativeAndIncludeTheirBound() {
         let settings = FHIRServerSettings()
-        for duration in [Duration.milliseconds(1), .microseconds(1_001), .seconds(31)] {
+        for duration in [TimeAmount.milliseconds(1), .microseconds(1_001), .seconds(31)] {
             settings.metrics.record(.read, status: 200, duration: duration)
         }
         let buckets = ["0.001", "0.0025", "30.0", "+Inf"].map {

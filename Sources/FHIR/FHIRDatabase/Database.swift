@@ -107,7 +107,9 @@ package struct Database: Sendable {
         let urls: [String] = base.memberBases.withLock { known in
             if known.origins != origins || known.former != former?.name {
                 let names: [String] = [base.settings.mount] + (former.map { [$0.name] } ?? [])
-                known = (origins, former?.name, origins.flatMap { url in names.map { "\(url)/\($0)" } })
+                known = (
+                    origins, former?.name, origins.flatMap { url in names.map { "\(url)/\($0)" } }
+                )
             }
             return known.urls
         }

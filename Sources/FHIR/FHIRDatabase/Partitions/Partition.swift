@@ -57,7 +57,8 @@ package struct Partition: Sendable {
         _ body: @escaping @Sendable (RecordReader) throws -> Int
     ) async throws(FHIRFailure) {
         let mustServe = linearizable && !whileClosed && db.settings.partitioned != nil
-        let attempt: @Sendable (RecordReader) throws(RecordReadFailure) -> ((any Error)?, bytes: Int)
+        let attempt:
+            @Sendable (RecordReader) throws(RecordReadFailure) -> ((any Error)?, bytes: Int)
         attempt = { reader throws(RecordReadFailure) in
             if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
             do {
@@ -71,7 +72,8 @@ package struct Partition: Sendable {
         let failure: (any Error)?
         do {
             if let loop {
-                failure = try await records.readBriefly(linearizable: linearizable, on: loop, attempt)
+                failure = try await records.readBriefly(
+                    linearizable: linearizable, on: loop, attempt)
             } else {
                 failure = try await records.read(linearizable: linearizable, attempt)
             }

@@ -206,7 +206,8 @@ struct ViewRunner: Sendable {
                 rounds.options.revision = rounds.revision
                 rounds.snapshot.add(rounds.revision, rounds.reading, of: own.number)
             }
-            guard rounds.lacksDefinitions || !rounds.missing.isEmpty || !rounds.missingNumbers.isEmpty
+            guard
+                rounds.lacksDefinitions || !rounds.missing.isEmpty || !rounds.missingNumbers.isEmpty
             else { return }
             work += rounds.work
             guard work <= 4 * db.limits.search.workMax, bytes <= db.limits.lookupBytesMax,
@@ -215,7 +216,9 @@ struct ViewRunner: Sendable {
             if rounds.lacksDefinitions {
                 rounds.known.definitions = try await base?.definitions.current(db)
             }
-            let numbers = rounds.missingNumbers.filter { rounds.identities?.index(forKey: $0) == nil }
+            let numbers = rounds.missingNumbers.filter {
+                rounds.identities?.index(forKey: $0) == nil
+            }
             if let registry, !numbers.isEmpty {
                 async let found = registry.identities(of: numbers)
                 bytes += try await fetch(rounds.missing, into: rounds)
@@ -274,7 +277,8 @@ struct ViewRunner: Sendable {
         async throws(FHIRFailure) -> Int
     {
         func widened(_ lookup: Lookup) -> Lookup {
-            guard let key = rounds.options.hints.withBundle, lookup == .record(key), db.clusterLevel >= .four
+            guard let key = rounds.options.hints.withBundle, lookup == .record(key),
+                db.clusterLevel >= .four
             else { return lookup }
             return .recordAndBundle(key)
         }

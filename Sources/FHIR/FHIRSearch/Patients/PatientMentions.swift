@@ -52,7 +52,8 @@ package struct PatientMentions: Sendable {
                 return UInt64(bigEndian: word) == 0x5061_7469_656E_742F
             }
             return isMarked(at: 0)
-                || bytes.starts(with: "http".utf8) && (1..<bytes.count - 7).contains(where: isMarked(at:))
+                || bytes.starts(with: "http".utf8)
+                    && (1..<bytes.count - 7).contains(where: isMarked(at:))
         }
     }
 

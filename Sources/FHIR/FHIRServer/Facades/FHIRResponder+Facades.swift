@@ -149,7 +149,8 @@ extension FHIRResponder {
 
     /// - Parameter text: of the body, if it has been written.
     func encode(
-        _ result: FacadeResponse, as text: [UInt8]? = nil, _ facade: MountedFacade, _ head: RequestHead,
+        _ result: FacadeResponse, as text: [UInt8]? = nil, _ facade: MountedFacade,
+        _ head: RequestHead,
         client: any FHIRConnection
     ) -> ServerResponse {
         func plain(_ result: FacadeResponse, _ text: [UInt8]? = nil) -> ServerResponse {
@@ -170,7 +171,8 @@ extension FHIRResponder {
                 headers[.contentType] = nil
                 return ServerResponse(status: 204, headers: headers)
             }
-            return BodyEncoder(head).response(result.status, headers, text ?? result.body.serialized())
+            return BodyEncoder(head).response(
+                result.status, headers, text ?? result.body.serialized())
         }
         do {
             return try plain(result, text).reserved(
