@@ -5,8 +5,8 @@
 # `-`; the stage; the pytest file.
 # Stages `apart` and `online` run a few at a time, because tests mostly wait for their servers. Each `apart` area has
 # a network of its own; `online` ones download something. Stage `last` follows, because a busy machine starves its
-# backups. Stage `alone` needs every core, and ends the run. The longest areas come first, so that the lanes end together.
-# Tests/lanes.py runs them.
+# backups. Stage `paired` also gets the newest release's server. Stage `alone` needs every core, and ends the run.
+# The longest areas come first, so that the lanes end together. Tests/lanes.py runs them.
 AREAS="
 lint                      -       lint
 unit                      -       unit
@@ -82,6 +82,7 @@ sample                    -       apart  Tests/Clients/sample_test.py
 up                        -       apart  Tests/Clients/up_test.py
 watches                   -       apart  Tests/Clients/watch_test.py
 command-lines             -       apart  Tests/Compatibility/command_lines_test.py
+parity                    build   paired Tests/Parity/parity_test.py
 release                   -       apart  Tests/Package/release_test.py
 swift-api                 -       apart  Tests/Compatibility/swift_api_test.py
 console                   browser apart  Tests/Console/browser_test.py

@@ -4,6 +4,8 @@
 # Each line has a version, its commit and its highest cluster level. The newest is last.
 RELEASES="$ROOT/Cluster/releases.txt"
 
+newest_release() { awk 'END { print $1 }' "$RELEASES"; }
+
 # Prints the commit of a version, or fails.
 released_commit() {
     awk -v version="$1" '$1 == version { print $2; found = 1 } END { exit !found }' "$RELEASES"

@@ -19,6 +19,7 @@ LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
 . Cluster/build.sh
 . Cluster/steps.sh
 . Cluster/areas.sh
+. Cluster/released.sh
 
 configure "$CONFIGURATION" || exit
 # The unit tests and the simulator stay those of this build when --full chooses the release build's servers.
@@ -62,7 +63,7 @@ stages() {
     awk -v pattern="^($*)\$" 'NF > 3 && $3 ~ pattern' <<<"$selected" >"$scratch/queue"
     [ -s "$scratch/queue" ] || return 0
     "$PYTHON" -P Tests/lanes.py "$count" "$SCRIPT_LIMIT" --quiet --bin="$BIN" --simulator="$TESTED/simulate" \
-        --planted="$PLANTED/simulate" "${whole[@]}" <"$scratch/queue" &
+        --planted="$PLANTED/simulate" ${PAIRED_BIN:+"--released=$PAIRED_BIN"} "${whole[@]}" <"$scratch/queue" &
     child=$!
     wait "$child" || tally 0 1 0
     child=
@@ -110,7 +111,7 @@ tools() {
 
 install_packages "${BUILD_PACKAGES[@]}" || exit 1
 beside tools
-if wanted unit apart online last alone; then
+if wanted unit apart online last paired alone; then
     build "$CONFIGURATION, warnings are errors" "$CONFIGURATION" "spined spinectl simulate" --build-tests
     # That built the programs too, so this only sets BIN.
     build_binaries "$CONFIGURATION" || { tally 0 1 0; finish; }
@@ -138,6 +139,10 @@ fi
 
 stages "$LANES" apart online
 stages 1 last
+# The other stages get no --released, because some of their tests expect an older release there.
+if wanted paired; then
+    if build_released "$(newest_release)" spined; then PAIRED_BIN="$RELEASED_BIN" stages 1 paired; else tally 0 1 0; fi
+fi
 [ -z "${lanes[consensus]:-}" ] || joined consensus
 stages 1 alone
 finish
