@@ -4,11 +4,12 @@ import io
 import re
 from collections import Counter
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
 from Harness.calls import eventually
 from lib import etcd
+from Parity.equivalence import IDS, Equivalence, masked
 from Parity.pair import Pair
 from Parity.servers import Server
 from Parity.wire import AUTHORITY, Request
@@ -75,8 +76,14 @@ def mark(pair: Pair, name: str) -> None:
     pair.exchange("look-up", Request("GET", "/fhir/Practitioner/gp", headers))
 
 
-def read(server: Server, token: str, first: str, last: str) -> list[Entry]:
-    """From the mark `first` on, once the log has the mark `last`. Reading the log is left out."""
+def read_both(pair: Pair, first: str) -> list[list[Entry]]:
+    """All entries from the mark `first` on."""
+    mark(pair, "last")
+    return [_read(server, pair.site.logins["root"], first, "last") for server in pair.site.servers]
+
+
+def _read(server: Server, token: str, first: str, last: str) -> list[Entry]:
+    """Waits until the log has the mark `last`. Reading the log is left out."""
     entries: list[Entry] = []
     sequence = 0
 
@@ -105,16 +112,22 @@ def split_denials(entries: list[Entry]) -> tuple[list[Entry], Counter[tuple[str,
     return listed, denials
 
 
-def compare(pair: Pair, first: str) -> list[Entry]:
-    """Returns the old server's entries from the mark `first` on."""
-    mark(pair, "last")
-    (olds, old_denials), (news, new_denials) = (split_denials(read(server, pair.site.logins["root"], first, "last"))
-                                                for server in pair.site.servers)
+def text_of(entry: Entry, equivalence: Equivalence) -> str:
+    """Keys are sorted, so random ids change their order and that of the word `records=`. This restores one order."""
+    records, _, rest = entry.detail.partition(" ")
+    if not records.startswith("records=") or not any(IDS.search(key) for key, _ in entry.keys):
+        return repr(entry)
+    uses = sorted(zip(entry.keys, records.removeprefix("records=").split(","), strict=True),
+                  key=lambda use: (masked(use[0][0]), use[1], equivalence.sort_key(use[0][0])))
+    return repr(replace(entry, keys=[key for key, _ in uses], detail=f"records={','.join(use for _, use in uses)} {rest}"))
+
+
+def compare(pair: Pair, logs: list[list[Entry]]) -> None:
+    (olds, old_denials), (news, new_denials) = map(split_denials, logs)
     for old, new in zip(olds, news, strict=False):
         if not pair.compare("audit log: an entry is missing or added", f"{old.request_id} {old.operation}",
                             f"{new.request_id} {new.operation}", f"old {old}\nnew {new}"):
             break
-        pair.compare(f"audit log: {old.kind} {old.operation}", repr(old), repr(new), f"old {old}"[:1500])
+        pair.compare(f"audit log: {old.kind} {old.operation}", *(text_of(each, pair.equivalence) for each in (old, new)), f"old {old}"[:1500])
     pair.compare("audit log: number of entries", str(len(olds)), str(len(news)), "")
     pair.compare("audit log: number of denials", repr(sorted(old_denials.items())), repr(sorted(new_denials.items())), "")
-    return olds

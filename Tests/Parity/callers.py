@@ -40,7 +40,7 @@ NOT_TOKENS = {"nobody": None, "nonsense": "Bearer nonsense", "empty": "Bearer", 
 ALL = [*SCOPES, *USERS, *WRONG_CLAIMS, *NOT_TOKENS, "wrong-signature"]
 # The audit log lists only the first 100 denials of an actor, so each scope has several.
 SUBJECTS = 3
-REASONS = ("unconscious on arrival", "Zoë: 100% unresponsive", "x", None)
+REASONS = ("unconscious on arrival", "Zoë: 100% unresponsive") * 3 + ("x", None, None)
 
 
 @functools.cache

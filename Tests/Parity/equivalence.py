@@ -13,9 +13,11 @@ ITEM_ID = r"(?<![\w-])[0-9A-F]{12}(?![\w-])"
 PAGE_TOKEN = r"(?<=_page=)[\w-]+"
 INSTANT = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)"
 HTTP_DATE = r"[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d GMT"
+# Milliseconds or microseconds since 1970, in the records that EPS keeps for itself.
+COUNT_OF_TIME = r"\b[12]\d{12}(?:\d{3})?\b"
 
 IDS = re.compile(f"{UUID}|{ITEM_ID}|{PAGE_TOKEN}", re.ASCII)
-VARIABLE = re.compile(f"({IDS.pattern}|{INSTANT}|{HTTP_DATE})", re.ASCII)
+VARIABLE = re.compile(f"({IDS.pattern}|{INSTANT}|{HTTP_DATE}|{COUNT_OF_TIME})", re.ASCII)
 CONTEXT_CHARACTERS = 120
 
 
@@ -26,10 +28,16 @@ def masked(text: str) -> str:
 
 def _span(text: str) -> tuple[int, int]:
     """The first and last microsecond that a time stands for."""
+    if text.isdigit():
+        return int(text.ljust(16, "0")), int(text.ljust(16, "9"))
     moment = parsedate_to_datetime(text) if text.endswith("GMT") else datetime.fromisoformat(text)
     digits = len(fraction[1]) if (fraction := re.search(r"\.(\d+)", text)) else 0
     first = round(moment.timestamp() * 1e6)
     return first, first + 10 ** max(0, 6 - digits) - 1
+
+
+def _is_time(text: str) -> bool:
+    return ":" in text or (len(text) > 12 and text.isdigit())
 
 
 def _split(name: str) -> tuple[int, str]:
@@ -63,6 +71,14 @@ class Equivalence:
 
         return IDS.sub(replace, text)
 
+    def sort_key(self, text: str) -> str:
+        """The same for corresponding texts of both servers. It leaves out the ids that are not known yet."""
+        def replace(match: re.Match[str]) -> str:
+            rest = _split(match[0])[1]
+            return self.old_ids.get(rest, rest if rest in self.new_ids else "")
+
+        return IDS.sub(replace, text)
+
     def difference(self, old: str, new: str) -> str | None:
         """The surroundings of the first difference. Corresponding ids are remembered, also those after it."""
         olds, news = VARIABLE.split(old), VARIABLE.split(new)
@@ -82,19 +98,17 @@ class Equivalence:
         return f"old {excerpt(old, olds)}\nnew {excerpt(new, news)}"
 
     def _corresponds(self, old: str, new: str) -> bool:
-        if ":" in old or ":" in new:
+        if len(old) != len(new) or _is_time(old) != _is_time(new):
+            return False
+        if _is_time(old):
             return old == new or self._is_same_moment(old, new)
         (old_digit, old_rest), (new_digit, new_rest) = _split(old), _split(new)
-        if len(old) != len(new):
-            return False
         pairing = (old_digit ^ new_digit, new_rest)
         if old_rest not in self.new_ids and new_rest not in self.old_ids:
             self.new_ids[old_rest], self.old_ids[new_rest] = pairing, old_rest
         return self.new_ids.get(old_rest) == pairing
 
     def _is_same_moment(self, old: str, new: str) -> bool:
-        if len(old) != len(new) or ":" not in old or ":" not in new or old[-1].isalpha() != new[-1].isalpha():
-            return False
         spans = _span(old), _span(new)
         if max(first for first, _ in spans) > time.time_ns() // 1000:
             return False

@@ -1,6 +1,7 @@
 """Conversations that show how a server frames HTTP/1.x and when it closes a connection."""
 
 import time
+from contextlib import closing
 from enum import Enum, auto
 
 from Parity.pair import Pair
@@ -8,6 +9,7 @@ from Parity.wire import AUTHORITY, Connection, Response, chunked
 
 BODY_BYTES_MAX, HEAD_BYTES_MAX = 16 << 20, 80 << 10
 BODY = b'{"resourceType": "Basic", "id": "b", "code": {"text": "Framing"}}'
+PROBE = f"GET /probe HTTP/1.1\r\nHost: {AUTHORITY}\r\n\r\n".encode()
 
 
 class Step(Enum):
@@ -18,9 +20,11 @@ class Step(Enum):
     # The next bytes arrive in another read.
     PAUSE = auto()
     HALF_CLOSE = auto()
+    # Ends without a probe.
+    STOP = auto()
 
 
-READ, READ_AFTER_HEAD, PAUSE, HALF_CLOSE = Step
+READ, READ_AFTER_HEAD, PAUSE, HALF_CLOSE, STOP = Step
 Steps = list[bytes | Step]
 
 
@@ -61,11 +65,12 @@ def conversations(token: str, is_tls: bool) -> dict[str, Steps]:
         "pipelined reads": [get * 20, *[READ] * 20],
         "a pipelined read sees the write before it": [get + put(length) + BODY + get, READ, READ, READ],
         "a malformed request in a pipeline": [get + b"hello\r\n\r\n", READ, READ],
-        "a request after Connection: close": [head(close) + get, READ],
-        "Connection: close": field(close),
+        "a request after Connection: close": [head(close) + get, READ, READ],
+        "Connection: close": [head(close), READ, READ],
         "Connection: Close": field(b"Connection: Close"),
         "Connection: close in a list": field(b"Connection: TE, close"),
-        "an upgrade to h2c": [head(b"Connection: Upgrade, HTTP2-Settings", b"Upgrade: h2c", b"HTTP2-Settings: AAMAAABk"), READ],
+        # After this response, 0.4.0 neither serves nor closes the connection.
+        "an upgrade to h2c": [head(b"Connection: Upgrade, HTTP2-Settings", b"Upgrade: h2c", b"HTTP2-Settings: AAMAAABk"), READ, STOP],
         "a body after a pause": [put(length), PAUSE, BODY[:9], PAUSE, BODY[9:], READ],
         "a write without a length": [put(), READ],
         "an empty body": [put(b"Content-Length: 0"), READ],
@@ -144,32 +149,35 @@ def conversations(token: str, is_tls: bool) -> dict[str, Steps]:
         "a half-close within a chunk": [put(in_chunks) + b"20\r\nabc", PAUSE, HALF_CLOSE, READ]}
 
 
-def _converse(connection: Connection, steps: Steps, probe: bytes) -> list[Response]:
-    """The last response is that to `probe`, which shows whether the connection still serves."""
+def _converse(connection: Connection, steps: Steps) -> list[Response]:
+    """A last request shows whether the connection still serves. How it is refused does not count."""
     responses = []
     for step in steps:
         if isinstance(step, bytes):
             connection.send(step)
         elif step is PAUSE:
             time.sleep(0.03)
+        elif step is STOP:
+            return responses
         elif step is HALF_CLOSE:
             connection.half_close()
         else:
             responses.append(connection.receive(step is READ_AFTER_HEAD))
             if not responses[-1].status:
                 return responses
-    connection.send(probe)
+    connection.send(PROBE)
     if responses[-1].is_last:
         # The server may take the probe for a part of a refused body, and wait for the rest.
         connection.half_close()
-    return [*responses, connection.receive()]
+    return [*responses, Response("still serving" if connection.receive().status == 404 else "no longer serving")]
 
 
-def compare(pair: Pair, name: str, steps: Steps) -> None:
+def compare(pair: Pair, name: str, steps: Steps) -> list[Response]:
+    """Returns the old server's responses."""
     pair.equivalence.begin_exchange()
     sides = []
-    for connection in pair.connect():
-        sides.append(_converse(connection, steps, f"GET /probe HTTP/1.1\r\nHost: {AUTHORITY}\r\n\r\n".encode()))
-        connection.close()
-    pair.statuses[name].update(response.status for response in sides[0])
-    pair.compare_responses(name, *sides, f"{name}: {steps!r:.200}")
+    for server in pair.site.servers:
+        with closing(pair.connect(server)) as connection:
+            sides.append(_converse(connection, steps))
+    pair.compare_responses(name, *sides, name)
+    return sides[0]

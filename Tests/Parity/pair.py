@@ -8,11 +8,10 @@ from typing import Any
 import grpc
 from lib import etcd
 from Parity.equivalence import HTTP_DATE, Equivalence
-from Parity.servers import Site
+from Parity.servers import Server, Site
 from Parity.wire import SECONDS, Connection, Request, Response
 
-# After a write that differs, most later responses differ too.
-CAUSES_MAX = 25
+CAUSES_SHOWN = 40
 
 
 class Pair:
@@ -21,9 +20,9 @@ class Pair:
         self.tls = site.old.tls
         # By the purpose of the port.
         self.connections: dict[str, list[Connection]] = {}
-        # The first example of each cause, and how often it occurred.
+        # The first example of each cause, and how often it occurred in each kind of request.
         self.examples: dict[str, str] = {}
-        self.causes = Counter[str]()
+        self.causes: dict[str, Counter[str]] = defaultdict(Counter)
         # Of the old server, by kind of request.
         self.statuses: dict[str, Counter[int | str]] = defaultdict(Counter)
 
@@ -31,8 +30,8 @@ class Pair:
         for port in list(self.connections):
             self._disconnect(port)
 
-    def connect(self, port: str = "FHIR") -> list[Connection]:
-        return [Connection(server.nodes[0].ports[port], self.tls) for server in self.site.servers]
+    def connect(self, server: Server, port: str = "FHIR") -> Connection:
+        return Connection(server.nodes[0].ports[port], self.tls)
 
     def _disconnect(self, port: str) -> None:
         for connection in self.connections.pop(port):
@@ -44,12 +43,12 @@ class Pair:
         translated = replace(request, target=translate(request.target), headers=[(name, translate(value)) for name, value in request.headers],
                              body=request.body and translate(request.body.decode("latin-1")).encode("latin-1"))
         if port not in self.connections:
-            self.connections[port] = self.connect(port)
+            self.connections[port] = [self.connect(server, port) for server in self.site.servers]
         self.equivalence.begin_exchange()
         for connection, each in zip(self.connections[port], (request, translated), strict=True):
             connection.send(each.encode())
         olds, news = (self._receive(connection, request.method == "HEAD") for connection in self.connections[port])
-        if olds[-1].is_last or news[-1].is_last:
+        if olds[-1].is_last or news[-1].is_last or any(value.strip() == "close" for _, value in request.headers):
             self._disconnect(port)
         self.statuses[kind][olds[-1].status] += 1
         headers = [(name, value[:80]) for name, value in request.headers]
@@ -86,7 +85,7 @@ class Pair:
             is_same = self.compare(f"{kind}: body of {old.status}", old.body.decode("latin-1"), new.body.decode("latin-1"), request)
             for name in sorted(old.headers.keys() | new.headers.keys()):
                 if is_same or name != "content-length":
-                    self.compare(f"header {name}", self._header(old, name), self._header(new, name), f"{kind}, {old.status}: {request}")
+                    self.compare(f"header {name}", self._header(old, name), self._header(new, name), request, kind)
 
     @staticmethod
     def _header(response: Response, name: str) -> str:
@@ -98,19 +97,18 @@ class Pair:
             return re.sub(r"\d+", "(a length)", values)
         return values
 
-    def compare(self, cause: str, old: str, new: str, context: str) -> bool:
+    def compare(self, cause: str, old: str, new: str, context: str, kind: str = "") -> bool:
         if difference := self.equivalence.difference(old, new):
-            self.note(cause, f"{context}\n{difference}")
+            self.note(cause, f"{context}\n{difference}", kind)
         return not difference
 
-    def note(self, cause: str, example: str) -> None:
-        self.causes[cause] += 1
+    def note(self, cause: str, example: str, kind: str = "") -> None:
+        self.causes[cause][kind] += 1
         self.examples.setdefault(cause, example)
-        if len(self.causes) >= CAUSES_MAX:
-            self.assert_no_difference()
 
     def assert_no_difference(self) -> None:
         """Lists the causes in the order in which they first occurred."""
         if self.causes:
-            report = "\n\n".join(f"== {cause} ({self.causes[cause]} times)\n{example}" for cause, example in self.examples.items())
-            raise AssertionError(f"the builds differ:\n\n{report.encode(errors='backslashreplace').decode()}")
+            report = "\n\n".join(f"== {cause}: {kinds.total()} times {'; '.join(kinds):.600}\n{self.examples[cause]}"
+                                 for cause, kinds in list(self.causes.items())[:CAUSES_SHOWN])
+            raise AssertionError(f"the builds differ in {len(self.causes)} ways:\n\n{report.encode(errors='backslashreplace').decode()}")

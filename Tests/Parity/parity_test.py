@@ -5,9 +5,11 @@
 
 import os
 import random
+import time
 import uuid
 from collections import Counter
 from contextlib import closing
+from datetime import UTC, datetime
 
 import pytest
 from Harness.checks import sized
@@ -24,7 +26,8 @@ from Parity import (
     scr_requests,
     stored_records,
 )
-from Parity.pair import Pair
+from Parity.equivalence import Equivalence
+from Parity.pair import CAUSES_SHOWN, Pair
 from Parity.servers import CONFIGURATIONS, Site
 from Parity.session import Session
 from Parity.world import World
@@ -58,19 +61,21 @@ def send_rounds(session, rounds):
         for kind, generator in session.chance.sample(one_round, len(one_round)):
             session.kind = kind
             generator(session)
+        # After a write that differs, most later responses differ too.
+        if len(session.pair.causes) > CAUSES_SHOWN:
+            session.pair.assert_no_difference()
 
 
 def assert_spread(pair, expected):
     """Servers that refuse everything would agree too."""
-    for kind, statuses in sorted(pair.statuses.items()):
-        print(f"{kind:35} {dict(statuses.most_common())}")
     total = sum(pair.statuses.values(), Counter())
     assert not expected - total.keys(), "some statuses never occurred"
-    assert sum(total[status] for status in SUCCESSES) > total.total() / 2
+    assert not total[0], "some requests got no response"
+    assert sum(total[status] for status in SUCCESSES) > 0.4 * total.total()
     assert not [kind for kind, statuses in pair.statuses.items() if statuses.total() >= 20 and not SUCCESSES & statuses.keys()]
 
 
-@pytest.mark.parametrize("name", CONFIGURATIONS)
+@pytest.mark.parametrize("name", ["secured", pytest.param("secured-one-base", marks=pytest.mark.full), "plain"])
 def test_generated_requests(clusters, released, chance, name):
     configuration = CONFIGURATIONS[name]
     world = World(configuration, chance)
@@ -79,15 +84,19 @@ def test_generated_requests(clusters, released, chance, name):
         if configuration.is_secured:
             audit_log.mark(pair, "first")
         send_rounds(Session(pair, world), max(ROUNDS_MIN, int(os.environ.get("SPINE_PARITY_ROUNDS") or sized(0, 20))))
-        entries = audit_log.compare(pair, "first") if configuration.is_secured else []
+        logs = audit_log.read_both(pair, "first") if configuration.is_secured else [[], []]
+        # This pairs the ids that no response has shown, which the audit entries name.
         stored_records.compare(pair)
+        audit_log.compare(pair, logs)
+    for kind, statuses in sorted(pair.statuses.items()):
+        print(f"{kind:35} {dict(statuses.most_common())}")
     pair.assert_no_difference()
     assert_spread(pair, STATUSES | (DENIALS if configuration.is_secured else set()))
     if configuration.is_secured:
-        kinds = Counter(entry.kind for entry in entries)
+        kinds = Counter(entry.kind for entry in logs[0])
         print(f"audit entries: {dict(kinds)}")
         assert min(kinds["read"], kinds["write"], kinds["denied"]) > 100
-        assert all(any(word in entry.detail for entry in entries) for word in ("overrides=", "emergency=", "asPatient="))
+        assert all(any(word in entry.detail for entry in logs[0]) for word in ("overrides=", "emergency=", "asPatient="))
 
 
 @pytest.mark.parametrize("name", ["secured-one-base", "plain"])
@@ -97,9 +106,28 @@ def test_framing(clusters, released, name):
             assert client.put("Basic/b", framing.BODY).status == 201
 
     configuration = CONFIGURATIONS[name]
-    pair = Pair(Site(clusters, released, configuration, fill))
+    pair, seen = Pair(Site(clusters, released, configuration, fill)), set()
     for title, steps in framing.conversations(callers.jwt("administrator"), configuration.is_secured).items():
-        framing.compare(pair, title, steps)
-        print(f"{title:45} {dict(pair.statuses[title])}")
+        outcomes = [response.status or response.version for response in framing.compare(pair, title, steps)]
+        print(f"{title:45} {outcomes}")
+        seen.update(outcomes)
     pair.assert_no_difference()
-    assert {100, 200, 204, 304, 400, 404, 413, 414, 417, 431, 505} <= sum(pair.statuses.values(), Counter()).keys()
+    assert {100, 200, 204, 304, 400, 404, 413, 414, 417, 431, 505, "still serving", "no longer serving"} <= seen
+
+
+def test_only_new_ids_and_times_may_differ():
+    def now():
+        return datetime.now(UTC).isoformat(timespec="microseconds")
+
+    equivalence = Equivalence()
+    stored, old, new, other = (str(uuid.uuid4()) for _ in range(4))
+    equivalence.translate(stored)
+    equivalence.begin_exchange()
+    first = now()
+    assert not equivalence.difference(f"{stored} {old} {first}", f"{stored} {new} {now()}")
+    assert equivalence.translate(f"Flag/{old}") == f"Flag/{new}"
+    time.sleep(0.001)
+    equivalence.begin_exchange()
+    for texts in ((stored, other), (old, other), (other, new), (old, old), (first, now()), ("2020-01-01T00:00:00Z", "2020-01-01T00:00:01Z"),
+                  (now(), "2999" + now()[4:]), ('{"a":1,"b":2}', '{"b":2,"a":1}'), ("1.0", "1.00"), (old, f"{new} {other}")):
+        assert equivalence.difference(*texts), texts

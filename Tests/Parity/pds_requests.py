@@ -74,7 +74,7 @@ def history_search(s: Session) -> None:
 
 
 def update(s: Session) -> None:
-    choice, number = s.chance.choice, s.population.anyone().number
+    choice, number = s.chance.choice, s.population.anyone(ordinary=0.7).number
     current = s.look_up("pds.worker", f"{PDS}/Patient/{number}")
     shown = parsed(current)
 
@@ -102,7 +102,7 @@ def create(s: Session) -> None:
     """Half of them match a patient."""
     like = s.population.anyone()
     born = like.born if s.chance.random() < 0.5 else f"19{s.chance.randrange(40, 80)}-05-{s.chance.randrange(10, 29)}"
-    more = s.chance.choice(({}, {"telecom": [p.telecom()]}, {"generalPractitioner": [p.practice()]}))
+    more = s.chance.choice(({}, {"telecom": [p.telecom()]}, {"multipleBirthInteger": 2}))
     body = p.registration(like.family, like.given, born, like.postcode, gender=like.gender, **more)
     if number := parsed(s.send(WORKERS, "POST", f"{PDS}/Patient", body, {"Content-Type": "application/json"})).get("id"):
         s.look_up("pds.worker", f"{PDS}/Patient/{number}")

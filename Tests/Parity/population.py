@@ -116,8 +116,9 @@ class Population:
         self._add(link(missing[0].number, "reference"))
         self.ordinary = [person for person in self.people if person.resource and not person.marks]
 
-    def anyone(self) -> Person:
-        return self.chance.choice(self.ordinary if self.chance.random() < 0.25 else self.people)
+    def anyone(self, ordinary: float = 0.25) -> Person:
+        """At least that share began without a label, a death or a link."""
+        return self.chance.choice(self.ordinary if self.chance.random() < ordinary else self.people)
 
     def invent(self, number: str) -> Person:
         chance = self.chance

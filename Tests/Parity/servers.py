@@ -79,7 +79,7 @@ class Site:
         self.logins: dict[str, str] = {}
         keys = clusters.folder / "jwks.json"
         keys.write_text(json.dumps({"keys": [jwk("p256")]}))
-        flags = [*configuration.flags, *CLAIM_FLAGS, "--fhir-jwks", keys, "--auth-token-ttl=86400",
+        flags = [*configuration.flags, *CLAIM_FLAGS, "--fhir-jwks", keys, "--auth-token-ttl=43200",
                  *(f"--{service}-base={configuration.base(service)}" for service in callers.SERVICE_BASES)]
         source, self.old, self.new = (clusters.new(Server, nodes=1, secure=configuration.is_secured, flags=flags) for _ in range(3))
         source.programs["n1"] = self.old.programs["n1"] = released / "spined"
