@@ -9,7 +9,7 @@ from Parity.wire import AUTHORITY, Connection, Response, chunked
 
 BODY_BYTES_MAX, HEAD_BYTES_MAX = 16 << 20, 80 << 10
 BODY = b'{"resourceType": "Basic", "id": "b", "code": {"text": "Framing"}}'
-PROBE = f"GET /probe HTTP/1.1\r\nHost: {AUTHORITY}\r\n\r\n".encode()
+PROBE = f"GET /fhir/metadata?mode=terminology HTTP/1.1\r\nHost: {AUTHORITY}\r\n\r\n".encode()
 
 
 class Step(Enum):
@@ -169,7 +169,7 @@ def _converse(connection: Connection, steps: Steps) -> list[Response]:
     if responses[-1].is_last:
         # The server may take the probe for a part of a refused body, and wait for the rest.
         connection.half_close()
-    return [*responses, Response("still serving" if connection.receive().status == 404 else "no longer serving")]
+    return [*responses, Response("still serving" if connection.receive().status == 200 else "no longer serving")]
 
 
 def compare(pair: Pair, name: str, steps: Steps) -> list[Response]:

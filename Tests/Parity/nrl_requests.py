@@ -32,6 +32,8 @@ def change(s: Session) -> None:
     """Supersedes, updates or deletes a pointer."""
     old, way = s.chance.choice(s.world.pointers), s.chance.choice(("POST", "PUT", "PUT", "DELETE"))
     if way == "POST":
+        # The receipt of a create has a digest of the body, so the body must be the same at both servers.
+        old = s.chance.choice([each for each in s.world.pointers if each.id[-36:] in s.world.ids])
         _create(s, old.number, old.kind, old.custodian, [old.id])
     else:
         body = pointers.pointer(old.number, old.kind, old.custodian, id=old.id, description="Révised") if way == "PUT" else None
