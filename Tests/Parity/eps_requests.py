@@ -12,9 +12,9 @@ PRIVILEGED = ("services-restricted", "services-emergency", "supplier")
 TRACKERS = ("eps.tracker", "eps.tracker", "eps.tracker", *PRIVILEGED)
 
 
-def _after(s: Session, *steps: str) -> Prescribed:
-    """Mostly a prescription whose last step is one of these."""
-    fitting = [each for each in s.world.prescribed if each.step in steps]
+def _after(s: Session, step: str) -> Prescribed:
+    """Mostly a prescription whose last step is this one."""
+    fitting = [each for each in s.world.prescribed if each.step == step]
     return s.chance.choice(fitting if fitting and s.chance.random() < 0.85 else s.world.prescribed)
 
 
@@ -42,12 +42,12 @@ def check_order(s: Session) -> None:
 
 
 def cancel(s: Session) -> None:
-    messages = _after(s, "order", "release").messages
+    messages = _after(s, s.chance.choice(("order", "order", "release"))).messages
     _post(s, f"eps.prescriber:{messages.prescriber}", rx.PRESCRIBE, messages.cancel(s.chance.randrange(len(messages.items))))
 
 
 def release(s: Session) -> None:
-    prescribed, pharmacy = _after(s, "order", "order", "release"), s.chance.choice(PHARMACIES)
+    prescribed, pharmacy = _after(s, s.chance.choice(("order", "order", "order", "release"))), s.chance.choice(PHARMACIES)
     if _post(s, f"eps.dispenser:{pharmacy}", rx.RELEASE, prescribed.messages.release(pharmacy)):
         prescribed.pharmacy, prescribed.step = pharmacy, "release"
 

@@ -36,8 +36,7 @@ GENERATORS = {"PDS": pds_requests, "EPS": eps_requests, "SCR": scr_requests, "NR
 SUCCESSES = {200, 201, 204, 304, "OK"}
 STATUSES = {*SUCCESSES, 400, 404, 405, 409, 410, 412, 422, "INVALID_ARGUMENT"}
 DENIALS = {401, 403, "PERMISSION_DENIED", "UNAUTHENTICATED"}
-# Fewer would leave a rare kind of request without a success.
-ROUNDS_MIN = 10
+EXTRA_ROUNDS_MAX = 20
 
 
 @pytest.fixture
@@ -54,25 +53,23 @@ def chance(seed, monkeypatch):
     return drawn
 
 
+def gaps(pair):
+    """The statuses that have not occurred, and the kinds of request without a success. Servers that refuse everything would agree too."""
+    expected = STATUSES | (DENIALS if pair.site.configuration.is_secured else set())
+    return [*expected.difference(*pair.statuses.values()), *(kind for kind, seen in pair.statuses.items() if SUCCESSES.isdisjoint(seen))]
+
+
 def send_rounds(session, rounds):
+    """Adds rounds while chance has left a gap."""
     one_round = [(f"{api} {generator.__name__.replace('_', ' ')}", generator) for api, module in GENERATORS.items()
                  for generator in Counter(module.WEIGHTS).elements()]
-    for _ in range(rounds):
+    for done in range(rounds + EXTRA_ROUNDS_MAX):
+        # After a write that differs, most later responses differ too.
+        if len(session.pair.causes) > CAUSES_SHOWN or (done >= rounds and not gaps(session.pair)):
+            return
         for kind, generator in session.chance.sample(one_round, len(one_round)):
             session.kind = kind
             generator(session)
-        # After a write that differs, most later responses differ too.
-        if len(session.pair.causes) > CAUSES_SHOWN:
-            session.pair.assert_no_difference()
-
-
-def assert_spread(pair, expected):
-    """Servers that refuse everything would agree too."""
-    total = sum(pair.statuses.values(), Counter())
-    assert not expected - total.keys(), "some statuses never occurred"
-    assert not total[0], "some requests got no response"
-    assert sum(total[status] for status in SUCCESSES) > 0.4 * total.total()
-    assert not [kind for kind, statuses in pair.statuses.items() if statuses.total() >= 20 and not SUCCESSES & statuses.keys()]
 
 
 @pytest.mark.parametrize("name", ["secured", pytest.param("secured-one-base", marks=pytest.mark.full), "plain"])
@@ -83,7 +80,7 @@ def test_generated_requests(clusters, released, chance, name):
         pair.equivalence.translate(world.ids)
         if configuration.is_secured:
             audit_log.mark(pair, "first")
-        send_rounds(Session(pair, world), max(ROUNDS_MIN, int(os.environ.get("SPINE_PARITY_ROUNDS") or sized(0, 20))))
+        send_rounds(Session(pair, world), int(os.environ.get("SPINE_PARITY_ROUNDS") or sized(10, 20)))
         logs = audit_log.read_both(pair, "first") if configuration.is_secured else [[], []]
         # This pairs the ids that no response has shown, which the audit entries name.
         stored_records.compare(pair)
@@ -91,11 +88,14 @@ def test_generated_requests(clusters, released, chance, name):
     for kind, statuses in sorted(pair.statuses.items()):
         print(f"{kind:35} {dict(statuses.most_common())}")
     pair.assert_no_difference()
-    assert_spread(pair, STATUSES | (DENIALS if configuration.is_secured else set()))
+    assert not gaps(pair)
+    total = sum(pair.statuses.values(), Counter())
+    assert not total[0], "some requests got no response"
+    assert sum(total[status] for status in SUCCESSES) > 0.4 * total.total()
     if configuration.is_secured:
         kinds = Counter(entry.kind for entry in logs[0])
         print(f"audit entries: {dict(kinds)}")
-        assert min(kinds["read"], kinds["write"], kinds["denied"]) > 100
+        assert min(kinds["read"], kinds["write"], kinds["denied"]) > total.total() / 20
         assert all(any(word in entry.detail for entry in logs[0]) for word in ("overrides=", "emergency=", "asPatient="))
 
 

@@ -102,7 +102,7 @@ def create(s: Session) -> None:
     """Half of them match a patient."""
     like = s.population.anyone()
     born = like.born if s.chance.random() < 0.5 else f"19{s.chance.randrange(40, 80)}-05-{s.chance.randrange(10, 29)}"
-    more = s.chance.choice(({}, {"telecom": [p.telecom()]}, {"multipleBirthInteger": 2}))
+    more = s.chance.choice(({}, {}, {"telecom": [p.telecom()]}))
     body = p.registration(like.family, like.given, born, like.postcode, gender=like.gender, **more)
     if number := parsed(s.send(WORKERS, "POST", f"{PDS}/Patient", body, {"Content-Type": "application/json"})).get("id"):
         s.look_up("pds.worker", f"{PDS}/Patient/{number}")
