@@ -10,8 +10,10 @@ import Testing
 
     /// Responds from another thread. `/echo` reads the body, and the other paths leave it unread.
     private struct Service: HTTPService {
+        var idleTimeout: Duration = .seconds(3600)
+
         var options: HTTPServiceOptions {
-            var options = HTTPServiceOptions(idleTimeout: .seconds(3600))
+            var options = HTTPServiceOptions(idleTimeout: idleTimeout)
             options.isOnlyService = true
             return options
         }
@@ -128,6 +130,23 @@ import Testing
             "POST /echo HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c\r\ncontent-length: 2\r\n\r\nab"
         )
         #expect(bodies(response) == ["2"] && response.contains("connection: close\r\n"))
+    }
+
+    @Test func anIdleHTTP2StreamIsResetAndItsConnectionEnds() async throws {
+        let settings: [UInt8] = [0, 0, 0, 4, 0, 0, 0, 0, 0]
+        // POST http://h/echo, whose body never follows.
+        var block: [UInt8] = [0x83, 0x86, 0x01, 1, UInt8(ascii: "h"), 0x04, 5]
+        block += "/echo".utf8
+        let header: [UInt8] = [0, 0, UInt8(block.count), 1, 4, 0, 0, 0, 1]
+        let preface: [UInt8] = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)
+        let service = Service(idleTimeout: .milliseconds(50))
+        let response: String = try await TestServer.with([:], service: service) { test in
+            let raw = try await RawTCPClient.connect(to: test)
+            await raw.send(Array([preface, settings, header, block].joined()))
+            return await raw.untilClosed
+        }
+        let reset: [UInt8] = [0, 0, 4, 3, 0, 0, 0, 0, 1]
+        #expect(Array(response.utf8).firstRange(of: reset) != nil)
     }
 
     @Test func headersAreFoundWithoutRegardToCase() throws {

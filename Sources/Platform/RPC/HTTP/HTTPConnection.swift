@@ -320,7 +320,9 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
                 return checkIdleness(at: lastActivity + port.idleTimeout)
             }
             let before: Int = unreadBytes
-            unreadBytes = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+            // A stream's channel traps when it is asked for an option that it lacks.
+            let socket: (any Channel)? = isStream ? nil : context.channel
+            unreadBytes = (try? socket?.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
             let isOver: Bool =
                 unreadBytes > 0
                 ? port.endsStalledResponses && unreadBytes == before
