@@ -249,6 +249,9 @@ MALFORMED = {
 def test_malformed_http_gets_its_cause(server, fault):
     sent, status, cause = MALFORMED[fault]
     for earlier in ([], [b"GET /fhir/Patient/none HTTP/1.1\r\nHost: localhost\r\n\r\n"]):
+        if sent.startswith(b"PRI ") and not earlier:
+            # At the start of a connection the preface selects HTTP/2, which http2_test.py covers.
+            continue
         with socket.create_connection((HOST, server.port), SECONDS) as connection:
             for request in (*earlier, sent):
                 connection.sendall(request)
