@@ -42,8 +42,10 @@ final class HTTPPort: Sendable {
             self, on: channel, certificateName: certificateName, refusal: refusal)
         let decoder = HTTPRequestDecoder(
             leftOverBytesStrategy: .dropBytes, limitConfiguration: limits)
-        try channel.pipeline.syncOperations.addHandlers(
-            connection.meter, ByteToMessageHandler(decoder), connection)
+        // The decoder keeps an unfinished field, and everything that follows a request for another protocol.
+        let decoding = ByteToMessageHandler(
+            decoder, maximumBufferSize: 2 * limits.maxHeaderFieldSize)
+        try channel.pipeline.syncOperations.addHandlers(connection.meter, decoding, connection)
     }
 
     /// Each stream is a channel of NIO's, with an `HTTPConnection` for its one request.
