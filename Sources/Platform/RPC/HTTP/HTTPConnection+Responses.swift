@@ -1,5 +1,6 @@
 import NIOCore
 import NIOHTTP1
+import ResourceLimits
 
 /// How the end of a response's body is marked (RFC 9112 §6.3).
 enum ResponseFraming {
@@ -33,8 +34,19 @@ extension HTTPConnection {
             if exchange.framing == .plain, copied > 0 { head.writeBuffer(&rest) }
             write(head)
         }
-        if exchange.framing != .noBody { write(body: rest, of: exchange, promise: nil) }
+        if exchange.framing != .noBody {
+            if isStream { reserveUntilClosed(rest.readableBytes) }
+            write(body: rest, of: exchange, promise: nil)
+        }
         end(exchange)
+    }
+
+    /// A client can withhold the flow-control windows of all its streams. Eviction resets the stream.
+    private func reserveUntilClosed(_ count: Int) {
+        guard count >= MemoryReservation.unitBytes, let stream = context?.channel else { return }
+        let sending = MemoryReservation(.sending, in: port.memory) { stream.abort() }
+        sending.forceResize(to: count)
+        stream.closeFuture.whenComplete { _ in sending.forceResize(to: 0) }
     }
 
     /// Sends the head of a response whose body is produced later.
