@@ -56,6 +56,7 @@ final class HTTPPort: Sendable {
             HTTP2Setting(parameter: .maxHeaderListSize, value: headLimits?.bytes ?? 64 << 10),
         ]
         let streams = HTTP2Streams(idleTimeout: idleTimeout)
+        try channel.pipeline.syncOperations.addHandler(streams.gate)
         let bound = NIOLoopBound(streams, eventLoop: channel.eventLoop)
         _ = try channel.pipeline.syncOperations.configureHTTP2Pipeline(
             mode: .server, connectionConfiguration: configuration, streamConfiguration: .init()
@@ -78,6 +79,11 @@ private final class HTTP2Streams: ChannelInboundHandler {
     typealias InboundIn = HTTP2Frame
     typealias OutboundOut = HTTP2Frame
 
+    /// How long a client has to close its side, once the socket has taken the last response.
+    private static let lingerTime: TimeAmount = .seconds(1)
+
+    /// Belongs before NIO's HTTP/2 handler.
+    let gate: InputGate = InputGate()
     private let idleTimeout: TimeAmount
     private var context: ChannelHandlerContext?
     private var open: Int = 0
@@ -122,10 +128,29 @@ private final class HTTP2Streams: ChannelInboundHandler {
 
     private func streamsChanged(by change: Int) {
         open += change
+        guard gate.isOpen else { return }
         timer.take()?.cancel()
         guard open == 0, let context else { return }
-        if isDraining { return context.close(promise: nil) }
+        if isDraining { return closeWhenWritten() }
         timer = context.eventLoop.assumeIsolated().scheduleTask(in: idleTimeout) { self.drain() }
+    }
+
+    /// A stream ends before its last frames have left. Closing at once would drop them, and so would the reset that a
+    /// closed socket sends for the client's next WINDOW_UPDATE. NIO takes that frame for an error, so input is dropped.
+    private func closeWhenWritten() {
+        guard let socket = gate.context else { return }
+        gate.isOpen = false
+        close(in: idleTimeout)
+        socket.writeAndFlush(NIOAny(ByteBuffer())).assumeIsolated().whenComplete { _ in
+            self.gate.context?.close(mode: .output, promise: nil)
+            self.close(in: Self.lingerTime)
+        }
+    }
+
+    private func close(in time: TimeAmount) {
+        timer.take()?.cancel()
+        guard let channel = context?.channel else { return }
+        timer = channel.eventLoop.scheduleTask(in: time) { channel.abort() }
     }
 
     /// The client may send the requests of later streams to another server (RFC 9113 §6.8).
@@ -137,5 +162,21 @@ private final class HTTP2Streams: ChannelInboundHandler {
             payload: .goAway(lastStreamID: last, errorCode: .noError, opaqueData: nil))
         context.writeAndFlush(wrapOutboundOut(frame), promise: nil)
         streamsChanged(by: 0)
+    }
+}
+
+/// Drops a connection's input once it is closed.
+private final class InputGate: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    private(set) var context: ChannelHandlerContext?
+    var isOpen: Bool = true
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if isOpen { context.fireChannelRead(data) }
     }
 }
