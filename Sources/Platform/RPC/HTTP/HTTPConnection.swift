@@ -109,9 +109,10 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event is ChannelShouldQuiesceEvent {
             isDraining = true
-            if current == nil, !isStream, !isClosing { close(isInputComplete: true) }
+            if !isStream, current?.isResponseComplete ?? true { closeWithoutLingering() }
         } else if event as? ChannelEvent == .inputClosed {
             isInputClosed = true
+            if isClosing { closeWithoutLingering() }
             restartGraceTimer()
             advance()
         }
@@ -284,6 +285,12 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
             channel.close(mode: .output, promise: nil)
             linger()
         }
+    }
+
+    /// Also ends the wait of an earlier `close` for the rest of a request.
+    private func closeWithoutLingering() {
+        isClosing = false
+        close(isInputComplete: true)
     }
 
     func abort(_ exchange: ServerExchange) {
