@@ -14,10 +14,16 @@ import Testing
     ) {
         let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
         let origin = HTTPRequestOrigin(peer: nil, requestID: nil, loop: loop)
-        return try await NodeStore(node).scan(.default, mode: mode, for: origin) {
-            reader throws(RecordReadFailure) -> (value: Bytes?, wasOnLoop: Bool) in
-            (try reader.record(key)?.value, loop.inEventLoop)
-        }.get()
+        var context = RequestContext(origin, keyspace: .default)
+        context.isBrief = true
+        return try await withCheckedContinuation { waiting in
+            NodeStore(node).scan(mode: mode, context) {
+                reader throws(RecordReadFailure) -> (value: Bytes?, wasOnLoop: Bool) in
+                (try reader.record(key)?.value, loop.inEventLoop)
+            } completion: {
+                waiting.resume(with: $0)
+            }
+        }
     }
 
     @Test(arguments: [true, false])

@@ -118,7 +118,8 @@ package final class FHIRBases: FHIRBaseDirectory {
 
     package func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation {
         guard let keyspace = KeyspaceID(name: name), keyspace.isFHIR else { return .unknown }
-        let found = await locate(keyspace, confirming: confirming)
+        var found: FHIRBaseLocation = location(of: keyspace)
+        if case .here = found {} else { found = await locate(keyspace, confirming: confirming) }
         if case .unknown = found, member.isLeftOut(keyspace) {
             return .unavailable(reason: "the base \(name) was not restored")
         }

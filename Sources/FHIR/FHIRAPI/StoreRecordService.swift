@@ -140,43 +140,61 @@ package struct StoreRecordService: RecordService {
         }
     }
 
+    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
+    /// memory budget from the reading thread until the task takes them.
     package func read<Value: Sendable>(
         linearizable: Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
-        try await scan(linearizable: linearizable, on: nil, body)
+        let (source, origin, reservation) = try prepareRead(on: nil)
+        return try finish(
+            await source.scan(keyspace, mode: ReadMode(linearizable: linearizable), for: origin) {
+                reader throws(RecordReadFailure) -> Value? in
+                let (value, bytes) = try body(reader)
+                return reservation.resize(to: bytes) ? .some(value) : .none
+            }, reservation)
     }
 
-    package func readBriefly<Value: Sendable>(
-        linearizable: Bool, on loop: any EventLoop,
-        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
-    ) async throws(RecordServiceError) -> Value {
-        try await scan(linearizable: linearizable, on: loop, body)
+    package func readBriefly(
+        linearizable: Bool, on loop: any EventLoop, _ body: @escaping BriefRead
+    ) async throws(RecordServiceError) -> (any Error)? {
+        let (source, origin, reservation) = try prepareRead(on: loop)
+        var context = RequestContext(origin, keyspace: keyspace)
+        context.isBrief = true
+        let result: Result<(any Error)??, NodeError> = await withUnsafeContinuation { waiting in
+            source.scan(mode: ReadMode(linearizable: linearizable), context) {
+                reader throws(RecordReadFailure) -> (any Error)?? in
+                let (failure, bytes) = try body(reader)
+                return reservation.resize(to: bytes) ? .some(failure) : .none
+            } completion: {
+                waiting.resume(returning: $0)
+            }
+        }
+        return try finish(result, reservation)
     }
 
-    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
-    /// memory budget from the reading thread until the task takes them.
-    private func scan<Value: Sendable>(
-        linearizable: Bool, on loop: (any EventLoop)?,
-        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
-    ) async throws(RecordServiceError) -> Value {
+    private func prepareRead(on loop: (any EventLoop)?) throws(RecordServiceError) -> (
+        any Store, HTTPRequestOrigin, MemoryReservation
+    ) {
         guard isServed() else { throw Self.moved }
         guard store.takesReads else { throw RecordServiceError(.overloaded) }
-        let memory = store.limits.memory
-        let reservation = MemoryReservation(.processing, in: memory)
         let caller = FHIRCaller.current
         let isPublic = caller.map { $0.admission == nil } ?? false
-        let result = await (isPublic ? publicStore : store).scan(
-            keyspace, mode: ReadMode(linearizable: linearizable), for: origin(of: caller, on: loop)
-        ) {
-            reader throws(RecordReadFailure) -> Value? in
-            let (value, bytes) = try body(reader)
-            return reservation.resize(to: bytes) ? .some(value) : .none
-        }
+        return (
+            isPublic ? publicStore : store, origin(of: caller, on: loop),
+            MemoryReservation(.processing, in: store.limits.memory)
+        )
+    }
+
+    private func finish<Value>(
+        _ result: Result<Value?, NodeError>, _ reservation: MemoryReservation
+    )
+        throws(RecordServiceError) -> Value
+    {
         reservation.forceResize(to: 0)
         switch result {
         case .success(.some(let value)): return value
-        case .success(.none): throw .unavailable(reason: memory.exhaustedMessage)
+        case .success(.none): throw .unavailable(reason: reservation.budget.exhaustedMessage)
         case .failure(let error): throw RecordServiceError(error)
         }
     }

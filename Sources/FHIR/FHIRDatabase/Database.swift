@@ -1,8 +1,9 @@
-import Synchronization
 import AccessModel
+import FHIRCore
 import FHIRSearch
 import FHIRValidation
 import RecordModel
+import Synchronization
 
 /// One FHIR base for one caller: read, search and transact, without HTTP (decision 0050).
 ///
@@ -60,6 +61,13 @@ package struct Database: Sendable {
     /// nil unless a gatekeeper has admitted the request.
     package var audit: RequestAudit? { principal.audit }
     package var limits: FHIRLimits { _read { yield base.settings.limits } }
+    // Another module would copy all of `settings` to read one of these.
+    package var mount: String { base.settings.mount }
+    package var configuredURL: String? { base.settings.baseURL }
+    package var gatekeeper: (any FHIRGatekeeper)? { base.settings.gatekeeper }
+    package var bases: (any FHIRBaseDirectory)? { base.settings.bases }
+    package var zone: LocalZone { base.settings.zone }
+
     package var clusterLevel: ClusterLevel { base.records.status.clusterLevel }
     package var newID: @Sendable () -> String { base.newID }
 

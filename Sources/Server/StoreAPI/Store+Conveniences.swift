@@ -29,17 +29,15 @@ extension Store {
         read(mode, context) { scan($0, context, body, completion: completion) }
     }
 
-    /// A scan, which is brief if the origin has an event loop. Cancelling the task cancels the request, which stops the scan.
+    /// A scan. Cancelling the task cancels the request, which stops the scan.
     package func scan<Value: Sendable>(
         _ keyspace: KeyspaceID, mode: ReadMode = .linearizable, for origin: HTTPRequestOrigin,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
     ) async -> Result<Value, NodeError> {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
-                var context = RequestContext(origin, keyspace: keyspace)
-                context.isBrief = true
                 scan(
-                    mode: mode, context, body,
+                    mode: mode, RequestContext(origin, keyspace: keyspace), body,
                     completion: { continuation.resume(returning: $0) })
             }
         } onCancel: {

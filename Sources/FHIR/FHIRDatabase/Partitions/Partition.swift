@@ -57,9 +57,7 @@ package struct Partition: Sendable {
         _ body: @escaping @Sendable (RecordReader) throws -> Int
     ) async throws(FHIRFailure) {
         let mustServe = linearizable && !whileClosed && db.settings.partitioned != nil
-        let attempt:
-            @Sendable (RecordReader) throws(RecordReadFailure) -> ((any Error)?, bytes: Int)
-        attempt = { reader throws(RecordReadFailure) in
+        let attempt: BriefRead = { reader throws(RecordReadFailure) in
             if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
             do {
                 return (nil, try body(reader))

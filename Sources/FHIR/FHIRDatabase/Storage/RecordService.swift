@@ -62,10 +62,9 @@ package protocol RecordService: Sendable {
     /// As `read`, for a body that normally reads few rows. It first runs on `loop` against memory only, so it must not
     /// block. If it needs the disk or exceeds a budget of rows and bytes, its reads fail, its result is discarded, and it
     /// runs again as for `read`. It must therefore not remember anything that it concludes from a failed read.
-    func readBriefly<Value: Sendable>(
-        linearizable: Bool, on loop: any EventLoop,
-        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
-    ) async throws(RecordServiceError) -> Value
+    /// Cancelling the task does not stop it.
+    func readBriefly(linearizable: Bool, on loop: any EventLoop, _ body: @escaping BriefRead)
+        async throws(RecordServiceError) -> (any Error)?
 
     var status: RecordServiceStatus { get }
 
@@ -73,11 +72,16 @@ package protocol RecordService: Sendable {
     func mayNotify() async -> Bool
 }
 
+/// A read that keeps its own result. It returns its own failure, if any, and the bytes that its result holds.
+package typealias BriefRead =
+    @Sendable (RecordReader) throws(RecordReadFailure) -> ((any Error)?, bytes: Int)
+
 extension RecordService {
-    package func readBriefly<Value: Sendable>(
-        linearizable: Bool, on loop: any EventLoop,
-        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
-    ) async throws(RecordServiceError) -> Value {
+    package func readBriefly(
+        linearizable: Bool, on loop: any EventLoop, _ body: @escaping BriefRead
+    )
+        async throws(RecordServiceError) -> (any Error)?
+    {
         try await read(linearizable: linearizable, body)
     }
 

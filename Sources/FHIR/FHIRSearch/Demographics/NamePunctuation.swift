@@ -8,12 +8,11 @@ enum NamePunctuation {
     /// The characters that `/fhir` searches take for each mark. All are below U+10000.
     private static let variants: [UInt8: [Bytes]] = {
         var variants: [UInt8: [Bytes]] = [:]
-        for scalar in (UInt32(0)..<0x10000).compactMap({ Unicode.Scalar($0) }) {
-            let other = Bytes(String(scalar).utf8)
-            let plain = StringFolding.plainPunctuation(other)
-            if plain != other, plain.count == 1, isMark(plain[0]) {
-                variants[plain[0], default: []].append(other)
-            }
+        for value in UInt32(0)..<0x10000 {
+            guard let scalar = Unicode.Scalar(value),
+                let mark = StringFolding.plainMark(for: scalar)
+            else { continue }
+            variants[UInt8(ascii: mark), default: []].append(Bytes(String(scalar).utf8))
         }
         return variants
     }()

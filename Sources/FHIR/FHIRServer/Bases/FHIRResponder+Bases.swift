@@ -16,7 +16,7 @@ extension FHIRResponder {
         if let rejection = rejectionByOrigin(of: head, from: client) { return rejection }
         if let description = openAPIResponse(to: head, from: client) { return description }
         let facade: MountedFacade? = service.facade(of: head)
-        guard let bases = service.db.settings.bases else {
+        guard let bases = service.db.bases else {
             return await serve(head, facade, from: client)
         }
         let (name, start) = (facade?.base ?? head.baseName, NIODeadline.now())

@@ -24,7 +24,7 @@ extension FHIRResponder {
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
             let admitted: FHIRService =
-                service.db.settings.gatekeeper == nil
+                service.db.gatekeeper == nil
                 ? service : try await admit(nil, head, peer, requestID).service
             audit = admitted.audit
             let own = FHIRContext {
@@ -126,7 +126,7 @@ extension FHIRResponder {
         processing?.forceResize(to: body?.bytes.count ?? 0)
         defer { processing?.forceResize(to: 0) }
         let weight: Int = max(
-            service.db.settings.limits.requestBytesMin,
+            service.db.limits.requestBytesMin,
             body?.bytes.withUnsafeBytes(BodyDecoder.weight(of:)) ?? 0)
         if !gate.enterAtOnce(weight), await !gate.enter(weight) { throw tooManyWaiting }
         defer { gate.leave(weight) }

@@ -119,7 +119,7 @@ package struct ResourceStore: Sendable {
     package var now: UInt64 { Self.now }
 
     /// Of dates that have none.
-    package var zone: LocalZone { service.db.settings.zone }
+    package var zone: LocalZone { service.db.zone }
 
     /// A FHIR id that is never returned twice.
     package func newID() -> String { service.db.newID() }

@@ -23,7 +23,12 @@ package enum BaseURL {
         if let host = head.authority, isPlain(host),
             !forwardingFields.contains(where: head.headers.contains)
         {
-            return (isSecure ? "https://" : "http://") + host + "/" + mount
+            var url: String = isSecure ? "https://" : "http://"
+            url.reserveCapacity(9 + host.utf8.count + mount.utf8.count)
+            url += host
+            url += "/"
+            url += mount
+            return url
         }
         func first(_ name: MessageHeaders.Name) -> String? {
             head.headers[name].flatMap { HeaderElement.split($0, at: ",").first }

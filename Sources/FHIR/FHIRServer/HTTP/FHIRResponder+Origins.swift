@@ -13,7 +13,7 @@ extension FHIRResponder {
             fetchSite: head.fields[.secFetchSite], userAgent: head.fields[.userAgent])
         let isOriginAllowed = origin.map {
             service.settings.cors.allows($0)
-                || service.db.settings.baseURL?.hasPrefix($0 + "/") == true
+                || service.db.configuredURL?.hasPrefix($0 + "/") == true
         }
         guard
             let objection = service.settings.origins.apiObjection(

@@ -124,7 +124,7 @@ struct FHIRResponder: Sendable {
         }
         RequestTrace.current?.note {
             $0.operation = facadeOperation ?? interaction?.rawValue ?? $0.operation
-            $0.keyspace = service.db.settings.mount
+            $0.keyspace = service.db.mount
         }
         addCommonHeaders(to: &response, head, requestID: requestID)
         return response
@@ -174,7 +174,7 @@ struct FHIRResponder: Sendable {
     func admit(
         _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
     ) async throws(FHIRFailure) -> FHIRResponder {
-        guard let gatekeeper = service.db.settings.gatekeeper else { return self }
+        guard let gatekeeper = service.db.gatekeeper else { return self }
         var admitted = self
         if request?.requirement == .isPublic {
             admitted.service.db = service.db.acting(for: FHIRAccess(grant: .nothing, actor: nil))
@@ -214,20 +214,20 @@ struct FHIRResponder: Sendable {
     }
 
     func baseURL(_ head: RequestHead, _ client: any FHIRConnection) throws(FHIRFailure) -> String {
-        if let configured = service.db.settings.baseURL { return configured }
+        if let configured = service.db.configuredURL { return configured }
         return try BaseURL.of(
-            head.request, isSecure: client.isSecure, mount: service.db.settings.mount)
+            head.request, isSecure: client.isSecure, mount: service.db.mount)
     }
 
     /// The request without its body.
     private func parse(
         _ head: RequestHead, _ target: RequestHead.Target, base: String
     ) throws(FHIRFailure) -> FHIRRequest {
-        guard target.path.first == service.db.settings.mount else {
+        guard target.path.first == service.db.mount else {
             let others = service.settings.facades.map(\.mount).joined(separator: ", ")
             throw FHIRFailure(
                 404, .notFound,
-                "The FHIR service is at /\(service.db.settings.mount)"
+                "The FHIR service is at /\(service.db.mount)"
                     + (others.isEmpty ? "" : "; other APIs are at \(others)"))
         }
         let route = try FHIRRoute(Array(target.path.dropFirst()))
