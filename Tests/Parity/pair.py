@@ -48,7 +48,10 @@ class Pair:
         for connection, each in zip(self.connections[port], (request, translated), strict=True):
             connection.send(each.encode())
         olds, news = (self._receive(connection, request.method == "HEAD") for connection in self.connections[port])
-        if olds[-1].is_last or news[-1].is_last or any(value.strip() == "close" for _, value in request.headers):
+        if olds[-1].is_last or any(value.strip() == "close" for _, value in request.headers):
+            self._disconnect(port)
+        elif news[-1].is_last:
+            self.note(f"{kind}: the connection ends", f"{request.method} {request.target[:400]}")
             self._disconnect(port)
         self.statuses[kind][olds[-1].status] += 1
         headers = [(name, value[:80]) for name, value in request.headers]
@@ -84,6 +87,9 @@ class Pair:
         for old, new in zip(olds, news, strict=True):
             is_same = self.compare(f"{kind}: body of {old.status}", old.body.decode("latin-1"), new.body.decode("latin-1"), request)
             for name in sorted(old.headers.keys() | new.headers.keys()):
+                # Callers compare whether a connection goes on serving. 0.4.0 does not always announce its end.
+                if name == "connection" and name not in old.headers:
+                    continue
                 if is_same or name != "content-length":
                     self.compare(f"header {name}", self._header(old, name), self._header(new, name), request, kind)
 
