@@ -75,4 +75,13 @@ package struct DistinctTermCursor {
         last = found
         return found
     }
+
+    /// The first term that is not below one within the range. The cursor must be ascending, and stays at its end once
+    /// it has returned nil.
+    package mutating func next(from term: Bytes) throws(RecordReadFailure) -> Bytes? {
+        precondition(!descending, "a descending cursor was moved upwards")
+        rows.seek(to: layout.derived(term: term))
+        last = nil
+        return try next()
+    }
 }

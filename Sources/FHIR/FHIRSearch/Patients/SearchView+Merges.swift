@@ -19,26 +19,28 @@ extension SearchView {
 
     /// False if the index proves that no Patient has a `link` that `PatientIdentity.target` resolves to this id.
     ///
-    /// That is so for most patients, and the proof takes two or three seeks without the planner.
+    /// That is so for most patients, and the proof usually takes one or two seeks of one iterator.
     func mayHaveLink(toPatient id: String) throws -> Bool {
         guard partitions == nil, state == nil, isIndexed, let ownReader,
             try unindexed(prefix: Self.patientPrefix).isEmpty
         else { return true }
-        func hasTerm(in range: TermRange) throws -> Bool {
-            try charge(SearchLimits.entryWork)
-            return try ownReader.postings(in: range).next() != nil
-        }
-        if try hasTerm(in: .exact(Term.make(Self.linkID, .reference, id.utf8, "Patient"))) {
-            return true
-        }
+        let relative: Bytes = Term.make(Self.linkID, .reference, id.utf8, "Patient")
         // A URL or an identifier counts only as an NHS number.
-        guard NHSNumber.isValid(id) else { return false }
+        guard NHSNumber.isValid(id) else { return try hasPosting(of: relative, ownReader) }
         let own: TermRange = .prefix(Term.make(Self.linkID, .identifier, id.utf8, ""))
+        try charge(2 * SearchLimits.entryWork)
+        var terms: DistinctTermCursor = try ownReader.terms(
+            in: TermRange(lower: relative, upper: own.upper), descending: false)
+        guard let first = try terms.next() else { return false }
+        if first == relative { return true }
+        // This rules out both other kinds of link with one seek.
+        guard try terms.next(from: Self.firstURLLink) != nil else { return false }
+        return try terms.next(from: own.lower) != nil
+            || hasPosting(of: ResourceLink.term(Self.patientKey(id)), ownReader)
+    }
+
+    private func hasPosting(of term: Bytes, _ reader: RecordReader) throws -> Bool {
         try charge(SearchLimits.entryWork)
-        var earlier: DistinctTermCursor = try ownReader.terms(
-            in: TermRange(lower: Self.firstURLLink, upper: own.upper), descending: true)
-        // An empty range rules out both kinds of link with one seek.
-        guard let last = try earlier.next() else { return false }
-        return try own.contains(last) || hasTerm(in: .exact(ResourceLink.term(Self.patientKey(id))))
+        return try reader.postings(in: .exact(term)).next() != nil
     }
 }
