@@ -36,9 +36,9 @@ import Testing
                 "resourceType": "Patient", "id": "ada", "link": value(depth: 3, &chance),
             ])
             let json = JSONValue.object(tree)
-            let text: Bytes =
-                Bool.random(using: &chance) ? json.serialized() : json.serialized(.pretty)
-            guard PatientMentions.areOnlyItself(inPatient: text) else { continue }
+            guard let text = CompactJSON(json.serialized()),
+                PatientMentions.areOnlyItself(inPatient: text)
+            else { continue }
             accepted += 1
             let mentions = PatientMentions(in: tree)
             #expect(mentions.ids == ["ada"] && mentions.numbers.isEmpty, "\(json)")
@@ -49,7 +49,7 @@ import Testing
     @Test(arguments: [#"Patient\/ben"#, #"\u0050atient/ben"#])
     func anEscapeDoesNotHideAReference(reference: String) {
         let text: String = #"{"resourceType":"Patient","link":{"reference":"\#(reference)"}}"#
-        #expect(!PatientMentions.areOnlyItself(inPatient: Bytes(text.utf8)))
+        #expect(CompactJSON(Bytes(text.utf8)).map(PatientMentions.areOnlyItself) != true)
     }
 
     @Test func otherPatientsWithANumberAreFound() async throws {

@@ -25,6 +25,13 @@ func fuzzNHS(_ bytes: [UInt8]) -> (broken: String?, isAccepted: Bool) {
     where hidden[field] != nil {
         return ("a restricted patient shows no \(field)", false)
     }
+    if let indexed = CompactJSON(pair[1].serialized()),
+        let text = PatientView.text(ofUnrestricted: indexed, version: 1),
+        text
+            != PatientView.resource(stored, version: 1, confidentiality: .unrestricted).serialized()
+    {
+        return ("a spliced view equals the tree's", false)
+    }
     _ = RelatedPersonView.resource(stored, number: nil, confidentiality: .unrestricted)
     _ = try? PatientView.successor(of: stored)
     let repeated = PatientEvent.all(

@@ -4,7 +4,7 @@ import JSON
 /// The fuzz entry point. For any input the issues are bounded, skipping the warnings leaves the
 /// errors unchanged, and the OperationOutcome is valid. What `CompactJSON` accepts parses, and is written back unchanged.
 func fuzzValidator(_ bytes: [UInt8]) -> Bool {
-    let isCompact = CompactJSON.members(of: bytes, in: bytes.indices) != nil
+    let isCompact = CompactJSON(bytes) != nil
     guard let resource = try? JSONParser.parse(bytes) else { return !isCompact }
     guard !isCompact || resource.serialized() == bytes else { return false }
     let validator = ResourceValidator()

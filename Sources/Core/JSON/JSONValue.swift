@@ -155,12 +155,7 @@ package func sameScalars(_ a: String, _ b: String) -> Bool {
 func sameBytes(_ a: String, _ b: String) -> Bool {
     guard a.utf8.count == b.utf8.count else { return false }
     let contiguous = a.utf8.withContiguousStorageIfAvailable { a in
-        b.utf8.withContiguousStorageIfAvailable { b in
-            var at: Int = 0
-            while at &+ 8 <= a.count, a.load(at: at) == b.load(at: at) { at &+= 8 }
-            while at < a.count, a[at] == b[at] { at &+= 1 }
-            return at == a.count
-        }
+        b.utf8.withContiguousStorageIfAvailable { a.hasBytes(of: $0) }
     }
     return (contiguous ?? nil) ?? a.utf8.elementsEqual(b.utf8)
 }

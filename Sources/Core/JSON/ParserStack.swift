@@ -4,6 +4,13 @@ struct ParserStack<Element>: ~Copyable {
     private var capacity: Int = 0
     private(set) var count: Int = 0
 
+    init() {}
+
+    init(capacity: Int) {
+        base = .allocate(capacity: capacity)
+        self.capacity = capacity
+    }
+
     deinit {
         base?.deinitialize(count: count)
         base?.deallocate()
@@ -20,6 +27,12 @@ struct ParserStack<Element>: ~Copyable {
         if count == capacity { grow() }
         (base.unsafelyUnwrapped + count).initialize(to: element)
         count &+= 1
+    }
+
+    @inline(__always)
+    mutating func update(at index: Int, _ change: (inout Element) -> Void) {
+        assert(index >= 0 && index < count)
+        change(&base.unsafelyUnwrapped[index])
     }
 
     /// Removes and returns the items from an index on. There must be at least one.

@@ -32,6 +32,15 @@ extension UnsafeBufferPointer<UInt8> {
         return found == 0
     }
 
+    /// Compares two buffers of the same length.
+    @inline(__always)
+    func hasBytes(of other: UnsafeBufferPointer<UInt8>) -> Bool {
+        var at: Int = 0
+        while at &+ 8 <= count, load(at: at) == other.load(at: at) { at &+= 8 }
+        while at < count, self[at] == other[at] { at &+= 1 }
+        return at == count
+    }
+
     /// Reads in the machine's byte order. The word must lie within the buffer.
     @inline(__always)
     func load(at offset: Int) -> UInt64 {

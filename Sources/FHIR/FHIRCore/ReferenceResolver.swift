@@ -201,16 +201,25 @@ package struct ReferenceResolver: Sendable {
         value.withUnsafeBytes { bytes in
             let ones: UInt64 = 0x0101_0101_0101_0101
             // The text is longer than a word, so it cannot start in the bytes behind the last whole word.
-            for start in stride(from: 0, through: bytes.count - 8, by: 8) {
+            for index in 0..<bytes.count / 8 {
+                let start: Int = index &* 8
                 // Each underscore becomes a zero byte, and the subtraction sets the top bit of that.
                 let word: UInt64 =
                     bytes.loadUnaligned(fromByteOffset: start, as: UInt64.self) ^ (ones &* 0x5F)
                 guard (word &- ones) & ~word & (ones &* 0x80) != 0 else { continue }
-                for at in start..<start + 8 where bytes[at] == UInt8(ascii: "_") {
-                    if bytes[at...].starts(with: ownSuffix.utf8.dropFirst()) { return true }
-                }
+                if hasOwnSuffix(bytes, startingIn: start..<start + 8) { return true }
             }
             return false
+        }
+    }
+
+    /// It is a separate function so that the loop over words stays in registers.
+    @inline(never)
+    private static func hasOwnSuffix(_ bytes: UnsafeRawBufferPointer, startingIn range: Range<Int>)
+        -> Bool
+    {
+        range.contains {
+            bytes[$0] == UInt8(ascii: "_") && bytes[$0...].starts(with: ownSuffix.utf8.dropFirst())
         }
     }
 

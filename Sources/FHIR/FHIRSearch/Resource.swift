@@ -5,28 +5,59 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import Synchronization
 
-/// A stored version of a resource, parsed.
+/// A stored version of a resource, which is known to be valid JSON of its type and id.
 package final class Resource: Sendable {
+    /// How a record is checked. The same records are valid either way.
+    package enum Form: Sendable {
+        case tree
+        /// Leaves the tree to its first use, if the text can be indexed. That is cheaper only if few readers need it.
+        case index
+    }
+
     package let record: Record
     package let position: VersionPosition
     package let key: ResourceKey
-    /// Without `meta.versionId` and `meta.lastUpdated`, which are the record's, and without secrets.
-    package let tree: JSONObject
-    let node: FHIRNode
+    /// The text of `tree`; nil if the record was parsed at once.
+    package let index: CompactJSON?
+    private let parsed = AtomicLazyReference<FHIRNode>()
 
     /// nil if the key names no resource, or the value is not JSON of that type and id. Key-value clients and earlier
     /// releases can store such records.
-    package init?(_ record: Record, position: VersionPosition) {
-        guard let key = ResourceKey(record.key),
-            let tree = Self.parse(record.value, as: key, revision: record.modRevision),
-            let node = FHIRNode(resource: .object(tree))
-        else { return nil }
+    package init?(_ record: Record, position: VersionPosition, form: Form = .tree) {
+        guard let key = ResourceKey(record.key) else { return nil }
+        // Only Patients have readers that need no tree.
+        index =
+            form == .index && key.type == "Patient"
+            ? Self.index(of: record.value, type: key.type, id: key.id) : nil
+        if index == nil {
+            guard let tree = Self.parse(record.value, as: key, revision: record.modRevision),
+                let node = FHIRNode(resource: .object(tree))
+            else { return nil }
+            _ = parsed.storeIfNil(node)
+        }
         self.record = record
         self.position = position
         self.key = key
-        self.tree = tree
-        self.node = node
+    }
+
+    /// Without `meta.versionId` and `meta.lastUpdated`, which are the record's, and without secrets.
+    package var tree: JSONObject { node.json.object ?? JSONObject() }
+
+    var node: FHIRNode { parsed.load() ?? parseIndexed() }
+
+    private func parseIndexed() -> FHIRNode {
+        guard let json = index?.read({ $0.parsed }), let node = FHIRNode(resource: json) else {
+            preconditionFailure("a \(key.type) has neither a tree nor an index")
+        }
+        return parsed.storeIfNil(node)
+    }
+
+    /// An object with at least the members of `tree` that `select` returns. It saves parsing the others.
+    func members(_ select: (CompactJSON.Value) -> JSONObject) -> JSONObject {
+        guard let index, parsed.load() == nil else { return tree }
+        return index.read(select)
     }
 
     /// The same, as views outside its partition see it.
@@ -37,24 +68,37 @@ package final class Resource: Sendable {
     }
 
     init(_ other: Resource, at position: VersionPosition) {
-        (record, key, tree, node) = (other.record, other.key, other.tree, other.node)
+        (record, key, index) = (other.record, other.key, other.index)
         self.position = position
+        if let node = other.parsed.load() { _ = parsed.storeIfNil(node) }
     }
 
     /// - Throws: if a resource's record fails its checksum.
-    convenience init?(checking record: Record, position: VersionPosition) throws {
+    convenience init?(checking record: Record, position: VersionPosition, form: Form = .tree) throws
+    {
         guard record.matchesChecksum || ResourceKey(record.key) == nil else {
             throw SearchError(
                 .damaged,
                 "Revision \(record.modRevision) of this record is corrupt: it fails its checksum. An operator should run spinectl doctor"
             )
         }
-        self.init(record, position: position)
+        self.init(record, position: position, form: form)
     }
 
     /// `tree` with the `SubscriptionSecrets`. It must not reach a client.
     package var treeWithSecrets: JSONObject {
         Self.parseWithSecrets(record.value, as: key, revision: record.modRevision) ?? tree
+    }
+
+    /// nil unless the value is the resource as it stands, so that `parse` would neither reject it nor add to it.
+    package static func index(of value: Bytes, type: String, id: String) -> CompactJSON? {
+        guard let index = CompactJSON(value),
+            index.read({
+                $0["resourceType"]?.isString(type) == true && $0["id"]?.isString(id) == true
+            }),
+            !ReferenceResolver.mayHaveOwnVersion(value)
+        else { return nil }
+        return index
     }
 
     package static func parse(_ value: Bytes, as key: ResourceKey, revision: Revision)

@@ -224,7 +224,10 @@ package final class SearchView {
     /// Disregards the confinement.
     ///
     /// - Parameter isCandidate: a search in the view's own partition has found it, and judges prepared writes itself.
-    func storedResource(_ key: Bytes, at past: Revision? = nil, isCandidate: Bool = false) throws
+    func storedResource(
+        _ key: Bytes, at past: Revision? = nil, isCandidate: Bool = false,
+        form: Resource.Form = .tree
+    ) throws
         -> Resource?
     {
         try charge(SearchLimits.resourceWork)
@@ -233,7 +236,7 @@ package final class SearchView {
             return nil
         }
         try charge(found.record.value.count / 256)
-        return try parse(found.record, at: found.position)
+        return try parse(found.record, at: found.position, form: form)
     }
 
     /// Disregards the confinement.

@@ -55,8 +55,10 @@ import Testing
                 let types = documents.compactMap { $0["resourceType"]?.string }.sorted()
                 // That referrer is the Task's new version.
                 #expect(
-                    types == ["Bundle", "Parameters", "Patient", "Task"]
+                    types.filter { $0 != "Patient" } == ["Bundle", "Parameters", "Task"]
                         + (isAudited ? ["Task"] : []))
+                // An identity needs only the Patient's index.
+                #expect(types.count { $0 == "Patient" } <= (layout == .shared ? 0 : 1))
                 #expect(Set(documents.map { $0.serialized() }).count == documents.count)
             }
         }

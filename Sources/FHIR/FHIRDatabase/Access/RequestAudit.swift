@@ -33,7 +33,8 @@ package final class RequestAudit: Sendable {
         mutating func add(_ resource: Resource, _ use: RecordUse) {
             let key: Bytes = resource.record.key
             guard resource.key.type == "Patient",
-                PatientMentions.areOnlyItself(inPatient: resource.record.value)
+                let text = resource.index ?? CompactJSON(resource.record.value),
+                PatientMentions.areOnlyItself(inPatient: text)
             else { return add(key, Filing(resource.tree), use) }
             resources[key, default: use].formUnion(use)
             clues.add(patient: resource.key.id, owning: key)

@@ -58,13 +58,10 @@ struct PolicyCheck: Sendable {
         if guarded.contains(where: { record.key.starts(with: $0.utf8) }) { return true }
         guard redacts else { return false }
         let type = ResourceKey(record.key)?.type ?? ""
-        guard !guards(type),
-            let members = CompactJSON.members(of: record.value, in: record.value.indices)
-        else { return true }
-        return members.contains { member in
-            let name = String(decoding: record.value[member.name], as: UTF8.self)
-            return Filing.nesting.contains(name)
-                || name == "meta" && record.value[member.value].contains(Bytes("security".utf8))
+        guard !guards(type), let stored = CompactJSON(record.value) else { return true }
+        return stored.read { resource in
+            Filing.nesting.contains { resource[$0] != nil }
+                || resource["meta"]?.bytes.contains(Bytes("security".utf8)) == true
         }
     }
 

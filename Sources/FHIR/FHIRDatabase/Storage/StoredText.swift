@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
@@ -9,32 +10,25 @@ package enum StoredText {
     /// not the resource: the caller then parses it.
     package static func rendered(_ record: Record, type: String, id: String) -> [UInt8]? {
         let text: Bytes = record.value
-        func find(_ name: String, in members: [CompactJSON.Member]) -> Range<Int>? {
-            members.first { text[$0.name].elementsEqual(name.utf8) }?.value
-        }
-        func isString(_ range: Range<Int>, _ expected: String) -> Bool {
-            text[range.lowerBound] == UInt8(ascii: "\"")
-                && text[range].dropFirst().dropLast().elementsEqual(expected.utf8)
-        }
         // A Subscription's secrets are masked.
-        guard type != "Subscription", let members = CompactJSON.members(of: text, in: text.indices),
-            let named = find("resourceType", in: members), isString(named, type),
-            let ownID = find("id", in: members), isString(ownID, id),
-            !ReferenceResolver.mayHaveOwnVersion(text), record.matchesChecksum
+        guard type != "Subscription", let stored = Resource.index(of: text, type: type, id: id),
+            record.matchesChecksum
         else { return nil }
 
         let instant: String = Moment.instant(microseconds: record.timestamp.microseconds)
         let version: String =
             #""versionId":"\#(record.modRevision.rawValue)","lastUpdated":"\#(instant)""#
-        let (offset, inserted): (Int, String)
-        if let meta = find("meta", in: members) {
-            guard let stored = CompactJSON.members(of: text, in: meta),
-                find("versionId", in: stored) == nil, find("lastUpdated", in: stored) == nil
-            else { return nil }
-            (offset, inserted) = (meta.lowerBound + 1, stored.isEmpty ? version : version + ",")
-        } else {
-            (offset, inserted) = (ownID.upperBound, #","meta":{\#(version)}"#)
+        let insertion: (offset: Int, text: String)? = stored.read { resource in
+            guard let meta = resource["meta"] else {
+                return resource["id"].map { ($0.range.upperBound, #","meta":{\#(version)}"#) }
+            }
+            guard meta.isObject, meta["versionId"] == nil, meta["lastUpdated"] == nil else {
+                return nil
+            }
+            let isEmpty: Bool = meta.range.count == "{}".utf8.count
+            return (meta.range.lowerBound + 1, isEmpty ? version : version + ",")
         }
+        guard let (offset, inserted) = insertion else { return nil }
         var rendered: [UInt8] = []
         rendered.reserveCapacity(text.count + inserted.utf8.count)
         rendered += text[..<offset]

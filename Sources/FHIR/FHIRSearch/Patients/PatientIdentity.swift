@@ -35,19 +35,47 @@ package struct PatientIdentity: Hashable, Sendable {
     /// The current and former NHS numbers that PDS has given.
     package var numbers: [String] { ids.filter { NHSNumber.isValid($0) } }
 
+    /// The parts of one Patient that decide an identity.
+    struct Source {
+        let id: String
+        let version: Revision
+        /// It has every element that `PatientIdentity.init` and `successor(of:)` read, and may lack the others.
+        let members: JSONObject
+
+        init(_ patient: Resource) {
+            (id, version) = (patient.key.id, patient.record.modRevision)
+            members = patient.members { stored in
+                var members: JSONObject = stored.parsed(
+                    members: ["meta", "link", "deceasedBoolean", "deceasedDateTime"])
+                if let extensions = stored["extension"], extensions.isArray,
+                    let nomination = extensions.first(where: {
+                        $0["url"]?.parsed.string == PatientIdentity.nominationURL
+                    })
+                {
+                    members["extension"] = [nomination.parsed]
+                }
+                return members
+            }
+        }
+    }
+
+    private static let nominationURL: String =
+        "https://fhir.hl7.org.uk/StructureDefinition/Extension-UKCore-NominatedPharmacy"
+
     /// - Parameter records: the survivor first.
-    init(_ records: [Resource]) {
-        let survivor = records[0].tree
-        ids = records.map { $0.key.id }
+    init(_ records: [Source]) {
+        let survivor: JSONObject = records[0].members
+        ids = records.map { $0.id }
         for record in records {
-            restriction = max(restriction, Demographics.Confidentiality(restrictionOf: record.tree))
+            restriction = max(
+                restriction, Demographics.Confidentiality(restrictionOf: record.members))
         }
         isInvalidated =
             Demographics.Confidentiality(survivor) == .invalidated
             || Self.successorLink(in: survivor) != nil
         isDead = Self.isDead(survivor)
         nominatedPharmacy = Self.nominatedPharmacy(of: survivor)
-        for record in records { versions[record.key.id] = record.record.modRevision }
+        for record in records { versions[record.id] = record.version }
     }
 
     package static func isDead(_ patient: JSONObject) -> Bool {
@@ -56,9 +84,9 @@ package struct PatientIdentity: Hashable, Sendable {
     }
 
     package static func nominatedPharmacy(of patient: JSONObject) -> String? {
-        let url = "https://fhir.hl7.org.uk/StructureDefinition/Extension-UKCore-NominatedPharmacy"
-        return patient["extension"]?.array?.first { $0["url"]?.string == url }?["valueReference"]?[
-            "identifier"]?["value"]?.string
+        patient["extension"]?.array?.first { $0["url"]?.string == nominationURL }?[
+            "valueReference"]?[
+                "identifier"]?["value"]?.string
     }
 
     package static func successorLink(in patient: JSONObject) -> JSONValue? {

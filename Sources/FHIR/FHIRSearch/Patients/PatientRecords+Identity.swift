@@ -14,7 +14,7 @@ extension PatientRecords {
     /// The newest version of a Patient, without confinement.
     package func patient(_ id: String) throws -> Resource? {
         if let known = patientsByID[id] { return known }
-        let found = try current(SearchView.patientKey(id))
+        let found = try current(SearchView.patientKey(id), form: .index)
         remember(found, as: id)
         return found
     }
@@ -28,8 +28,8 @@ extension PatientRecords {
     }
 
     private func remember(_ patient: Resource?, as id: String) {
-        if patientsByID.count >= Self.cachedPatientsMax { patientsByID = [:] }
-        patientsByID[id] = .some(patient)
+        if patientsByID.count >= Self.cachedPatientsMax { patientsByID = SmallCache() }
+        patientsByID.set(patient, for: id)
     }
 
     /// What PDS knows of a number; nil if it does not hold it.
@@ -49,27 +49,30 @@ extension PatientRecords {
         if let known = identitiesByPatient[id] { return known }
         let plan = view.plan
         defer { view.plan = plan }
-        guard var records = try patient(id).map({ [$0] }) else { return nil }
-        func isNew(_ id: String) -> Bool { !records.contains { $0.key.id == id } }
+        guard var records = try patient(id).map({ [PatientIdentity.Source($0)] }) else {
+            return nil
+        }
+        func isNew(_ id: String) -> Bool { !records.contains { $0.id == id } }
         while records.count <= PatientIdentity.linksMax,
-            let next = PatientIdentity.successor(of: records[0].tree), isNew(next),
+            let next = PatientIdentity.successor(of: records[0].members), isNew(next),
             let found = try patient(next)
         {
-            records.insert(found, at: 0)
+            records.insert(PatientIdentity.Source(found), at: 0)
         }
         var number = 0
         while number < records.count {
-            let earlier: [Resource] = try predecessors(of: records[number].key.id)
-            let added: [Resource] = earlier.filter { isNew($0.key.id) }
-            if !added.isEmpty { records += added }
+            let earlier: [Resource] = try predecessors(of: records[number].id)
+            if !earlier.isEmpty {
+                records += earlier.filter { isNew($0.key.id) }.map(PatientIdentity.Source.init)
+            }
             number += 1
             guard records.count <= PatientIdentity.recordsMax else {
                 throw PatientIdentity.tooManyRecords
             }
         }
-        if records.count > 2 { records[1...].sort { $0.key.id < $1.key.id } }
+        if records.count > 2 { records[1...].sort { $0.id < $1.id } }
         let identity = PatientIdentity(records)
-        identitiesByPatient[id] = identity
+        identitiesByPatient.set(identity, for: id)
         return identity
     }
 

@@ -20,8 +20,8 @@ package final class PatientRecords {
     /// `base`, and the former base's URL beside it.
     let bases: [String]
 
-    var patientsByID: [String: Resource?] = [:]
-    var identitiesByPatient: [String: PatientIdentity] = [:]
+    var patientsByID = SmallCache<String, Resource?>()
+    var identitiesByPatient = SmallCache<String, PatientIdentity>()
     var holdersByNumber: [String: Set<String>] = [:]
     var numbersByPatient: [String: Set<String>] = [:]
     var filedByPatient: [String: [Hit]] = [:]
@@ -53,7 +53,9 @@ package final class PatientRecords {
     /// Set during `newest`, so that nested calls are charged once.
     private var activeView: SearchView?
 
-    func current(_ key: Bytes) throws -> Resource? { try newest { try $0.storedResource(key) } }
+    func current(_ key: Bytes, form: Resource.Form = .tree) throws -> Resource? {
+        try newest { try $0.storedResource(key, form: form) }
+    }
 
     // MARK: Membership
 

@@ -83,14 +83,49 @@ package struct FacadeOperation: Sendable {
 }
 
 package struct FacadeResponse: Sendable {
+    private enum Content {
+        case tree(JSONValue)
+        case text([UInt8])
+    }
+
     /// 401 and 403 are audited as denials.
     package var status: Int
-    package var body: JSONValue
     package var headers: [String: String]
+    private var content: Content
 
     package init(_ status: Int, _ body: JSONValue, headers: [String: String] = [:]) {
-        self.status = status
-        self.body = body
-        self.headers = headers
+        (self.status, content, self.headers) = (status, .tree(body), headers)
+    }
+
+    /// - Parameter text: compact JSON, which is sent as it is.
+    package init(_ status: Int, text: [UInt8], headers: [String: String] = [:]) {
+        (self.status, content, self.headers) = (status, .text(text), headers)
+    }
+
+    /// A body that was given as text is parsed for each read.
+    package var body: JSONValue {
+        get {
+            switch content {
+            case .tree(let tree): tree
+            case .text(let text): (try? JSONParser.parse(text)) ?? .null
+            }
+        }
+        set { content = .tree(newValue) }
+    }
+
+    /// The body as it is sent.
+    var text: [UInt8] {
+        switch content {
+        case .tree(let tree): tree.serialized()
+        case .text(let text): text
+        }
+    }
+
+    /// nil if it is longer than `bytesMax`.
+    func text(upTo bytesMax: Int) -> [UInt8]? {
+        switch content {
+        case .tree(let tree): tree.serialized(upTo: bytesMax)
+        case .text(let text): text.count <= bytesMax ? text : nil
+        }
     }
 }

@@ -87,7 +87,7 @@ extension FHIRResponder {
             }
             if let withheld { result = Self.response(of: mounted.facade, for: withheld) }
         }
-        if let text = result.body.serialized(upTo: EventLoopExecutor.briefBytesMax) {
+        if let text = result.text(upTo: EventLoopExecutor.briefBytesMax) {
             return (encode(result, as: text, mounted, head, client: upload.client), operation?.name)
         }
         let response = await EventLoopExecutor.leave {
@@ -170,7 +170,7 @@ extension FHIRResponder {
                 headers[.contentType] = nil
                 return ServerResponse(status: 204, headers: headers)
             }
-            return BodyEncoder(head).response(result.status, headers, text ?? result.body.serialized())
+            return BodyEncoder(head).response(result.status, headers, text ?? result.text)
         }
         do {
             return try plain(result, text).reserved(

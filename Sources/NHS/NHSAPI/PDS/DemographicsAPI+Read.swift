@@ -13,8 +13,7 @@ extension DemographicsAPI {
         { store, _ in
             let record = try await store.read { try PatientRecord(number: number, in: $0) }
             store.noteRead(record.resource)
-            return PatientRecord.response(
-                200, record.resource.tree, record.version, record.confidentiality)
+            return record.response
         }
     }
 

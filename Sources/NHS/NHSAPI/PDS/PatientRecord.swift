@@ -48,6 +48,18 @@ struct PatientRecord: Sendable {
         }
     }
 
+    /// The response to a read. Only an unrestricted patient's is copied from the stored text.
+    var response: FacadeResponse {
+        guard confidentiality == .unrestricted, let stored = resource.index,
+            let text = PatientView.text(ofUnrestricted: stored, version: version.rawValue)
+        else { return Self.response(200, resource.tree, version, confidentiality) }
+        return FacadeResponse(200, text: text, headers: Self.headers(version))
+    }
+
+    private static func headers(_ version: Revision) -> [String: String] {
+        ["ETag": "W/\"" + String(version.rawValue) + "\""]
+    }
+
     /// The response to a read or a write.
     static func response(
         _ status: Int, _ stored: JSONObject, _ version: Revision,
@@ -59,7 +71,7 @@ struct PatientRecord: Sendable {
             status,
             PatientView.resource(
                 stored, version: version.rawValue, confidentiality: confidentiality),
-            headers: ["ETag": "W/\"" + String(version.rawValue) + "\""])
+            headers: headers(version))
     }
 
     /// The response that a request got when it was applied; nil if it has not been. A restriction or invalidation since

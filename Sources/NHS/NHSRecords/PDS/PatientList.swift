@@ -17,6 +17,12 @@ enum PatientList: String, CaseIterable {
     /// The member that identifies an item.
     var key: String { self == .extension ? "url" : "id" }
 
+    /// The `use` of the items that come first.
+    var mainUse: String? { self == .name ? "usual" : self == .address ? "home" : nil }
+
+    /// Further items are not shown.
+    var countMax: Int { self == .generalPractitioner ? 1 : PatientShapes.itemsMax }
+
     var shape: Shape {
         switch self {
         case .name: PatientShapes.name
@@ -51,7 +57,7 @@ enum PatientList: String, CaseIterable {
             }
             body(shown, index)
             count += 1
-            if self == .generalPractitioner || count == PatientShapes.itemsMax { break }
+            if count == countMax { break }
             if stored.count > 1, let used = shown[key] { keys.append(used) }
         }
     }
@@ -66,7 +72,7 @@ enum PatientList: String, CaseIterable {
                 stored.firstIndex { $0["use"] == nil }
             default: nil
             }
-        let main: String? = self == .name ? "usual" : self == .address ? "home" : nil
+        let main: String? = mainUse
         var (items, others): ([(index: Int, item: JSONValue)], [(index: Int, item: JSONValue)]) = (
             [], []
         )

@@ -145,7 +145,7 @@ package enum PatientView {
     }
 
     /// Nearly every record has this label.
-    private static let unrestrictedSecurity: JSONValue = [label(.unrestricted)]
+    static let unrestrictedSecurity: JSONValue = [label(.unrestricted)]
 
     private static func security(_ confidentiality: Demographics.Confidentiality) -> JSONValue {
         confidentiality == .unrestricted ? unrestrictedSecurity : [label(confidentiality)]

@@ -1,0 +1,155 @@
+import FHIRSearch
+import FHIRValidation
+import JSON
+
+/// Splices the view of an unrestricted patient from the stored text.
+///
+/// It decides only whether a member is shown as it is stored. Any other member is parsed and left to `resource`.
+extension PatientView {
+    /// How `resource` derives a member of the view from the stored member of the same name.
+    private enum Rule {
+        case list(PatientList)
+        case pruned(Shape)
+        case string
+        /// It is converted, or depends on another member that has this rule.
+        case computed
+
+        func keeps(_ value: CompactJSON.Value) -> Bool {
+            switch self {
+            case .list(let list): list.isShownAsStored(value)
+            case .pruned(let shape): shape.keeps(value)
+            case .string: value.isString
+            case .computed: false
+            }
+        }
+    }
+
+    /// The members that follow `meta` in a view, in their order.
+    private static let fields: [(name: String, rule: Rule)] = [
+        ("name", .list(.name)), ("gender", .pruned(PatientShapes.gender)), ("birthDate", .string),
+        ("multipleBirthInteger", .pruned(PatientShapes.birthOrder)),
+        ("deceasedDateTime", .computed), ("deceasedBoolean", .computed),
+        ("address", .list(.address)), ("telecom", .list(.telecom)), ("contact", .list(.contact)),
+        ("generalPractitioner", .list(.generalPractitioner)),
+        ("managingOrganization", .pruned(PatientShapes.organisation)),
+        ("extension", .list(.extension)),
+    ]
+
+    private static let identifierStart: [UInt8] = Array(
+        #","identifier":[{"system":"\#(NHSNumber.system)","value":"#.utf8)
+    private static let metaEnd: [UInt8] =
+        Array(#"","security":"#.utf8) + unrestrictedSecurity.serialized() + Array("}".utf8)
+
+    /// The bytes of `resource(_:version:confidentiality:)` for the retrieval of an unrestricted patient; nil if the
+    /// Patient has no id.
+    package static func text(ofUnrestricted stored: CompactJSON, version: Int64) -> [UInt8]? {
+        stored.read { text(ofUnrestricted: $0, version: version) }
+    }
+
+    private static func text(ofUnrestricted patient: CompactJSON.Value, version: Int64) -> [UInt8]?
+    {
+        guard let id = patient["id"] else { return nil }
+        let fields: [(name: String, rule: Rule)] = fields
+        let identifier: CompactJSON.Value? = plainIdentifier(id, of: patient)
+        var changed: [String] = identifier == nil ? ["id", "identifier"] : []
+        // One bit for each field.
+        var copied: UInt16 = 0
+        for index in fields.indices {
+            guard let value = patient[fields[index].name] else { continue }
+            if fields[index].rule.keeps(value) {
+                copied |= 1 << index
+            } else {
+                changed.append(fields[index].name)
+            }
+        }
+        let others: JSONValue? =
+            changed.isEmpty
+            ? nil
+            : resource(
+                patient.parsed(members: changed), version: version, confidentiality: .unrestricted)
+
+        var text: [UInt8] = []
+        text.reserveCapacity(patient.bytes.count + 256)
+        text.append(#"{"resourceType":"Patient","id":"#)
+        text += id.bytes
+        if let identifier {
+            text += identifierStart
+            text += id.bytes
+            if let parts = identifier["extension"] { text.append(member: parts) }
+            text.append("}]")
+        } else if let others {
+            text.append(member: "identifier", of: others)
+        }
+        text.append(#","meta":{"versionId":""#)
+        text.append(String(version))
+        text += metaEnd
+        for index in fields.indices {
+            if copied >> index & 1 == 1, let value = patient[fields[index].name] {
+                text.append(member: value)
+            } else if let others {
+                text.append(member: fields[index].name, of: others)
+            }
+        }
+        text.append(UInt8(ascii: "}"))
+        return text
+    }
+
+    /// The identifier with the patient's own NHS number; nil unless its extensions are shown as they are stored.
+    private static func plainIdentifier(_ id: CompactJSON.Value, of patient: CompactJSON.Value)
+        -> CompactJSON.Value?
+    {
+        guard let all = patient["identifier"], all.isArray,
+            let own = all.first(where: { $0["system"]?.isString(NHSNumber.system) == true }),
+            own["value"]?.bytes.elementsEqual(id.bytes) == true,
+            own["extension"].map(PatientShapes.identifierExtensions.keeps) != false
+        else { return nil }
+        return own
+    }
+}
+
+extension PatientList {
+    /// True only if `forEachItem` would pass every item on unchanged and in its stored order.
+    ///
+    /// An item that fits its shape has none of the elements that `adapted` acts on, and its `use` is required wherever
+    /// another item could stand in for the main one.
+    fileprivate func isShownAsStored(_ items: CompactJSON.Value) -> Bool {
+        guard items.isArray else { return false }
+        let (shape, key, main): (Shape, String, String?) = (shape, key, mainUse)
+        var (count, hasOthers): (Int, Bool) = (0, false)
+        for item in items {
+            guard count < countMax, shape.keeps(item), let own = item[key] else { return false }
+            for earlier in items.prefix(count)
+            where earlier[key]?.bytes.elementsEqual(own.bytes) == true {
+                return false
+            }
+            if let main {
+                let isMain: Bool = item["use"]?.isString(main) == true
+                if isMain, hasOthers { return false }
+                hasOthers = !isMain
+            }
+            count += 1
+        }
+        return count > 0
+    }
+}
+
+extension [UInt8] {
+    fileprivate mutating func append(_ text: String) {
+        var text: String = text
+        text.withUTF8 { self += $0 }
+    }
+
+    fileprivate mutating func append(member: CompactJSON.Value) {
+        append(UInt8(ascii: ","))
+        self += member.memberBytes
+    }
+
+    /// Appends nothing if the object has no such member.
+    fileprivate mutating func append(member name: String, of object: JSONValue) {
+        guard let value = object[name] else { return }
+        append(",\"")
+        append(name)
+        append("\":")
+        value.write(into: &self)
+    }
+}
