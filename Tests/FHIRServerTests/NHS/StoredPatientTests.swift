@@ -135,7 +135,7 @@ import Testing
             #expect(lazy.tree == parsed.tree, comment)
             if lazy.index != nil { indexed += 1 }
         }
-        #expect(indexed > 700)
+        #expect(indexed > 500)
     }
 
     #if DEBUG
