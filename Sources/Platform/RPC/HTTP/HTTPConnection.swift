@@ -109,9 +109,10 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event is ChannelShouldQuiesceEvent {
             isDraining = true
-            if current == nil, !isStream, !isClosing { close(isInputComplete: true) }
+            if !isStream, current?.isResponseComplete ?? true { closeWithoutLingering() }
         } else if event as? ChannelEvent == .inputClosed {
             isInputClosed = true
+            if isClosing { closeWithoutLingering() }
             restartGraceTimer()
             advance()
         }
@@ -286,6 +287,12 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         }
     }
 
+    /// Also ends the wait of an earlier `close` for the rest of a request.
+    private func closeWithoutLingering() {
+        isClosing = false
+        close(isInputComplete: true)
+    }
+
     func abort(_ exchange: ServerExchange) {
         if exchange === current { context?.channel.abort() }
     }
@@ -320,7 +327,9 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
                 return checkIdleness(at: lastActivity + port.idleTimeout)
             }
             let before: Int = unreadBytes
-            unreadBytes = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+            // A stream's channel traps when it is asked for an option that it lacks.
+            let socket: (any Channel)? = isStream ? nil : context.channel
+            unreadBytes = (try? socket?.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
             let isOver: Bool =
                 unreadBytes > 0
                 ? port.endsStalledResponses && unreadBytes == before
