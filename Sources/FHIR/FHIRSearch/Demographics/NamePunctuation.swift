@@ -5,18 +5,12 @@ import Primitives
 ///
 /// Index terms hold a name's own punctuation, so names are made plain when they are compared.
 enum NamePunctuation {
-    /// The characters that `/fhir` searches take for each mark. All are below U+10000.
-    private static let variants: [UInt8: [Bytes]] = {
-        var variants: [UInt8: [Bytes]] = [:]
-        for scalar in (UInt32(0)..<0x10000).compactMap({ Unicode.Scalar($0) }) {
-            let other = Bytes(String(scalar).utf8)
-            let plain = StringFolding.plainPunctuation(other)
-            if plain != other, plain.count == 1, isMark(plain[0]) {
-                variants[plain[0], default: []].append(other)
-            }
-        }
-        return variants
-    }()
+    /// The characters that `/fhir` searches take for each mark.
+    private static let variants: [UInt8: [Bytes]] = [
+        UInt8(ascii: "'"): StringFolding.apostrophes, UInt8(ascii: "-"): StringFolding.dashes,
+    ].mapValues { (codes: [UInt32]) -> [Bytes] in
+        codes.compactMap { Unicode.Scalar($0) }.map { Bytes($0.utf8) }
+    }
 
     /// The name with ASCII apostrophes and hyphens.
     static func plain(_ name: Bytes) -> Bytes {
