@@ -9,8 +9,10 @@ package enum ResourceType {
     private static let names = Set(all)
 
     package static func exists(_ name: String) -> Bool {
+        // Most requests name this type several times, and the comparison saves hashing it.
+        if sameScalars(name, "Patient") { return true }
         // String equality is canonical equivalence: U+212A KELVIN SIGN would equal "K".
-        names.contains(name) && !name.containsByte { $0 >= 0x80 }
+        return names.contains(name) && !name.containsByte { $0 >= 0x80 }
     }
 
     package static func exists(_ name: Substring) -> Bool { exists(String(name)) }

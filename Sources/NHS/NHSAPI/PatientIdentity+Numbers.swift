@@ -6,9 +6,9 @@ extension PatientIdentity {
     /// nil if the record is invalidated, or has been replaced by a Patient outside PDS.
     var currentNumber: String? { !isInvalidated && NHSNumber.isValid(current) ? current : nil }
 
-    func requireNoHold(among reasons: Protection.Reasons) throws(ServiceError) {
-        guard held.isDisjoint(with: reasons) else {
-            throw .held("The patient's record", for: held.intersection(reasons))
+    func requireNoHold(among reasons: @autoclosure () -> Protection.Reasons) throws(ServiceError) {
+        guard held.isEmpty || held.isDisjoint(with: reasons()) else {
+            throw .held("The patient's record", for: held.intersection(reasons()))
         }
     }
 

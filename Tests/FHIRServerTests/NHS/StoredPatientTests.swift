@@ -40,6 +40,7 @@ import Testing
         "REDACTED", "AFN", "2020", "2020-01-01", "2020-01\n0", "2020-01-01T23:30:00-01:00",
         "9990000018", "Patient",
         "Patient/9990000026/_history/this-revision", "\u{1}", [], [:], ["a"], [["code": "R"]],
+        [["code": "U"], ["code": "V"]],
         [["type": "replaced-by", "other": ["reference": "Patient/9990000026"]]],
         [["url": "urn:spine:pds:former", "valueBoolean": true]],
         .string(ukCore + "NominatedPharmacy"),
@@ -156,11 +157,11 @@ import Testing
                 return PatientView.text(ofUnrestricted: stored, version: 7)
             }
             #expect(view != nil)
-            // Only `meta` and the nomination become trees.
+            // Only the nomination becomes a tree.
             let trees: [JSONValue] = parsed.values.withLock { $0 }.filter {
                 $0.object != nil || $0.array != nil
             }
-            #expect(trees.map { $0.object?.members.first?.name } == ["security", "url"])
+            #expect(trees.map { $0.object?.members.first?.name } == ["url"])
         }
     #endif
 }

@@ -86,7 +86,7 @@ package struct PatientMerge: Sendable {
 
     func checkVersions(of person: PatientIdentity) throws {
         for (id, version) in expected
-        where person.ids.contains(id) && EntityTag.version(version) != person.versions[id] {
+        where person.ids.contains(id) && EntityTag.version(version) != person.version(of: id) {
             throw Self.refusal("Patient/\(id) is not at version \(version). Read it again")
         }
     }
@@ -106,7 +106,7 @@ package struct PatientMerge: Sendable {
             compares: Precondition.version(stored.record.modRevision).compares(resource.key),
             resources: [resource])
         writes.isMerge = true
-        for (id, version) in people.flatMap(\.versions) where id != resource.id {
+        for (id, version) in people.flatMap({ zip($0.ids, $0.versions) }) where id != resource.id {
             writes.observed += Precondition.version(version).compares(
                 KeptResource.key("Patient", id))
         }

@@ -92,7 +92,7 @@ struct IdentityCall: PartitionCall {
         try await db.withView { view in
             try numbers.reduce(into: RegistryReads.Known()) { known, number in
                 var identity = try view.patientRecords.identity(ofPatient: number)
-                identity?.versions = [:]
+                identity?.versions = []
                 known[number] = .some(identity)
             }
         }

@@ -25,8 +25,8 @@ package struct PatientIdentity: Hashable, Sendable {
     package var heldLinks: [String] = []
     /// An ODS code.
     package var nominatedPharmacy: String?
-    /// By id. It is empty if the records are in another base.
-    package var versions: [String: Revision] = [:]
+    /// In the order of `ids`. It is empty if the records are in another base.
+    package var versions: [Revision] = []
 
     package init(ids: [String]) { self.ids = ids }
 
@@ -35,18 +35,26 @@ package struct PatientIdentity: Hashable, Sendable {
     /// The current and former NHS numbers that PDS has given.
     package var numbers: [String] { ids.filter { NHSNumber.isValid($0) } }
 
+    package func version(of id: String) -> Revision? { zip(ids, versions).first { $0.0 == id }?.1 }
+
     /// The parts of one Patient that decide an identity.
     struct Source {
         let id: String
         let version: Revision
-        /// It has every element that `PatientIdentity.init` and `successor(of:)` read, and may lack the others.
+        /// It has every element that affects `PatientIdentity.init` and `successor(of:)`, and may lack the others.
         let members: JSONObject
 
         init(_ patient: Resource) {
             (id, version) = (patient.key.id, patient.record.modRevision)
             members = patient.members { stored in
                 var members: JSONObject = stored.parsed(
-                    members: ["meta", "link", "deceasedBoolean", "deceasedDateTime"])
+                    members: ["link", "deceasedBoolean", "deceasedDateTime"])
+                // Nearly every record has only the label `U`, which is the same as none.
+                if let meta = stored["meta"],
+                    meta.containsMember(named: "code", where: { !$0.isString("U") })
+                {
+                    members["meta"] = meta.parsed
+                }
                 if let extensions = stored["extension"], extensions.isArray,
                     let nomination = extensions.first(where: {
                         $0["url"]?.parsed.string == PatientIdentity.nominationURL
@@ -75,7 +83,7 @@ package struct PatientIdentity: Hashable, Sendable {
             || Self.successorLink(in: survivor) != nil
         isDead = Self.isDead(survivor)
         nominatedPharmacy = Self.nominatedPharmacy(of: survivor)
-        for record in records { versions[record.id] = record.version }
+        versions = records.map { $0.version }
     }
 
     package static func isDead(_ patient: JSONObject) -> Bool {

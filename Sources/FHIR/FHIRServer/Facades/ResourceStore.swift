@@ -63,7 +63,7 @@ package struct ResourceStore: Sendable {
 
         /// The patient's records must be unchanged, if they are in this base.
         package mutating func require(_ patient: PatientIdentity?) {
-            for (id, version) in patient?.versions ?? [:] {
+            for (id, version) in zip(patient?.ids ?? [], patient?.versions ?? []) {
                 writes.observed += Precondition.version(version).compares(
                     KeptResource.key("Patient", id))
             }

@@ -11,6 +11,8 @@ struct DemographicsAPI: FHIRFacade {
 
     static let codeSystem = "https://fhir.nhs.uk/R4/CodeSystem/Spine-ErrorOrWarningCode"
     static let path = "/personal-demographics/FHIR/R4"
+    /// The modes of a caller whose grant is unrestricted.
+    private static let unrestrictedModes: Set<Mode> = [.worker]
 
     let base: String
     let service = NHSService.pds
@@ -98,7 +100,8 @@ struct DemographicsAPI: FHIRFacade {
     )
         throws(ServiceError) -> Call
     {
-        let held = request.grant.isUnrestricted ? [.worker] : request.grant.services.demographics
+        let held =
+            request.grant.isUnrestricted ? unrestrictedModes : request.grant.services.demographics
         guard let mode = modes.first(where: held.contains) else {
             let scopes = modes.map { "spine/pds.\($0)" }.joined(separator: " or ")
             let cause = "This operation needs the scope or role \(scopes)"

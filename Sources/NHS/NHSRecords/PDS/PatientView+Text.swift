@@ -43,21 +43,28 @@ extension PatientView {
     /// The bytes of `resource(_:version:confidentiality:)` for the retrieval of an unrestricted patient; nil if the
     /// Patient has no id.
     package static func text(ofUnrestricted stored: CompactJSON, version: Int64) -> [UInt8]? {
-        stored.read { text(ofUnrestricted: $0, version: version) }
+        withUnsafeTemporaryAllocation(of: CompactJSON.Value?.self, capacity: fields.count) {
+            copied in
+            copied.initialize(repeating: nil)
+            return stored.read { text(ofUnrestricted: $0, version: version, copied) }
+        }
     }
 
-    private static func text(ofUnrestricted patient: CompactJSON.Value, version: Int64) -> [UInt8]?
-    {
+    /// - Parameter copied: receives, for each field, the member that is shown as it is stored.
+    private static func text(
+        ofUnrestricted patient: CompactJSON.Value, version: Int64,
+        _ copied: UnsafeMutableBufferPointer<CompactJSON.Value?>
+    ) -> [UInt8]? {
         guard let id = patient["id"] else { return nil }
-        let fields: [(name: String, rule: Rule)] = fields
         let identifier: CompactJSON.Value? = plainIdentifier(id, of: patient)
         var changed: [String] = identifier == nil ? ["id", "identifier"] : []
-        // One bit for each field.
-        var copied: UInt16 = 0
-        for index in fields.indices {
-            guard let value = patient[fields[index].name] else { continue }
-            if fields[index].rule.keeps(value) {
-                copied |= 1 << index
+        let fields: [(name: String, rule: Rule)] = fields
+        for member in patient {
+            var index: Int = 0
+            while index < fields.count, !member.isNamed(fields[index].name) { index += 1 }
+            guard index < fields.count else { continue }
+            if fields[index].rule.keeps(member) {
+                copied[index] = member
             } else {
                 changed.append(fields[index].name)
             }
@@ -84,7 +91,7 @@ extension PatientView {
         text.append(String(version))
         text += metaEnd
         for index in fields.indices {
-            if copied >> index & 1 == 1, let value = patient[fields[index].name] {
+            if let value = copied[index] {
                 text.append(member: value)
             } else if let others {
                 text.append(member: fields[index].name, of: others)
