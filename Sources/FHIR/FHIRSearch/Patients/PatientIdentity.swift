@@ -25,8 +25,8 @@ package struct PatientIdentity: Hashable, Sendable {
     package var heldLinks: [String] = []
     /// An ODS code.
     package var nominatedPharmacy: String?
-    /// By id. It is empty if the records are in another base.
-    package var versions: [String: Revision] = [:]
+    /// In the order of `ids`. It is empty if the records are in another base.
+    package var versions: [Revision] = []
 
     package init(ids: [String]) { self.ids = ids }
 
@@ -35,19 +35,55 @@ package struct PatientIdentity: Hashable, Sendable {
     /// The current and former NHS numbers that PDS has given.
     package var numbers: [String] { ids.filter { NHSNumber.isValid($0) } }
 
+    package func version(of id: String) -> Revision? { zip(ids, versions).first { $0.0 == id }?.1 }
+
+    /// The parts of one Patient that decide an identity.
+    struct Source {
+        let id: String
+        let version: Revision
+        /// It has every element that affects `PatientIdentity.init` and `successor(of:)`, and may lack the others.
+        let members: JSONObject
+
+        init(_ patient: Resource) {
+            (id, version) = (patient.key.id, patient.record.modRevision)
+            members = patient.members { stored in
+                var members: JSONObject = stored.parsed(
+                    members: ["link", "deceasedBoolean", "deceasedDateTime"])
+                // Nearly every record has only the label `U`, which is the same as none.
+                if let meta = stored["meta"],
+                    meta.containsMember(named: "code", where: { !$0.isString("U") })
+                {
+                    members["meta"] = meta.parsed
+                }
+                if let extensions = stored["extension"], extensions.isArray,
+                    let nomination = extensions.first(where: {
+                        $0["url"]?.parsed.string == PatientIdentity.nominationURL
+                    })
+                {
+                    members["extension"] = [nomination.parsed]
+                }
+                return members
+            }
+        }
+    }
+
+    private static let nominationURL: String =
+        "https://fhir.hl7.org.uk/StructureDefinition/Extension-UKCore-NominatedPharmacy"
+
     /// - Parameter records: the survivor first.
-    init(_ records: [Resource]) {
-        let survivor = records[0].tree
-        ids = records.map { $0.key.id }
+    init(_ records: [Source]) {
+        let survivor: JSONObject = records[0].members
+        ids = records.map { $0.id }
         for record in records {
-            restriction = max(restriction, Demographics.Confidentiality(restrictionOf: record.tree))
+            restriction = max(
+                restriction, Demographics.Confidentiality(restrictionOf: record.members))
         }
         isInvalidated =
             Demographics.Confidentiality(survivor) == .invalidated
             || Self.successorLink(in: survivor) != nil
         isDead = Self.isDead(survivor)
         nominatedPharmacy = Self.nominatedPharmacy(of: survivor)
-        for record in records { versions[record.key.id] = record.record.modRevision }
+        versions = records.map { $0.version }
     }
 
     package static func isDead(_ patient: JSONObject) -> Bool {
@@ -56,9 +92,9 @@ package struct PatientIdentity: Hashable, Sendable {
     }
 
     package static func nominatedPharmacy(of patient: JSONObject) -> String? {
-        let url = "https://fhir.hl7.org.uk/StructureDefinition/Extension-UKCore-NominatedPharmacy"
-        return patient["extension"]?.array?.first { $0["url"]?.string == url }?["valueReference"]?[
-            "identifier"]?["value"]?.string
+        patient["extension"]?.array?.first { $0["url"]?.string == nominationURL }?[
+            "valueReference"]?[
+                "identifier"]?["value"]?.string
     }
 
     package static func successorLink(in patient: JSONObject) -> JSONValue? {
