@@ -160,10 +160,13 @@ package struct IndexDefinition: Sendable {
             return DerivedTerms(key: key, terms: nil)
         }
         terms.sort { $0.lexicographicallyPrecedes($1) }
-        var distinct: [Bytes] = []
-        distinct.reserveCapacity(terms.count)
-        for term in terms where term != distinct.last { distinct.append(term) }
-        return DerivedTerms(key: key, terms: distinct)
+        var distinct: Int = 1
+        for at in 1..<terms.count where terms[at] != terms[distinct - 1] {
+            terms.swapAt(distinct, at)
+            distinct += 1
+        }
+        terms.removeLast(terms.count - distinct)
+        return DerivedTerms(key: key, terms: terms)
     }
 
     /// The targets of all relative references, except those of resources within a Bundle or Parameters.

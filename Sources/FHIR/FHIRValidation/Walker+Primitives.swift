@@ -72,10 +72,14 @@ extension Walker {
     }
 
     private mutating func checkURI(_ text: String) {
-        // Most are HTTP URLs.
-        if text.utf8.first == UInt8(ascii: "h") { return }
+        // Most are none of `#id`, `urn:uuid:` and `urn:oid:`, which the first and fifth bytes show.
+        let hasRules: Bool = text.withBytes {
+            $0.first == UInt8(ascii: "#")
+                || $0.count > 4 && $0[0] == UInt8(ascii: "u")
+                    && ($0[4] == UInt8(ascii: "u") || $0[4] == UInt8(ascii: "o"))
+        }
+        guard hasRules else { return }
         if let id = text.removing(prefix: "#") { return scope.noteReference(to: id) }
-        guard text.hasBytes(prefix: "urn:") else { return }
         let type: PrimitiveType? =
             text.hasBytes(prefix: "urn:uuid:")
             ? .uuid : text.hasBytes(prefix: "urn:oid:") ? .oid : nil

@@ -26,7 +26,7 @@ package struct KeptResource: Sendable {
         didSet { if isEdit { Self.removeOrigin(from: &tree) } }
     }
     /// It is an update that says nothing of security labels and tags, so the stored ones stay.
-    let keepsLabels: Bool
+    package var keepsLabels: Bool
 
     /// The term that records a POST or a PATCH for the history. A version without it was written by PUT.
     package static let methodTerm = Bytes("_method".utf8)

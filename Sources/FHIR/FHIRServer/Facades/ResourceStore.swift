@@ -41,10 +41,14 @@ package struct ResourceStore: Sendable {
         package mutating func replace(_ old: Resource, with resource: JSONValue) throws(FHIRFailure)
         {
             var tree = try KeptResource.checked(resource, type: old.key.type)
-            // With a version in `meta`, the labels are taken from here, and not read again.
-            tree["meta"] = old.rendered["meta"]
+            // `KeptResource` cleans up a `meta` that has a version. Without a stored one, nothing would remain of it.
+            tree["meta"] = old.tree["meta"] == nil ? nil : old.rendered["meta"]
             require(old.record.key, at: old.record.modRevision)
-            try put(.object(tree), type: old.key.type, id: old.key.id, method: "PUT")
+            var kept = try KeptResource(
+                .object(tree), type: old.key.type, id: old.key.id, method: .put)
+            // The labels are taken from `old`, and not read again.
+            kept.keepsLabels = false
+            writes.resources.append(kept)
             writes.replaced[old.record.key] = old
         }
 

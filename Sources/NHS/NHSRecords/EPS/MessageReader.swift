@@ -10,7 +10,7 @@ struct MessageReader {
     /// The resources of a Bundle's entries.
     func resources(_ type: String) -> [JSONValue] {
         body.items("entry").compactMap { entry in
-            guard let resource = entry["resource"], resource["resourceType"]?.string == type
+            guard let resource = entry["resource"], resource.has("resourceType", equalTo: type)
             else { return nil }
             return resource
         }

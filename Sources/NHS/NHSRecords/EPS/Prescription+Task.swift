@@ -145,14 +145,22 @@ extension Prescription {
     }
 
     private static func output(_ step: Step) -> JSONValue {
-        var result: String = ""
-        result.reserveCapacity(64)
-        result += String(step.issue) + " " + step.status.rawValue + " "
-        for index in step.items.indices {
-            result += index == 0 ? step.items[index].rawValue : "," + step.items[index].rawValue
+        // Appending to a `String` costs several times as much.
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(96)
+        func add(_ text: String, then separator: Unicode.Scalar?) {
+            bytes.append(contentsOf: text.utf8)
+            if let separator { bytes.append(UInt8(ascii: separator)) }
         }
-        result += " " + step.organisation + " "
-        result += EPSTerms.instant(step.time).string ?? ""
+        add(String(step.issue), then: " ")
+        add(step.status.rawValue, then: " ")
+        for index in step.items.indices {
+            add(step.items[index].rawValue, then: index + 1 < step.items.count ? "," : nil)
+        }
+        bytes.append(UInt8(ascii: " "))
+        add(step.organisation, then: " ")
+        add(EPSTerms.instant(step.time).string ?? "", then: nil)
+        let result = String(decoding: bytes, as: UTF8.self)
         var parts: [JSONValue] = []
         parts.reserveCapacity(3)
         parts.append(part(URL.result, result))

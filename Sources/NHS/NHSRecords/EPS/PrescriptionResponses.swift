@@ -184,7 +184,7 @@ package enum PrescriptionResponses {
 
     /// Gives an OperationOutcome its `meta.lastUpdated`, unless it has a `meta`.
     package static func dated(_ body: JSONValue, at time: Int64) -> JSONValue {
-        guard var outcome = body.object, outcome["resourceType"] == "OperationOutcome",
+        guard body.has("resourceType", equalTo: "OperationOutcome"), var outcome = body.object,
             outcome["meta"] == nil
         else { return body }
         outcome.set("meta", to: ["lastUpdated": EPSTerms.instant(time)], after: "resourceType")
@@ -269,7 +269,7 @@ package enum PrescriptionResponses {
 extension Prescription {
     /// Of a MedicationRequest among the items; nil for another resource.
     func index(of resource: JSONValue) -> Int? {
-        guard resource["resourceType"] == "MedicationRequest" else { return nil }
+        guard resource.has("resourceType", equalTo: "MedicationRequest") else { return nil }
         let id = EPSTerms.value(EPSTerms.itemNumber, of: resource)?.inLowerCase
         return items.firstIndex { $0.id == id }
     }
