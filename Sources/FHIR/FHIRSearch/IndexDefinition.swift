@@ -125,7 +125,11 @@ package struct IndexDefinition: Sendable {
     }
 
     /// The terms of a resource; none for a value that is not one.
-    package func terms(of resource: JSONObject?, key: Bytes) -> DerivedTerms {
+    ///
+    /// - Parameter references: those of the resource, if the caller has them.
+    package func terms(of resource: JSONObject?, key: Bytes, references: ReferenceScan? = nil)
+        -> DerivedTerms
+    {
         guard let resource,
             let node = FHIRNode(resource: .object(SubscriptionSecrets.masked(resource))),
             ResourceKey(key)?.type == node.type.name
@@ -151,7 +155,8 @@ package struct IndexDefinition: Sendable {
         if let own = custom[type] { add(own) }
         if type == "Patient", version >= 4 { terms += NamePairs.terms(joining: terms) }
         if type == "Patient" { terms += TraceTerms.terms(of: resource) }
-        let scan = ReferenceScan(node.json)
+        // The node of a Subscription is a masked copy.
+        let scan = (type == "Subscription" ? nil : references) ?? ReferenceScan(node.json)
         for target in scan.keys { terms.append(Term.referring(to: target)) }
         if version >= 3, scan.mayHaveOtherLinks || type == "Binary" {
             terms += ResourceLink.terms(of: node.json)

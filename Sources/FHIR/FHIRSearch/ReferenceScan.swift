@@ -3,7 +3,7 @@ import JSON
 import Primitives
 
 /// One pass over a resource that finds its relative references, and tells whether it may have other links.
-package struct ReferenceScan {
+package struct ReferenceScan: Sendable {
     /// The targets, except those of resources within a Bundle or Parameters.
     private(set) var keys: [Bytes] = []
     /// If false, each reference is relative or names a contained resource, and no URL locates something.

@@ -106,9 +106,9 @@ package struct Partition: Sendable {
 
     /// Sends the transaction with the index terms of its puts.
     ///
-    /// - Parameter trees: the resources that need not be parsed.
+    /// - Parameter filings: the resources that need not be parsed.
     func withTerms<Result>(
-        _ txn: TxnRequest, guards given: [DerivedGuard], trees: [Bytes: JSONObject],
+        _ txn: TxnRequest, guards given: [DerivedGuard], filings: [Bytes: Filing],
         _ submit: (TransactionPart) async throws(FHIRFailure) -> Result
     ) async throws(FHIRFailure) -> Result {
         var guards = given
@@ -135,10 +135,11 @@ package struct Partition: Sendable {
         func terms(_ operation: Operation) -> [DerivedTerms] {
             if case .txn(let nested) = operation { return nested.success.flatMap(terms) }
             guard case .put(let put) = operation else { return [] }
+            let filing: Filing? = filings[put.key]
             let tree: JSONObject? =
-                trees[put.key]
+                filing?.tree
                 ?? ResourceKey(put.key).flatMap { _ in try? JSONParser.parse(put.value).object }
-            return [definition.terms(of: tree, key: put.key)]
+            return [definition.terms(of: tree, key: put.key, references: filing?.references)]
         }
         do {
             return try await send(txn.success.flatMap(terms))

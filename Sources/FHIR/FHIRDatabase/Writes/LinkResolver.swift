@@ -100,7 +100,7 @@ struct LocalLinks: Sendable {
 
     /// A quick test, which most resources fail.
     static func mayChange(_ resource: KeptResource) -> Bool {
-        !holdsResources(resource) && ReferenceScan(.object(resource.tree)).mayHaveOtherLinks
+        !holdsResources(resource) && resource.filing.references.mayHaveOtherLinks
     }
 
     /// The links in these two types lead to the resources that they hold.

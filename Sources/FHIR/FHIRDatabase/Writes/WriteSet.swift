@@ -72,7 +72,8 @@ package struct WriteSet: Sendable {
             failure: guards.isEmpty ? [] : [Self.probe],
             guards: self.guards.compactMap(\.query))
         var call = WriteCall(
-            txn: txn, guards: guards, trees: Dictionary(resources.map { ($0.key, $0.tree) }) { $1 })
+            txn: txn, guards: guards,
+            filings: Dictionary(resources.map { ($0.key, $0.filing) }) { $1 })
         if db.settings.partitioned == nil { call.txn.success += liftedHolds.map(\.deletion) }
         return call
     }

@@ -9,6 +9,7 @@ package final class Filing: Sendable {
 
     package let tree: JSONObject
     private let known = Mutex<(mentions: PatientMentions?, routing: RoutingNames?)>((nil, nil))
+    private let scan = Mutex<ReferenceScan?>(nil)
 
     package init(_ tree: JSONObject) { self.tree = tree }
 
@@ -31,6 +32,14 @@ package final class Filing: Sendable {
             let routing = known.routing ?? RoutingNames(of: tree)
             known.routing = routing
             return routing
+        }
+    }
+
+    package var references: ReferenceScan {
+        scan.withLock { scan in
+            let references = scan ?? ReferenceScan(.object(tree))
+            scan = references
+            return references
         }
     }
 

@@ -1,3 +1,4 @@
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
@@ -10,12 +11,12 @@ struct WriteCall: PartitionCall {
     var txn: TxnRequest
     var guards: [DerivedGuard] = []
     /// Saves parsing the resources again. It is not sent to another member.
-    var trees: [Bytes: JSONObject] = [:]
+    var filings: [Bytes: Filing] = [:]
 
     func run(on partition: Partition) async throws -> AppliedTxn {
         try await HoldGuard(partition: partition).apply(txn) {
             try await partition.withTerms(
-                $0, guards: guards, trees: trees, partition.execute(part:))
+                $0, guards: guards, filings: filings, partition.execute(part:))
         } failedAt: {
             $0.result.succeeded ? nil : $0.revision
         }

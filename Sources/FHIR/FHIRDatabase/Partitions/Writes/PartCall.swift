@@ -15,7 +15,7 @@ struct PartCall: PartitionCall {
     func run(on partition: Partition) async throws -> TransactionResponse {
         let groups = try partition.db.partitioned.groups
         return try await HoldGuard(partition: partition).apply(content.txn) { txn in
-            try await partition.withTerms(txn, guards: content.guards, trees: content.trees) {
+            try await partition.withTerms(txn, guards: content.guards, filings: content.filings) {
                 part throws(FHIRFailure) in
                 let response = await groups.send(
                     GroupCall(UInt32(partition.number), .apply(try command(with: part))))
@@ -80,7 +80,7 @@ final class PartTransport: GroupTransport {
         }
         do {
             let part = PartCall(request: call.request, content: try await content(Int(call.group)))
-            let own = Set(part.content.trees.keys.compactMap { authors[$0] })
+            let own = Set(part.content.filings.keys.compactMap { authors[$0] })
             guard own.count == 1, let author = own.first else {
                 return try await db.call(part, in: Int(call.group))
             }
