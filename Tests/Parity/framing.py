@@ -165,9 +165,9 @@ def _converse(connection: Connection, steps: Steps) -> list[Response]:
             responses.append(connection.receive(step is READ_AFTER_HEAD))
             if not responses[-1].status:
                 return responses
-    # 0.4.0 says that it will close, and leaves that to the client.
+    # 0.4.0 may say that it will close, and leave that to the client.
     if responses[-1].is_last:
-        return responses
+        return [*responses, Response("no longer serving")]
     connection.send(PROBE)
     return [*responses, Response("still serving" if connection.receive().status == 200 else "no longer serving")]
 
@@ -179,8 +179,5 @@ def compare(pair: Pair, name: str, steps: Steps) -> list[Response]:
     for server in pair.site.servers:
         with closing(pair.connect(server)) as connection:
             sides.append(_converse(connection, steps))
-    # 0.4.0 does not announce that it will serve no further request.
-    if sides[1][-1].is_last and sides[0][-1].version == "no longer serving":
-        sides[0].pop()
     pair.compare_responses(name, *sides, name)
     return sides[0]

@@ -36,6 +36,8 @@ import Testing
                         }
                         if target == "/broken" { throw Broken() }
                     })
+            } else if target == "/host" {
+                text = exchange.request.authority ?? ""
             } else if target == "/echo" {
                 let body = await withCheckedContinuation { continuation in
                     exchange.receiveBody(bytesMax: 300_000, isAwaited: false, within: nil) {
@@ -110,6 +112,11 @@ import Testing
     @Test func aFailedStreamDoesNotLookComplete() async throws {
         let response = try await exchange("GET /broken HTTP/1.1\r\n\r\nGET /next HTTP/1.1\r\n\r\n")
         #expect(response.hasSuffix("3\r\ncde\r\n"))
+    }
+
+    @Test func theHostHasNoSurroundingSpace() async throws {
+        #expect(
+            bodies(try await exchange("GET /host HTTP/1.1\r\nHOST: \th:1 \t\r\n\r\n")) == ["h:1"])
     }
 
     @Test func aValueCannotAddAHeader() async throws {

@@ -58,7 +58,7 @@ package struct MessageHeaders: Equatable, Sendable {
 
     /// Control characters become spaces, and spaces at both ends are dropped.
     package mutating func append(_ name: Name, _ value: String) {
-        fields.append(Field(name: name, value: Self.isValid(value) ? value : Self.cleaned(value)))
+        fields.append(Field(name: name, value: Self.cleaned(value)))
     }
 
     /// Repeated fields are joined by commas. Setting replaces all of them.
@@ -108,7 +108,8 @@ package struct MessageHeaders: Equatable, Sendable {
         byte < 0x20 && byte != 0x09 || byte == 0x7F
     }
 
-    private static func cleaned(_ value: String) -> String {
+    static func cleaned(_ value: String) -> String {
+        if isValid(value) { return value }
         var bytes: ArraySlice<UInt8> = value.utf8.map { isControl($0) ? 0x20 : $0 }
             .drop { $0 <= 0x20 }
         while let last = bytes.last, last <= 0x20 { bytes.removeLast() }

@@ -28,7 +28,7 @@ package struct ServerRequest: Equatable, Sendable {
             // The parsers let only tokens through.
             guard let name = MessageHeaders.Name(text) else { continue }
             if authority == nil, name == .host {
-                authority = value
+                authority = MessageHeaders.cleaned(value)
             } else {
                 headers.append(name, value)
             }
