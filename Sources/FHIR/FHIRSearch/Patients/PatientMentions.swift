@@ -13,7 +13,7 @@ package struct PatientMentions: Sendable {
 
     /// Every string is examined, since search also indexes the malformed references of an invalid resource.
     package init(in resource: JSONObject) {
-        for member in resource.members { visit(member.value, name: member.name) }
+        visitMembers(of: resource)
         if resource["resourceType"] == "Patient", let id = resource["id"]?.string { ids.insert(id) }
     }
 
@@ -34,50 +34,90 @@ package struct PatientMentions: Sendable {
     }
 
     private static func value(_ identifier: JSONValue) -> String? {
-        guard identifier["system"]?.string == NHSNumber.system,
+        guard identifier.has("system", equalTo: NHSNumber.system),
             let value = identifier["value"]?.string, ResourceID.isValid(value)
         else { return nil }
         return value
     }
 
     /// A reference to a Patient has `Patient/` at its start, or in a URL.
+    @inline(__always)
     private static func mayNamePatient(_ text: String) -> Bool {
         guard text.utf8.count > 8 else { return false }
-        var text: String = text
-        return text.withUTF8 { bytes in
-            func isMarked(at offset: Int) -> Bool {
-                let word = UnsafeRawBufferPointer(bytes).loadUnaligned(
-                    fromByteOffset: offset, as: UInt64.self)
-                // The eight bytes of `Patient/`.
-                return UInt64(bigEndian: word) == 0x5061_7469_656E_742F
+        return text.utf8.withContiguousStorageIfAvailable {
+            mayNamePatient(UnsafeRawBufferPointer($0))
+        } ?? true
+    }
+
+    /// - Parameter text: at least 8 bytes.
+    private static func mayNamePatient(_ text: UnsafeRawBufferPointer) -> Bool {
+        func word(at offset: Int) -> UInt64 {
+            UInt64(bigEndian: text.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
+        }
+        // The bytes of `Patient/`, and those of `http`.
+        let (mark, scheme): (UInt64, UInt64) = (0x5061_7469_656E_742F, 0x6874_7470)
+        guard word(at: 0) >> 32 == scheme else { return word(at: 0) == mark }
+        let (ones, last): (UInt64, Int) = (0x0101_0101_0101_0101, text.count - 8)
+        var start: Int = 0
+        while start <= last {
+            // Each `P` becomes a zero byte, and the subtraction sets the top bit of that.
+            let rest: UInt64 = word(at: start) ^ (ones &* 0x50)
+            if (rest &- ones) & ~rest & (ones &* 0x80) != 0,
+                (start...min(start + 7, last)).contains(where: { word(at: $0) == mark })
+            {
+                return true
             }
-            return isMarked(at: 0)
-                || bytes.starts(with: "http".utf8)
-                    && (1..<bytes.count - 7).contains(where: isMarked(at:))
+            start &+= 8
+        }
+        return false
+    }
+
+    /// - Returns: false if the object is neither a resource nor a logical reference, as most are.
+    @discardableResult
+    private mutating func visitMembers(of object: JSONObject) -> Bool {
+        object.members.withUnsafeBufferPointer { members in
+            var mayBePatient: Bool = false
+            for index in members.indices {
+                if case .string(let text) = members[index].value {
+                    if Self.mayNamePatient(text) { add(reference: text) }
+                    if sameScalars(members[index].name, "resourceType") { mayBePatient = true }
+                } else {
+                    visit(members[index].value, name: members[index].name)
+                    if sameScalars(members[index].name, "identifier") { mayBePatient = true }
+                }
+            }
+            return mayBePatient
         }
     }
 
     private mutating func visit(_ json: JSONValue, name: String) {
         switch json {
         case .array(let values): for value in values { visit(value, name: name) }
-        case .object(let object):
-            if object["resourceType"] == "Patient" {
-                innerPatients += 1
-                numbers.formUnion(Self.numbers(of: object))
-                // The id of a contained resource means nothing outside its container.
-                if name != "contained", let id = object["id"]?.string, ResourceID.isValid(id) {
-                    ids.insert(id)
-                }
-            } else if let number = Self.number(ofReference: json) {
-                numbers.insert(number)
+        case .object(let object): if visitMembers(of: object) { add(object, name: name) }
+        case .string(let text) where Self.mayNamePatient(text): add(reference: text)
+        default: break
+        }
+    }
+
+    @inline(never)
+    private mutating func add(_ object: JSONObject, name: String) {
+        if object.has("resourceType", equalTo: "Patient") {
+            innerPatients += 1
+            numbers.formUnion(Self.numbers(of: object))
+            // The id of a contained resource means nothing outside its container.
+            if name != "contained", let id = object["id"]?.string, ResourceID.isValid(id) {
+                ids.insert(id)
             }
-            for member in object.members { visit(member.value, name: member.name) }
-        case .string(let text) where Self.mayNamePatient(text):
-            let unversioned = text.utf8.prefix { $0 != UInt8(ascii: "|") }
-            switch ReferenceTarget(String(decoding: unversioned, as: UTF8.self)) {
-            case .relative("Patient", let id, _), .absolute(_, "Patient", let id, _): ids.insert(id)
-            default: break
-            }
+        } else if let number = Self.number(ofReference: .object(object)) {
+            numbers.insert(number)
+        }
+    }
+
+    @inline(never)
+    private mutating func add(reference text: String) {
+        let unversioned = text.utf8.prefix { $0 != UInt8(ascii: "|") }
+        switch ReferenceTarget(String(decoding: unversioned, as: UTF8.self)) {
+        case .relative("Patient", let id, _), .absolute(_, "Patient", let id, _): ids.insert(id)
         default: break
         }
     }
