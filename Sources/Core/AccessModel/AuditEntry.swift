@@ -101,10 +101,14 @@ package struct AuditEntry: Hashable, Sendable {
         }
     }
 
-    /// - Parameter withUses: false leaves them in `detail`, which saves most of the work.
+    /// - Parameter withUses: false is for an index. It leaves the uses in `detail`, and skips the address, the
+    ///   request ID and the outcome.
     package init(decoding reader: inout ByteReader, withUses: Bool = true) throws(DecodingFailure) {
-        func text(_ field: StaticStringName) throws(DecodingFailure) -> String {
-            String(decoding: try reader.readLengthPrefixed(field), as: UTF8.self)
+        func text(_ field: StaticStringName, isWanted: Bool = true) throws(DecodingFailure)
+            -> String
+        {
+            let bytes: ArraySlice<UInt8> = try reader.readLengthPrefixed(field)
+            return isWanted ? String(decoding: bytes, as: UTF8.self) : ""
         }
         time = UTCTime(microseconds: try reader.read(UInt64.self, "time"))
         let offset = reader.offset
@@ -113,12 +117,12 @@ package struct AuditEntry: Hashable, Sendable {
         }
         self.kind = kind
         actor = try text("actor")
-        address = try text("address")
-        requestID = try text("requestID")
+        address = try text("address", isWanted: withUses)
+        requestID = try text("requestID", isWanted: withUses)
         operation = try text("operation")
         keyspace = try KeyspaceID(
             UInt32(clamping: try reader.readVarint("keyspace")), namedBy: &reader)
-        outcome = try text("outcome")
+        outcome = try text("outcome", isWanted: withUses)
         detail = try text("detail")
         for _ in 0..<(try reader.readCount("keys")) {
             keys.append(

@@ -45,7 +45,10 @@ extension ByteWriter {
 extension ByteReader {
     package mutating func readString(_ field: StaticStringName) throws(DecodingFailure) -> String {
         let start = offset
-        guard let text = String(validating: try readLengthPrefixed(field), as: UTF8.self) else {
+        let bytes: ArraySlice<UInt8> = try readLengthPrefixed(field)
+        // The validating initializer is not specialized.
+        if bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
+        guard let text = String(validating: bytes, as: UTF8.self) else {
             throw .invalid(field: field, offset: start)
         }
         return text

@@ -119,20 +119,34 @@ extension AuditEntry {
             return positions[patient]
         }
         var writer = ByteWriter(reserving: 16 + 16 * keys.count)
+        // `description` would make a string with generic code.
+        func write(_ number: UInt64) {
+            if number >= 10 { write(number / 10) }
+            writer.write(UInt8(ascii: "0") + UInt8(number % 10))
+        }
+        func write(owner: Int) {
+            writer.write(UInt8(ascii: ":"))
+            write(UInt64(owner))
+        }
         writer.writeText(Self.usesLabel)
         for (index, range) in keys.enumerated() {
             let use: RecordUse = use(of: range)
             for (bit, letter) in RecordUse.Action.sorted where use.actionBits & bit != 0 {
                 writer.write(letter)
             }
-            writer.writeText(use.version ?? "")
-            if use.patients.count <= RecordUse.patientsMax {
-                var owners: [Int] = use.patients.compactMap(position)
-                if owners.count > 1 { owners.sort() }
-                for owner in owners {
-                    writer.write(UInt8(ascii: ":"))
-                    writer.writeText(owner.description)
+            if let versions = use.versions, versions.lowerBound >= 0 {
+                write(UInt64(versions.lowerBound))
+                if versions.upperBound > versions.lowerBound {
+                    writer.write(UInt8(ascii: "-"))
+                    write(UInt64(versions.upperBound))
                 }
+            } else {
+                writer.writeText(use.version ?? "")
+            }
+            if use.patients.count == 1 {
+                if let owner = use.patients.first.flatMap(position) { write(owner: owner) }
+            } else if use.patients.count <= RecordUse.patientsMax {
+                for owner in use.patients.compactMap(position).sorted() { write(owner: owner) }
             }
             writer.write(UInt8(ascii: index + 1 < keys.count ? "," : " "))
         }

@@ -30,6 +30,7 @@ package struct AuditIndex {
     package init(of entries: [AuditEntry]) throws(CryptoError) {
         let prefix = Bytes("Patient/".utf8)
         var (named, minutes, ranges) = (Set<Posting>(), Set<UInt32>(), Set<UInt32>())
+        named.reserveCapacity(entries.count)
         var previous: (actor: String, minute: UInt32)?
         for entry in entries {
             let minute: UInt32 = Self.minute(of: entry.time)
