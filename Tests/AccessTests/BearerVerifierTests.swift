@@ -185,6 +185,22 @@ import Testing
         #expect(error?.description.contains(cause) == true, "\(error?.description ?? "")")
     }
 
+    @Test func aTokenIsKnownOnlyWhereVerifyWouldAcceptIt() async throws {
+        let (provider, key) = (Provider(), try LocalIssuer())
+        try provider.publish(key.keySet)
+        let (verifier, text) = (try provider.verifier(), try await token(key))
+        #expect(verifier.known(text, base: "fhir", now: 0) == nil)
+        let verified: VerifiedToken = try await verifier.verify(text, now: 0).get()
+        #expect(verifier.known(text, base: "fhir", now: 0) == verified)
+        #expect(verifier.known(text, base: "other", now: 0) == nil)
+        #expect(verifier.known(text, base: "fhir", now: 2_000) == nil)
+        #expect(verifier.known("f" + text.dropFirst(), base: "fhir", now: 0) == nil)
+        try provider.publish(LocalIssuer().keySet)
+        #expect(verifier.known(text, base: "fhir", now: 0) == nil)
+        _ = await verifier.verify(text, now: 0)
+        #expect(verifier.known(text, base: "fhir", now: 0) == nil)
+    }
+
     @Test func aKeySetURLNeedsTLSOrLoopback() {
         for url in [
             "https://id.example/k", "http://localhost:1/k", "http://127.0.0.1/k",

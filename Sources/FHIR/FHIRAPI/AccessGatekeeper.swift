@@ -27,8 +27,22 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         self.verifier = verifier
     }
 
+    private var open: FHIRAdmission { FHIRAdmission(actor: nil, grant: .unrestricted) }
+
+    package func admitAtOnce(_ request: FHIRAdmissionRequest) -> Result<FHIRAdmission, FHIRDenial>?
+    {
+        guard access.isEnabled else { return .success(open) }
+        guard let standing = access.leasedStanding else { return nil }
+        let token: String? = request.bearerToken
+        guard let token, Self.isJWT(token) else {
+            return admit(request, token: token, verified: nil, under: standing)
+        }
+        guard let claims = verifier?.known(token, base: keyspace.name) else { return nil }
+        Self.trace(claims)
+        return admit(request, token: token, verified: .success(claims), under: standing)
+    }
+
     package func admit(_ request: FHIRAdmissionRequest) async -> Result<FHIRAdmission, FHIRDenial> {
-        var open: FHIRAdmission { FHIRAdmission(actor: nil, grant: .unrestricted) }
         guard access.isEnabled else { return .success(open) }
         let token = request.bearerToken
         var verified: Result<VerifiedToken, BearerError>?
@@ -47,29 +61,47 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             access.countDenial(AccessController.issuerUnavailable)
             return .failure(FHIRDenial(.unavailable, error.description))
         }
-        let trace = RequestTrace.current
-        if case .success(let claims) = verified {
-            // The subject of such a token can be the patient.
-            trace?.note { $0.caller = claims.grant.patient == nil ? claims.actor : "patient-token" }
+        if case .success(let claims) = verified { Self.trace(claims) }
+        do {
+            guard let standing = try await access.standing() else { return .success(open) }
+            return admit(request, token: token, verified: verified, under: standing)
+        } catch {
+            return .failure(FHIRDenial(error))
         }
+    }
+
+    private static func trace(_ claims: VerifiedToken) {
+        // The subject of such a token can be the patient.
+        RequestTrace.current?.note {
+            $0.caller = claims.grant.patient == nil ? claims.actor : "patient-token"
+        }
+    }
+
+    /// - Parameter verified: nil unless the token is a JWT.
+    private func admit(
+        _ request: FHIRAdmissionRequest, token: String?,
+        verified: Result<VerifiedToken, BearerError>?, under standing: AccessController.Standing
+    ) -> Result<FHIRAdmission, FHIRDenial> {
+        // Only the cluster's own users are still to be named in the trace.
+        let trace: RequestTrace? = verified == nil ? RequestTrace.current : nil
         let context = RequestContext(
             HTTPRequestOrigin(peer: request.peer, requestID: request.requestID, trace: trace),
             keyspace: keyspace)
         let bytes =
             request.declaredBodyBytes ?? (request.method == "GET" ? 0 : Self.chunkedBodyBytes)
-        let admitted: Admission?
+        let admitted: Admission
         do {
-            admitted = try await access.admitToFHIR(
+            admitted = try access.admitToFHIR(
                 token.map(Credentials.token) ?? .missing,
                 external: verified?.map(\.actor).mapError { _ in .invalidToken },
-                bytes: bytes, patients: request.patients, context)
+                under: standing, bytes: bytes, patients: request.patients, context)
         } catch {
             if case .failure(let cause) = verified, error == .invalidToken {
                 return .failure(FHIRDenial(.unauthenticated, cause.description))
             }
             return .failure(FHIRDenial(error))
         }
-        guard let admitted, let principal = admitted.principal else { return .success(open) }
+        guard let principal = admitted.principal else { return .success(open) }
         let (reads, writes) = (
             admitted.auditsReads(of: keyspace), admitted.auditsWrites(of: keyspace)
         )
@@ -182,7 +214,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             access.record(denied: entry)
         } else if event.isWrite || !access.isAuditFull {
             access.audit.append(entry)
-            guard await !access.audit.mayRespond() else { return nil }
+            guard access.audit.isDurable, await !access.audit.mayRespond() else { return nil }
             access.countDenial(AccessDenial.auditUnavailable.code)
             return event.isWrite
                 ? FHIRDenial(.unrecorded, "the audit log cannot be written")

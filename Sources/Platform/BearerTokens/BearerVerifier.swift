@@ -100,12 +100,16 @@ package final class BearerVerifier: Sendable {
         }
     }
 
+    /// nil if only the token's claims can tell.
+    private func knownProvider(of token: String, base: String) -> Provider? {
+        providers.count == 1
+            ? providers[0]
+            : providers.first { $0.cache.withLock { $0.contains(token, base: base) } }
+    }
+
     /// The unverified claim only chooses the keys, so no provider can sign for another.
-    private func provider(of token: String, entry: String) throws(BearerError) -> Provider {
-        if providers.count == 1 { return providers[0] }
-        if let known = providers.first(where: { $0.cache.withLock { $0.contains(entry) } }) {
-            return known
-        }
+    private func provider(of token: String, base: String) throws(BearerError) -> Provider {
+        if let known = knownProvider(of: token, base: base) { return known }
         guard
             let claims = Array(token.utf8).split(separator: UInt8(ascii: ".")).dropFirst().first
                 .flatMap(Self.object)
@@ -132,20 +136,32 @@ package final class BearerVerifier: Sendable {
         }
     }
 
+    /// `verify` for a token that it has accepted before with the current keys; nil if `verify` must decide.
+    package func known(_ token: String, base: String, now: Double? = nil) -> VerifiedToken? {
+        guard let provider = knownProvider(of: token, base: base),
+            let generation = provider.loader.currentGeneration(),
+            let known = provider.cache.withLock({
+                $0.find(token, base: base, generation: generation)
+            }),
+            (try? known.checkPeriod(at: now ?? Date().timeIntervalSince1970)) != nil
+        else { return nil }
+        return known
+    }
+
     private func verified(_ token: String, base: String) async throws(BearerError) -> VerifiedToken
     {
         guard token.utf8.count <= Self.tokenBytesMax else {
             throw BearerError("The token is longer than \(Self.tokenBytesMax) bytes")
         }
-        // A keyspace's name has no space, so no token can pose as an entry for another base.
-        let entry = "\(base) \(token)"
-        let provider = try provider(of: token, entry: entry)
+        let provider = try provider(of: token, base: base)
         guard var keys = await provider.loader.keys() else {
             throw BearerError(
                 "The identity provider's keys could not be loaded; the server's log has the cause",
                 isUnavailable: true)
         }
-        if let known = provider.cache.withLock({ $0.find(entry, generation: keys.generation) }) {
+        if let known = provider.cache.withLock({
+            $0.find(token, base: base, generation: keys.generation)
+        }) {
             return known
         }
         let parts = Array(token.utf8).split(
@@ -174,7 +190,9 @@ package final class BearerVerifier: Sendable {
             guard self.provider(ofActor: verified.actor) === provider else {
                 throw BearerError("The token's subject starts with the name of another issuer")
             }
-            provider.cache.withLock { $0.add(verified, text: entry, generation: keys.generation) }
+            provider.cache.withLock {
+                $0.add(verified, text: token, base: base, generation: keys.generation)
+            }
             return verified
         }
         throw BearerError(

@@ -71,7 +71,25 @@ final class KeySetLoader: Sendable {
     /// - Returns: nil if there is no set that may be trusted.
     func keys(isKeyMissing: Bool = false) async -> Keys? {
         let now = clock()
-        let (keys, awaited) = state.withLock { state -> (Keys?, Task<Void, Never>?) in
+        let (keys, awaited) = poll(isKeyMissing: isKeyMissing, at: now)
+        guard let awaited else { return keys }
+        await awaited.value
+        return state.withLock { Self.trusted($0, at: now) }
+    }
+
+    /// The generation of `keys()`; nil if that would wait, or return nil.
+    func currentGeneration() -> Int? {
+        let (keys, awaited) = poll(isKeyMissing: false, at: clock())
+        return awaited == nil ? keys?.generation : nil
+    }
+
+    /// Starts a reload if one is due.
+    ///
+    /// - Returns: the keys, and the reload if the caller must wait for it.
+    private func poll(isKeyMissing: Bool, at now: ContinuousClock.Instant) -> (
+        Keys?, Task<Void, Never>?
+    ) {
+        state.withLock { state -> (Keys?, Task<Void, Never>?) in
             let keys = Self.trusted(state, at: now)
             let isUrgent = isKeyMissing || keys == nil
             let pause = isUrgent || state.failure != nil ? intervalMin : interval
@@ -83,12 +101,10 @@ final class KeySetLoader: Sendable {
             }
             // Requests do not wait for a regular reload, unless the node was idle and its keys are old.
             let isOld =
-                state.failure == nil && state.loadedAt.map { now - $0 >= interval * 2 } == true
+                state.failure == nil
+                && state.loadedAt.map { now - $0 >= interval + interval } == true
             return (keys, isUrgent || isOld ? state.reload : nil)
         }
-        guard let awaited else { return keys }
-        await awaited.value
-        return state.withLock { Self.trusted($0, at: now) }
     }
 
     var health: (isFailing: Bool, validFor: Duration) {

@@ -163,16 +163,12 @@ extension AccessController {
     /// - Parameters:
     ///   - external: the actor of a bearer token from the identity provider, which replaces `credentials`.
     ///   - patients: those that the request names, for the entry of a denial.
-    /// - Returns: nil while authentication is off.
     package func admitToFHIR(
-        _ credentials: Credentials, external: Result<String, AccessDenial>?, bytes: Int,
-        patients: () -> [String] = { [] }, _ context: RequestContext
-    ) async throws(AccessDenial) -> Admission? {
-        guard isEnabled else { return nil }
-        var current = snapshot(for: Self.fhir)
-        if current == nil { current = try? await cache.confirm().get() }
-        guard let snapshot = current else { throw .policyUnconfirmed }
-        guard snapshot.isEnabled else { return nil }
+        _ credentials: Credentials, external: Result<String, AccessDenial>?,
+        under standing: Standing,
+        bytes: Int, patients: () -> [String] = { [] }, _ context: RequestContext
+    ) throws(AccessDenial) -> Admission {
+        let snapshot: PolicySnapshot = standing.snapshot
         guard let verified = external else {
             return try admit(
                 credentials, to: Self.fhir, under: snapshot, isStream: false, bytes: bytes,

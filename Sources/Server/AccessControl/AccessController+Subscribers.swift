@@ -2,11 +2,11 @@ import AccessModel
 import RecordModel
 
 extension AccessController {
-    /// The present policy, for work that is done for a caller long after the request.
+    /// The present policy, for a FHIR request or for work that is done for its caller long after it.
     package struct Standing: Sendable {
-        fileprivate let snapshot: PolicySnapshot
+        let snapshot: PolicySnapshot
 
-        package var enforcesRecordPolicy: Bool { snapshot.policy.enforcesRecordPolicy }
+        package var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }
 
         /// nil if there is no such user, or the user is locked.
         package func privileges(of user: String) -> Privileges? {
@@ -16,6 +16,12 @@ extension AccessController {
         package func auditsReads(of keyspace: KeyspaceID) -> Bool {
             snapshot.policy.auditedReads.contains(keyspace)
         }
+    }
+
+    /// nil if authentication is off, or if only `standing` can tell.
+    package var leasedStanding: Standing? {
+        let (snapshot, isLeased) = cache.current()
+        return isLeased && snapshot.isEnabled ? Standing(snapshot: snapshot) : nil
     }
 
     /// - Returns: nil while authentication is off.

@@ -96,10 +96,10 @@ extension SecuredStore {
 
     /// In durable mode, a read that may be audited waits for the entries so far, which include its own.
     func waitsForAudit(reading keyspace: KeyspaceID) -> Bool {
-        let policy = controller.cache.snapshot.policy
-        return policy.isAuditDurable
-            && (policy.auditedReads.contains(keyspace)
-                || keyspace.isFHIR && policy.enforcesRecordPolicy)
+        let snapshot: PolicySnapshot = controller.cache.snapshot
+        return snapshot.policy.isAuditDurable
+            && (snapshot.policy.auditedReads.contains(keyspace)
+                || keyspace.isFHIR && snapshot.enforcesRecordPolicy)
     }
 
     func whenAudited(_ completion: @escaping @Sendable (NodeError?) -> Void) {

@@ -9,9 +9,11 @@ extension Database {
     package func admitting(
         _ request: FHIRAdmissionRequest, through gatekeeper: any FHIRGatekeeper, findsPatient: Bool
     ) async throws(FHIRFailure) -> Database {
-        var admission = try await gatekeeper.admit(request).mapError {
-            FHIRFailure($0, hasCredentials: request.authorization != nil)
-        }.get()
+        let decision: Result<FHIRAdmission, FHIRDenial> =
+            if let known = gatekeeper.admitAtOnce(request) { known } else {
+                await gatekeeper.admit(request)
+            }
+        var admission: FHIRAdmission = try Self.admission(decision, of: request)
         if findsPatient, admission.grant.namesPatientByNumber, let number = admission.grant.patient,
             admission.grant.scopes.contains(where: { $0.context == .patient })
         {
@@ -22,10 +24,7 @@ extension Database {
             }
             admission.grant.identifyPatient(as: try found.get())
         }
-        var access = FHIRAccess(grant: admission.grant, actor: admission.actor)
-        access.policy = RecordPolicy.Caller(
-            admission.grant, admission.policy, administers: !request.isConsole)
-        access.keyspace = admission.isClusterUser ? settings.mount : nil
+        var access: FHIRAccess = self.access(of: admission, to: request)
         let reason = admission.grant.isUnrestricted ? nil : request.emergencyReason
         if let reason {
             do { try Self.checkEmergency(reason, access) } catch {
@@ -42,6 +41,47 @@ extension Database {
             access.policy.rights.insert(.restricted)
             settings.metrics.emergencyRequests.add()
         }
+        return acting(for: access, admission, through: gatekeeper, emergencyReason: reason)
+    }
+
+    /// `admitting` without `findsPatient`, for a request that need not wait.
+    ///
+    /// - Returns: nil if `admitting` must be called.
+    package func admittingAtOnce(_ request: FHIRAdmissionRequest) throws(FHIRFailure) -> Database? {
+        guard let gatekeeper = settings.gatekeeper else { return self }
+        guard request.emergencyReason == nil, let decision = gatekeeper.admitAtOnce(request) else {
+            return nil
+        }
+        let admission: FHIRAdmission = try Self.admission(decision, of: request)
+        return acting(
+            for: access(of: admission, to: request), admission, through: gatekeeper,
+            emergencyReason: nil)
+    }
+
+    private static func admission(
+        _ decision: consuming Result<FHIRAdmission, FHIRDenial>, of request: FHIRAdmissionRequest
+    ) throws(FHIRFailure) -> FHIRAdmission {
+        switch decision {
+        case .success(let admission): return admission
+        case .failure(let denial):
+            throw FHIRFailure(denial, hasCredentials: request.authorization != nil)
+        }
+    }
+
+    private func access(of admission: FHIRAdmission, to request: FHIRAdmissionRequest) -> FHIRAccess
+    {
+        var access = FHIRAccess(grant: admission.grant, actor: admission.actor)
+        access.policy = RecordPolicy.Caller(
+            admission.grant, admission.policy, administers: !request.isConsole)
+        access.keyspace = admission.isClusterUser ? settings.mount : nil
+        return access
+    }
+
+    private func acting(
+        for access: FHIRAccess, _ admission: FHIRAdmission,
+        through gatekeeper: any FHIRGatekeeper, emergencyReason: String?
+    ) -> Database {
+        var admission: FHIRAdmission = admission
         // An override is audited even in a base that is not.
         if !access.policy.rights.isEmpty {
             (admission.auditsReads, admission.auditsWrites) = (true, true)
@@ -49,7 +89,8 @@ extension Database {
         return acting(
             for: access,
             audit: RequestAudit(
-                gatekeeper, admission, on: acting(for: access), emergencyReason: reason))
+                gatekeeper, admission, on: self, policy: policy(for: access.policy),
+                emergencyReason: emergencyReason))
     }
 
     private static func checkEmergency(_ reason: String, _ access: FHIRAccess) throws(FHIRFailure) {

@@ -7,6 +7,11 @@ package protocol FHIRGatekeeper: Sendable {
     /// `.well-known/smart-configuration` or a CORS preflight.
     func admit(_ request: FHIRAdmissionRequest) async -> Result<FHIRAdmission, FHIRDenial>
 
+    /// `admit` for a request that need not wait.
+    ///
+    /// - Returns: nil if `admit` must be called. Nothing has then been counted or recorded.
+    func admitAtOnce(_ request: FHIRAdmissionRequest) -> Result<FHIRAdmission, FHIRDenial>?
+
     /// Called after the scope check, and before anything is erased.
     ///
     /// - Parameter resource: `Type/id`.
@@ -41,6 +46,13 @@ package protocol FHIRGatekeeper: Sendable {
     /// The newest entries of the audit log that match, newest first.
     func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int) async
         -> Result<LoggedEntries, FHIRDenial>
+}
+
+extension FHIRGatekeeper {
+    package func admitAtOnce(_ request: FHIRAdmissionRequest) -> Result<FHIRAdmission, FHIRDenial>?
+    {
+        nil
+    }
 }
 
 /// The head of an HTTP request.

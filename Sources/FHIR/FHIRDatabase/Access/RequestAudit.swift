@@ -11,23 +11,29 @@ import Synchronization
 /// Noting a resource twice changes nothing, so the body of a view, which may be run twice, can do it.
 package final class RequestAudit: Sendable {
     private struct Subjects {
+        private static let patientPrefix = Bytes("Patient/".utf8)
+
         var resources: [Bytes: RecordUse] = [:]
         /// The resources whose content is among the clues.
-        var seen: Set<Bytes> = []
+        var seen: [Bytes] = []
         var clues = PatientClues()
         var overrides: Set<RecordPolicy.Rule> = []
         /// Why another member may have missed patients.
         var omission: String?
 
-        var isEmpty: Bool { resources.isEmpty && clues.ids.isEmpty && !clues.needsLookup }
+        var isEmpty: Bool {
+            resources.isEmpty && clues.ids.isEmpty && !clues.needsLookup
+                && !seen.contains { RecordTypes.personal.contains(ResourceKey($0)?.type ?? "") }
+        }
 
         /// - Parameter content: nil leaves it to the lookup.
         mutating func add(_ key: Bytes, _ content: Filing?, _ use: RecordUse) {
             resources[key, default: use].formUnion(use)
-            clues.add(resourceKey: key)
-            guard let content else { return }
+            guard let content else { return clues.add(resourceKey: key) }
+            // Any other key would only be marked for reading.
+            if key.starts(with: Self.patientPrefix) { clues.add(resourceKey: key) }
             clues.add(content, key: key)
-            seen.insert(key)
+            seen.append(key)
         }
 
         mutating func add(_ resource: Resource, _ use: RecordUse) {
@@ -37,7 +43,7 @@ package final class RequestAudit: Sendable {
             else { return add(key, Filing(resource.tree), use) }
             resources[key, default: use].formUnion(use)
             clues.add(patient: resource.key.id, owning: key)
-            seen.insert(key)
+            seen.append(key)
         }
 
         /// Without the resources whose content has been seen.
@@ -49,7 +55,7 @@ package final class RequestAudit: Sendable {
 
         mutating func formUnion(_ other: Subjects) {
             for (key, use) in other.resources { resources[key, default: use].formUnion(use) }
-            seen.formUnion(other.seen)
+            seen += other.seen
             overrides.formUnion(other.overrides)
             omission = omission ?? other.omission
             clues.formUnion(other.clues)
@@ -69,6 +75,7 @@ package final class RequestAudit: Sendable {
         var denied: [Kind: Subjects] = [:]
         /// The resources in the URLs, which are listed if the request fails.
         var named: [String] = []
+        var referrers = AuditedReferrers()
     }
 
     package let gatekeeper: any FHIRGatekeeper
@@ -77,26 +84,43 @@ package final class RequestAudit: Sendable {
     package let review: PolicyReview?
     private let emergencyReason: String?
     /// Without confinement, since a denied request is recorded under the patient that it asked about.
-    private let db: Database
+    private var db: Database { base.anonymous }
+    private let base: Database
     private let state = Mutex(State())
 
-    package init(
+    package convenience init(
+        _ gatekeeper: any FHIRGatekeeper, _ admission: FHIRAdmission, on db: Database
+    ) {
+        self.init(gatekeeper, admission, on: db, policy: db.policy, emergencyReason: nil)
+    }
+
+    init(
         _ gatekeeper: any FHIRGatekeeper, _ admission: FHIRAdmission, on db: Database,
-        emergencyReason: String? = nil
+        policy: PolicyCheck?, emergencyReason: String?
     ) {
         self.emergencyReason = emergencyReason
-        review = db.policy.map(PolicyReview.init)
+        review = policy.map(PolicyReview.init)
         self.gatekeeper = gatekeeper
         self.admission = admission
-        self.db = db.anonymous
+        base = db
+    }
+
+    /// False if `flush` would neither record nor count anything.
+    package var needsFlush: Bool {
+        admission.auditsReads || admission.auditsWrites || review?.hasNotes == true
+            || state.withLock { !$0.denied.isEmpty }
     }
 
     package func note(_ clues: @autoclosure () -> PatientClues, isWrite: Bool) {
         guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
         let clues = clues()
-        state.withLock {
-            if isWrite { $0.written.clues.formUnion(clues) } else { $0.read.clues.formUnion(clues) }
-        }
+        noteClues(isWrite: isWrite) { $0.formUnion(clues) }
+    }
+
+    /// - Parameter add: runs only if the request is audited, and under a lock.
+    package func noteClues(isWrite: Bool, _ add: (inout PatientClues) -> Void) {
+        guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
+        state.withLock { if isWrite { add(&$0.written.clues) } else { add(&$0.read.clues) } }
     }
 
     /// For reads whose patients have been looked up already.
@@ -166,6 +190,15 @@ package final class RequestAudit: Sendable {
         state.withLock { $0.written.add(key, content, use) }
     }
 
+    /// For a version that the request has certainly written.
+    func noteStored(_ resource: KeptResource, _ action: RecordUse.Action, at revision: Revision) {
+        guard admission.auditsWrites else { return }
+        state.withLock {
+            $0.written.add(resource.key, resource.filing, RecordUse(action, version: revision))
+            $0.referrers.noteStored(resource.filing, key: resource.key, at: revision)
+        }
+    }
+
     /// For a version that was replaced, deleted or erased.
     func noteWritten(_ record: Record, _ use: RecordUse) {
         noteWritten(record.key, Self.content(record).map(Filing.init), use)
@@ -187,10 +220,11 @@ package final class RequestAudit: Sendable {
         _ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true,
         destination: String? = nil
     ) async -> FHIRFailure? {
+        guard needsFlush else { return nil }
         var noted = State()
         state.withLock { swap(&$0, &noted) }
-        if let overrides = await review?.conclude(in: db) {
-            (noted.read.overrides, noted.written.overrides) = overrides
+        if let review, review.hasNotes {
+            (noted.read.overrides, noted.written.overrides) = await review.conclude(in: db)
         }
         // A failed write is no read.
         if isWrite, !admission.auditsWrites { noted.named = [] }
@@ -208,7 +242,7 @@ package final class RequestAudit: Sendable {
         if admission.auditsWrites, hasWritten || needsEvent && isWrite {
             let denial = await record(
                 Kind(interaction: interaction, isWrite: true, status: status), noted.written,
-                found: found?[0])
+                found: found?[0], referrers: noted.referrers)
             if let denial, denial.kind == .unrecorded, hasWritten, status < 400 {
                 return FHIRFailure(denial)
             }
@@ -216,7 +250,7 @@ package final class RequestAudit: Sendable {
         guard admission.auditsReads, !noted.read.isEmpty || needsEvent && !isWrite && !hasWritten,
             let denial = await record(
                 Kind(interaction: interaction, isWrite: false, status: status), noted.read,
-                found: found?[1], destination: destination),
+                found: found?[1], referrers: noted.referrers, destination: destination),
             status < 400
         else { return nil }
         guard isWrite || interaction == "bundle" else {
@@ -251,14 +285,15 @@ package final class RequestAudit: Sendable {
         guard admission.auditsWrites, admission.auditsReads, clues.allSatisfy(\.needsLookup) else {
             return nil
         }
-        return try? await db.withView(linearizable: false) {
-            try $0.patientRecords.patients(fromEach: clues)
+        return try? await db.withView(linearizable: false) { [referrers = noted.referrers] in
+            try $0.patientRecords.patients(fromEach: clues, knowing: referrers)
         }
     }
 
     /// - Parameter found: the result of the lookup, if it has been made.
     private func record(
-        _ kind: Kind, _ subjects: Subjects, found: FoundPatients? = nil, isDenied: Bool = false,
+        _ kind: Kind, _ subjects: Subjects, found: FoundPatients? = nil,
+        referrers: AuditedReferrers = AuditedReferrers(), isDenied: Bool = false,
         destination: String? = nil
     ) async -> FHIRDenial? {
         let clues: PatientClues = subjects.openClues
@@ -281,7 +316,7 @@ package final class RequestAudit: Sendable {
             do throws(FHIRFailure) {
                 // This node has applied all that the request has read or written.
                 let found = try await db.withView(linearizable: false) {
-                    try $0.patientRecords.patients(from: clues)
+                    try $0.patientRecords.patients(from: clues, knowing: referrers)
                 }
                 (event.patients, event.omission, owners) = (found.ids, found.omission, found.owners)
             } catch {

@@ -174,9 +174,10 @@ struct PolicyCheck: Sendable {
 
 extension Database {
     /// nil if no policy applies to the caller.
-    var policy: PolicyCheck? {
-        access.policy.mode == .off
-            ? nil : PolicyCheck(caller: access.policy, services: services)
+    var policy: PolicyCheck? { policy(for: access.policy) }
+
+    func policy(for caller: RecordPolicy.Caller) -> PolicyCheck? {
+        caller.mode == .off ? nil : PolicyCheck(caller: caller, services: services)
     }
 
     /// For checks that disclose nothing. The scopes still apply.

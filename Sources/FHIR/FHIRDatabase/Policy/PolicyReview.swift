@@ -47,6 +47,11 @@ package final class PolicyReview: Sendable {
         state.withLock { $0.written.formUnion(rules) }
     }
 
+    /// Whether `conclude` has anything to judge or count.
+    var hasNotes: Bool {
+        state.withLock { !($0.disclosed.isEmpty && $0.read.isEmpty && $0.written.isEmpty) }
+    }
+
     /// Counts what has been noted since the last call.
     ///
     /// - Parameter db: for no caller.
@@ -54,12 +59,10 @@ package final class PolicyReview: Sendable {
     func conclude(in db: Database) async -> (
         read: Set<RecordPolicy.Rule>, written: Set<RecordPolicy.Rule>
     ) {
-        let taken: State? = state.withLock { state in
-            if state.disclosed.isEmpty, state.read.isEmpty, state.written.isEmpty { return nil }
+        var noted: State = state.withLock { state in
             defer { (state.disclosed, state.read, state.written) = ([:], [], []) }
             return state
         }
-        guard var noted = taken else { return ([], []) }
         let caller = check.caller
         if !noted.disclosed.isEmpty {
             let found = try? await db.withView(linearizable: false) {

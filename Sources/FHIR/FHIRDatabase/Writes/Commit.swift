@@ -183,9 +183,7 @@ final class Commit: Sendable {
         let (existing, stored) = (Set(replaced.map(\.key)), Set(writes.resources.map(\.key)))
         for resource in writes.resources {
             let action: RecordUse.Action = existing.contains(resource.key) ? .update : .create
-            audit.noteWritten(
-                resource.key, resource.filing,
-                RecordUse(action, version: applied.revision(of: resource.key)))
+            audit.noteStored(resource, action, at: applied.revision(of: resource.key))
         }
         await EventLoopExecutor.leave(toParse: replaced) {
             for record in replaced {

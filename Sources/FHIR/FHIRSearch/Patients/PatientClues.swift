@@ -92,7 +92,7 @@ package struct PatientClues: Sendable {
     }
 
     /// Saves reading the resources whose content has been added.
-    package mutating func markAsRead(_ keys: Set<Bytes>) {
+    package mutating func markAsRead(_ keys: [Bytes]) {
         if !unread.isEmpty { unread.subtract(keys) }
     }
 
@@ -133,29 +133,25 @@ extension PatientRecords {
     /// The results that the lookups of one request share.
     private struct Shared {
         var othersByNumber: [String: [String]] = [:]
-        var lastReferrer: (resource: Resource, filing: Filing)?
-
-        mutating func filing(of referrer: Resource) -> Filing {
-            if let lastReferrer, lastReferrer.resource === referrer { return lastReferrer.filing }
-            let filing = Filing(referrer.tree)
-            lastReferrer = (referrer, filing)
-            return filing
-        }
+        var referrers = AuditedReferrers()
     }
 
     /// The patients to whom the clues lead.
     ///
     /// - Parameter withReferrers: false needs no search index.
-    package func patients(from given: PatientClues, withReferrers: Bool = true) throws
-        -> FoundPatients
-    {
-        var shared = Shared()
+    package func patients(
+        from given: PatientClues, withReferrers: Bool = true,
+        knowing referrers: AuditedReferrers = AuditedReferrers()
+    ) throws -> FoundPatients {
+        var shared = Shared(referrers: referrers)
         return try patients(from: given, withReferrers: withReferrers, &shared)
     }
 
     /// As `patients(from:)` for each, with less work.
-    package func patients(fromEach all: [PatientClues]) throws -> [FoundPatients] {
-        var shared = Shared()
+    package func patients(fromEach all: [PatientClues], knowing referrers: AuditedReferrers) throws
+        -> [FoundPatients]
+    {
+        var shared = Shared(referrers: referrers)
         return try all.map { try patients(from: $0, withReferrers: true, &shared) }
     }
 
@@ -181,8 +177,8 @@ extension PatientRecords {
         }
         if !withReferrers, !clues.unfiled.isEmpty { omission = "the search index is being built" }
         for key in clues.unfiled where withReferrers {
-            for referrer in try referrers(of: key, anyBase: true) ?? [] {
-                clues.add(shared.filing(of: referrer), asOwnerOf: [key])
+            for referrer in try shared.referrers.contents(linkingTo: key, in: self) {
+                clues.add(referrer, asOwnerOf: [key])
             }
         }
         var ids: Set<String> = clues.ids

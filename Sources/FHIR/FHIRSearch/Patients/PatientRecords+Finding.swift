@@ -281,18 +281,28 @@ extension PatientRecords {
                 }
                 return try !links || body(resource)
             }
-            let positions = try view.positions(linkingTo: key, limit: Self.referrersMax + 1)
-            guard positions.count <= Self.referrersMax,
-                try positions.allSatisfy({
-                    try visit(Hit(view.reader.derivedEntry(at: $0), at: $0))
-                }), try view.unindexed(prefix: []).allSatisfy(visit),
-                let foreign = try view.foreignResources(
-                    .linking(key, types: [], limit: Self.referrersMax),
-                    in: view.holders(linkingTo: key))
-            else { return false }
-            return try positions.count + foreign.count <= Self.referrersMax
-                && foreign.allSatisfy { try visit(Hit($0, in: view)) }
+            return try forEachPossibleReferrer(
+                of: key, in: view,
+                indexed: { try visit(Hit(view.reader.derivedEntry(at: $0), at: $0)) }, other: visit)
         }
+    }
+
+    /// Visits the resources that may link to a key.
+    ///
+    /// - Returns: false if a closure did, or if the resources are too many.
+    func forEachPossibleReferrer(
+        of key: Bytes, in view: SearchView, indexed: (VersionPosition) throws -> Bool,
+        other: (Hit) throws -> Bool
+    ) throws -> Bool {
+        let positions = try view.positions(linkingTo: key, limit: Self.referrersMax + 1)
+        guard positions.count <= Self.referrersMax, try positions.allSatisfy(indexed),
+            try view.unindexed(prefix: []).allSatisfy(other),
+            let foreign = try view.foreignResources(
+                .linking(key, types: [], limit: Self.referrersMax),
+                in: view.holders(linkingTo: key))
+        else { return false }
+        return try positions.count + foreign.count <= Self.referrersMax
+            && foreign.allSatisfy { try other(Hit($0, in: view)) }
     }
 }
 

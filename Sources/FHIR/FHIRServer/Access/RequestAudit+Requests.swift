@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRDatabase
 import FHIRSearch
 
@@ -62,9 +63,17 @@ extension PatientClues {
     /// - Parameter target: nil if it is malformed.
     init(target: RequestHead.Target?) {
         self.init()
+        add(target: target)
+    }
+
+    mutating func add(target: RequestHead.Target?) {
         guard let target else { return }
         for (type, id) in zip(target.path, target.path.dropFirst()) {
-            add(resource: "\(type)/\(id)")
+            if type == "Patient" {
+                if ResourceID.isValid(id) { add(patient: id) }
+            } else if ResourceType.exists(type) {
+                add(resource: "\(type)/\(id)")
+            }
         }
         add(target.query, of: nil)
     }

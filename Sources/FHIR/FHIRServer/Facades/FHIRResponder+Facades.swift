@@ -23,9 +23,14 @@ extension FHIRResponder {
         let peer: SocketAddress? = upload.client.peer
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
-            let admitted: FHIRService =
-                service.db.settings.gatekeeper == nil
-                ? service : try await admit(nil, head, peer, requestID).service
+            var admitted: FHIRService = service
+            if let db = try service.db.admittingAtOnce(
+                Self.admissionRequest(nil, head, peer, requestID))
+            {
+                admitted.db = db
+            } else {
+                admitted = try await admit(nil, head, peer, requestID).service
+            }
             audit = admitted.audit
             let own = FHIRContext {
                 $0.caller = FHIRCaller(
@@ -68,18 +73,22 @@ extension FHIRResponder {
             operation = try? mounted.facade.operation(
                 for: Self.request(to: mounted, head, target.get(), base: "", access: nobody))
         }
-        if let audit {
+        if let audit, audit.needsFlush || result.status == 401 || result.status == 403 {
             let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)
-            var asked = PatientClues(target: try? target.get())
-            if let number = operation?.patient { asked.add(nhsNumber: number) }
-            if let json = try? body?.json() { asked.add(body: json) }
+            func addAsked(to clues: inout PatientClues) {
+                clues.add(target: try? target.get())
+                if let number = operation?.patient { clues.add(nhsNumber: number) }
+                if let json = try? body?.json() { clues.add(body: json) }
+            }
             let status = result.status
             if status == 401 || status == 403 {
+                var asked = PatientClues()
+                addAsked(to: &asked)
                 audit.noteDenial(
                     of: name, isWrite: isWrite, status: status, resource: operation?.resource,
                     asked: asked)
             } else {
-                audit.note(asked, isWrite: isWrite)
+                audit.noteClues(isWrite: isWrite, addAsked)
                 if let resource = operation?.resource { audit.noteNamed(resource) }
             }
             let withheld = await FHIRContext.$current.withValue(context) {

@@ -180,6 +180,15 @@ struct FHIRResponder: Sendable {
             admitted.service.db = service.db.acting(for: FHIRAccess(grant: .nothing, actor: nil))
             return admitted
         }
+        admitted.service.db = try await service.db.admitting(
+            Self.admissionRequest(request, head, peer, requestID), through: gatekeeper,
+            findsPatient: request != nil)
+        return admitted
+    }
+
+    static func admissionRequest(
+        _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
+    ) -> FHIRAdmissionRequest {
         var asked = head.admissionRequest(peer: peer, requestID: requestID)
         asked.patients = {
             (request.map { PatientClues($0) } ?? PatientClues(target: try? head.target())).ids
@@ -189,9 +198,7 @@ struct FHIRResponder: Sendable {
         asked.statedRole = head.fields[.sessionRole]
         asked.statedOrganisation = head.fields[.endUserOrganisation]
         asked.isConsole = head.fields.contains(.console)
-        admitted.service.db = try await service.db.admitting(
-            asked, through: gatekeeper, findsPatient: request != nil)
-        return admitted
+        return asked
     }
 
     /// The response, after the request's audit events have been recorded.

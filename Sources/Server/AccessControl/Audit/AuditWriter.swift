@@ -91,9 +91,12 @@ package final class AuditWriter: Sendable {
         }
     }
 
+    /// Whether `mayRespond` may wait.
+    package var isDurable: Bool { cache.snapshot.policy.isAuditDurable }
+
     /// In durable mode, waits as `whenAccessesAreDurable`.
     package func mayRespond() async -> Bool {
-        guard cache.snapshot.policy.isAuditDurable else { return true }
+        guard isDurable else { return true }
         return await withCheckedContinuation { continuation in
             whenAccessesAreDurable { continuation.resume(returning: $0) }
         }
