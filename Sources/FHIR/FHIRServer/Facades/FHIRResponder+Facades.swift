@@ -135,7 +135,7 @@ extension FHIRResponder {
         processing?.forceResize(to: body?.bytes.count ?? 0)
         defer { processing?.forceResize(to: 0) }
         let weight: Int = max(
-            service.db.settings.limits.requestBytesMin,
+            service.db.limits.requestBytesMin,
             body?.bytes.withUnsafeBytes(BodyDecoder.weight(of:)) ?? 0)
         if !gate.enterAtOnce(weight), await !gate.enter(weight) { throw tooManyWaiting }
         defer { gate.leave(weight) }
