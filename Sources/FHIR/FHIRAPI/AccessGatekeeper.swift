@@ -196,7 +196,9 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         var entry = AuditEntry(
             kind, actor: admission.actor, operation: "FHIR/" + event.interaction, context)
         entry.outcome =
-            event.isDenied ? AccessDenial.permissionDenied(.method).code : event.status.description
+            event.isDenied
+            ? AccessDenial.permissionDenied(.method).code
+            : event.status == 200 ? "200" : event.status.description
         (entry.keys, entry.patients) = (
             event.resources.map { .key(Bytes($0.utf8)) }, event.patients
         )

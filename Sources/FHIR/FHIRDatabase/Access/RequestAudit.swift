@@ -41,9 +41,24 @@ package final class RequestAudit: Sendable {
             guard resource.key.type == "Patient",
                 PatientMentions.areOnlyItself(inPatient: resource.record.value)
             else { return add(key, Filing(resource.tree), use) }
-            resources[key, default: use].formUnion(use)
-            clues.add(patient: resource.key.id, owning: key)
+            // The use names the owner itself, which saves the clues a table of owners.
+            var owned: RecordUse = use
+            owned.add(patients: [resource.key.id])
+            if let earlier = resources.updateValue(owned, forKey: key) {
+                resources[key]?.formUnion(earlier)
+            }
+            clues.add(patient: resource.key.id)
             seen.append(key)
+        }
+
+        /// The clues keep the owners, since a key may be added again as an attempt.
+        mutating func removeResources() {
+            for key in seen where key.starts(with: Self.patientPrefix) {
+                guard resources[key]?.patients.isEmpty == false, let id = ResourceKey(key)?.id
+                else { continue }
+                clues.add(patient: id, owning: key)
+            }
+            resources = [:]
         }
 
         /// Without the resources whose content has been seen.
@@ -262,7 +277,7 @@ package final class RequestAudit: Sendable {
 
     /// A request that fails returns no resource. It gets one event, which still names all its patients.
     private static func foldFailure(_ noted: inout State, isWrite: Bool) {
-        noted.read.resources = [:]
+        noted.read.removeResources()
         for key in noted.named.map({ Bytes($0.utf8) }) where noted.denied.isEmpty {
             guard noted.written.resources[key] == nil, ResourceKey(key) != nil else { continue }
             noted.read.add(key, nil, RecordUse(.attempt))

@@ -48,8 +48,9 @@ package enum RecordPolicy {
             func has(_ context: SMARTScope.Context) -> Bool {
                 grant.scopes.contains { $0.context == context }
             }
-            let mayUpdate = grant.scopes(giving: .update, on: "Patient").contains {
-                $0.context == .system && $0.filters.isEmpty
+            let mayUpdate = grant.scopes.contains {
+                $0.context == .system && $0.filters.isEmpty && $0.permissions.contains(.update)
+                    && $0.type ?? "Patient" == "Patient"
             }
             self.mode = grant.isUnrestricted ? .off : mode
             kind =
