@@ -16,7 +16,7 @@ import Testing
         let origin = HTTPRequestOrigin(peer: nil, requestID: nil, loop: loop)
         var context = RequestContext(origin, keyspace: .default)
         context.isBrief = true
-        return try await withCheckedContinuation { waiting in
+        return try await withCheckedThrowingContinuation { waiting in
             NodeStore(node).scan(mode: mode, context) {
                 reader throws(RecordReadFailure) -> (value: Bytes?, wasOnLoop: Bool) in
                 (try reader.record(key)?.value, loop.inEventLoop)
