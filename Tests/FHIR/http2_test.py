@@ -31,7 +31,7 @@ def curl(version, url, *words, body=None):
     done = subprocess.run(
         ["curl", "--silent", "--show-error", "--noproxy", "*", option, "--write-out", "%{stderr}%{http_version} %{http_code} %{header_json}",
          "--header", "X-Request-Id: same", *map(str, words), *(["--data-binary", "@-"] if body is not None else []), url],
-        input=body, capture_output=True, timeout=SECONDS)
+        input=body, capture_output=True, timeout=SECONDS, check=False)
     assert done.returncode == 0, done.stderr
     used, status, headers = done.stderr.decode().split(" ", 2)
     assert used == version
