@@ -45,8 +45,8 @@ import Testing
                 }
                 #expect(reply.status == 200)
                 let work = zip(counts(), before).map { $0 - $1 }
-                // After the commit, each of the two audit entries looks up the Patients and the Bundle's referrers.
-                let reads = layout != .partitioned || isClaimLocal ? 1 : isAudited ? 4 : 2
+                // After the commit, one view looks up the Patients and the Bundle's referrers for both audit entries.
+                let reads = layout != .partitioned || isClaimLocal ? 1 : isAudited ? 3 : 2
                 #expect(work == [reads, layout == .shared ? 0 : 1, 1])
 
                 let documents = parsed.documents.withLock { $0 }.filter {
