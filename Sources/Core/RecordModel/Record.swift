@@ -10,15 +10,34 @@ package struct IndexTerm: Hashable, Comparable, Sendable {
         self.value = value
     }
     package static func < (a: Self, b: Self) -> Bool {
-        if a.name != b.name { return a.name.lexicographicallyPrecedes(b.name) }
-        return a.value.lexicographicallyPrecedes(b.value)
+        let byName: Int = order(a.name, b.name)
+        return (byName != 0 ? byName : order(a.value, b.value)) < 0
+    }
+
+    /// Negative, zero or positive. Every read of a record checks the order of its terms, so this passes over the bytes once.
+    @inline(__always)
+    private static func order(_ a: Bytes, _ b: Bytes) -> Int {
+        a.withUnsafeBufferPointer { a in
+            b.withUnsafeBufferPointer { b in
+                for i in 0..<min(a.count, b.count) where a[i] != b[i] {
+                    return Int(a[i]) &- Int(b[i])
+                }
+                return a.count &- b.count
+            }
+        }
     }
 }
 
 extension [IndexTerm] {
+    var isStrictlyAscending: Bool {
+        withUnsafeBufferPointer { terms in
+            terms.indices.dropFirst().allSatisfy { terms[$0 - 1] < terms[$0] }
+        }
+    }
+
     /// As records keep them.
     package func sortedWithoutDuplicates() -> [IndexTerm] {
-        if zip(self, dropFirst()).allSatisfy({ $0 < $1 }) { return self }
+        if isStrictlyAscending { return self }
         var terms: [IndexTerm] = []
         terms.reserveCapacity(count)
         for term in sorted() where terms.last != term { terms.append(term) }

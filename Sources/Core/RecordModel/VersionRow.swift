@@ -152,7 +152,7 @@ extension RecordVersion {
             let lease = Int64(bitPattern: try reader.readVarint("lease"))
             let termsOffset = reader.offset
             let terms = try reader.readTerms()
-            for (term, following) in zip(terms, terms.dropFirst()) where !(term < following) {
+            guard terms.isStrictlyAscending else {
                 throw .invalid(field: "terms", offset: termsOffset)
             }
             var contentType: Bytes = []
