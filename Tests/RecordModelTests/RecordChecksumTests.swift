@@ -14,6 +14,16 @@ import Testing
             checksum: checksum)
     }
 
+    @Test func termsSortByNameAndThenByValue() {
+        let fields: [Bytes] = [[], [0], [0, 0], [0, 255], [1], [127], [128], [255], [255, 0]]
+        let sorted = fields.flatMap { name in fields.map { IndexTerm(name: name, value: $0) } }
+        for (i, a) in sorted.enumerated() {
+            for (j, b) in sorted.enumerated() { #expect((a < b) == (i < j)) }
+        }
+        #expect((sorted.reversed() + sorted).sortedWithoutDuplicates() == sorted)
+        #expect([Self.born, Self.born].sortedWithoutDuplicates() == [Self.born])
+    }
+
     /// docs/formats/version-row.md, "Record checksum"; computed apart from this program.
     @Test func theWorkedExampleIsSummedUpAsDocumented() {
         func sum(_ terms: [IndexTerm]) -> UInt32 {
