@@ -220,7 +220,7 @@ let package = Package(
             name: "StoreAPI",
             dependencies: [
                 "AccessModel", "Primitives", "Consensus", "MultiRaft", "RecordModel",
-                "RecordStore", "WireProtocol", "ResourceLimits", "Telemetry", nioCore,
+                "RecordStore", "WireProtocol", "ResourceLimits", "Telemetry", "Threading", nioCore,
             ],
             swiftSettings: strict),
         api(

@@ -1,6 +1,7 @@
 import RecordModel
 import StoreAPI
 import Testing
+import Threading
 
 @testable import NodeRuntime
 
@@ -49,6 +50,23 @@ import Testing
             follower.cancel()
         }
         #expect(seen == [3, 0, 4])
+    }
+
+    @Test func aFollowerWithAFallbackRunsWithoutAChange() async {
+        var changes = ChangeFollower(signal, atMostEvery: .zero)
+        #expect(await changes.next(isPending: false, fallback: Ticker.period))
+        #expect(signal.count == 0)
+    }
+
+    @Test func aChangeEndsTheWaitBeforeTheFallback() async {
+        var changes = ChangeFollower(signal, atMostEvery: .zero)
+        let notifier = Task { [signal] in
+            try await Task.sleep(for: .milliseconds(20))
+            signal.notify()
+        }
+        defer { notifier.cancel() }
+        #expect(await changes.next(isPending: false, fallback: .seconds(1_024)))
+        #expect(signal.count == 1)
     }
 
     @Test func aNodeAnnouncesAWriteToKeyspaceSystem() async throws {

@@ -23,7 +23,7 @@ final class MemoryStore: Store {
     let member = MemoryNode.member
     let takesReads = true
     let takesWrites = true
-    /// Never notified, because no background loop runs on this store.
+    /// Never notified, because the shard map is fixed and no background loop runs on this store.
     let changes = ChangeSignal()
 
     init(node: MemoryNode, faultsFor: SpineRequests?) {

@@ -7,7 +7,7 @@ package struct LeaderLoop<Term: Equatable>: Sendable {
     private let ledTerm: @Sendable () -> Term?
 
     /// - Parameters:
-    ///   - interval: from the end of one round to the start of the next.
+    ///   - interval: between two rounds, as `Ticker.sleep` keeps it.
     ///   - ledTerm: the group's term if this member is its leader, and nil otherwise.
     package init(every interval: Duration, ledTerm: @escaping @Sendable () -> Term?) {
         self.interval = interval
@@ -29,7 +29,7 @@ package struct LeaderLoop<Term: Equatable>: Sendable {
         logFailure: (any Error) -> Bool
     ) async {
         var (term, memory, isFailureLogged) = (Term?.none, initial, false)
-        try? await Task.sleep(for: interval)
+        await Ticker.sleep(about: interval)
         while !Task.isCancelled {
             let current = ledTerm()
             if current != term { (term, memory, isFailureLogged) = (current, initial, false) }
@@ -43,7 +43,7 @@ package struct LeaderLoop<Term: Equatable>: Sendable {
                     if !isFailureLogged, !Task.isCancelled { isFailureLogged = logFailure(error) }
                 }
             }
-            try? await Task.sleep(for: interval)
+            await Ticker.sleep(about: interval)
         }
     }
 

@@ -47,7 +47,10 @@ final class TrustStore: Sendable {
     var current: Trust { state.withLock { $0.trust } }
 
     private func schedulePoll() {
-        Self.queue.asyncAfter(deadline: .now() + .milliseconds(Self.pollMilliseconds)) {
+        // On a multiple of the interval, so that one wake-up serves all the stores of the process.
+        let interval = UInt64(Self.pollMilliseconds) * 1_000_000
+        let due = (DispatchTime.now().uptimeNanoseconds / interval + 1) * interval
+        Self.queue.asyncAfter(deadline: DispatchTime(uptimeNanoseconds: due)) {
             [weak self] in
             self?.reloadIfChanged()
             self?.warnIfOverdue()

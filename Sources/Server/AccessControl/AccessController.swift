@@ -86,14 +86,17 @@ package final class AccessController: Sendable {
         var seen: Revision?
         var hasWarned = false
         var changes = ChangeFollower(store.changes, atMostEvery: Self.pollInterval)
-        var isPending = true
-        while await changes.next(isPending: isPending) {
+        var (isPending, hasLeasedStreams) = (true, false)
+        // A change of the policy is notified. Only the expiry of the streams' lease needs a timer.
+        while await changes.next(
+            isPending: isPending, fallback: hasLeasedStreams ? PolicyCache.lease : nil)
+        {
             let revision = store.revision(of: .system)
             if revision != seen, await cache.reload() { seen = revision }
-            let hasLeasedStreams = isEnabled && streams.withLock { !$0.isEmpty }
+            hasLeasedStreams = isEnabled && streams.withLock { !$0.isEmpty }
             if hasLeasedStreams { renewLeaseOfStreams() }
             let wasConfirmed = cache.wasConfirmed
-            isPending = revision != seen || hasLeasedStreams || !wasConfirmed
+            isPending = revision != seen || !wasConfirmed
             let isOpen = wasConfirmed && !cache.isEnabled
             if isOpen, !hasWarned {
                 logger.warning(

@@ -7,6 +7,7 @@ import RecordModel
 import Routing
 import StoreAPI
 import Synchronization
+import Threading
 import Transactions
 
 /// In the groups that this member leads, ends the transactions that their coordinators have left, and deletes old decisions.
@@ -51,7 +52,7 @@ package final class TransactionSettler: Sendable {
     /// Until the task is cancelled. Settlements in flight end when the store refuses them.
     package func run() async {
         let start = ContinuousClock.now
-        while (try? await Task.sleep(for: Self.interval)) != nil { round(at: .now - start) }
+        while await Ticker.sleep(about: Self.interval) { round(at: .now - start) }
     }
 
     /// - Parameter now: on a monotonic clock.

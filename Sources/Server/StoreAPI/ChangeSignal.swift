@@ -1,4 +1,5 @@
 import Synchronization
+import Threading
 
 /// Wakes the tasks that wait for a state to change, so that they need not poll it. Any thread.
 ///
@@ -28,8 +29,18 @@ package final class ChangeSignal: Sendable {
 
     /// Returns once `count` is above `seen`, the deadline has passed, or the task is cancelled.
     package func wait(after seen: UInt64, until deadline: ContinuousClock.Instant? = nil) async {
+        guard let deadline else { return await wait(after: seen, timeout: nil) }
+        await wait(after: seen, timeout: { try? await Task.sleep(until: deadline) })
+    }
+
+    /// For a state that can also change without a notification. The limit is a sleep on the `Ticker`.
+    package func wait(after seen: UInt64, orAbout limit: Duration) async {
+        await wait(after: seen, timeout: { await Ticker.sleep(about: limit) })
+    }
+
+    private func wait(after seen: UInt64, timeout: (@Sendable () async -> Void)?) async {
         let id = lastID.add(1, ordering: .relaxed).newValue
-        var timer: Task<Void, any Error>?
+        var timer: Task<Void, Never>?
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let hasChanged = state.withLock { state in
@@ -38,9 +49,9 @@ package final class ChangeSignal: Sendable {
                 }
                 // The handler may have run before the waiter was added.
                 guard !hasChanged, !Task.isCancelled else { return resume(id) }
-                guard let deadline else { return }
+                guard let timeout else { return }
                 timer = Task {
-                    try await Task.sleep(until: deadline)
+                    await timeout()
                     resume(id)
                 }
             }
@@ -71,11 +82,19 @@ package struct ChangeFollower {
 
     /// Waits until the next round is due.
     ///
-    /// - Parameter isPending: the round must be repeated even without a change, for example because it failed.
+    /// - Parameters:
+    ///   - isPending: the round must be repeated even without a change, for example because it failed.
+    ///   - fallback: the longest wait, while the round depends on the time or on a state that sends no notification.
     /// - Returns: false if the task is cancelled.
-    package mutating func next(isPending: Bool) async -> Bool {
+    package mutating func next(isPending: Bool, fallback: Duration? = nil) async -> Bool {
         let due = ContinuousClock.now + interval
-        if !isPending { await signal.wait(after: seen) }
+        if !isPending {
+            if let fallback {
+                await signal.wait(after: seen, orAbout: fallback)
+            } else {
+                await signal.wait(after: seen)
+            }
+        }
         if .now < due { try? await Task.sleep(until: due) }
         seen = signal.count
         return !Task.isCancelled

@@ -23,7 +23,7 @@ final class RevocationWatcher: Sendable {
 
     /// Until the task is cancelled.
     func run() async {
-        while (try? await Task.sleep(for: .seconds(1))) != nil { await refresh() }
+        while await Ticker.sleep(about: .seconds(1)) { await refresh() }
     }
 
     private var loaded: [AuthorityRevocations] {

@@ -5,6 +5,7 @@ import OutgoingHTTP
 import Primitives
 import Synchronization
 import Telemetry
+import Threading
 
 /// Sends spans to an OTLP/HTTP receiver in batches. A request never waits for it.
 final class SpanExporter: Sendable {
@@ -70,7 +71,7 @@ final class SpanExporter: Sendable {
 
     /// Until the task is cancelled.
     func run() async {
-        while (try? await Task.sleep(for: Self.interval)) != nil { await drain(retrying: .brief) }
+        while await Ticker.sleep(about: Self.interval) { await drain(retrying: .brief) }
     }
 
     /// Sends the last spans of a member that stops. Call it once `run` has returned.

@@ -1,4 +1,5 @@
 import Synchronization
+import Threading
 
 /// Polls the conditions of many waiting tasks on one timer, which runs only while a task waits.
 ///
@@ -6,7 +7,7 @@ import Synchronization
 /// checking its condition.
 package final class SharedPoller: Sendable {
     /// For the background work of all bases.
-    package static let background = SharedPoller(every: .milliseconds(200))
+    package static let background = SharedPoller(every: Ticker.period)
 
     private struct Waiter {
         var isReady: @Sendable () -> Bool
@@ -50,7 +51,7 @@ package final class SharedPoller: Sendable {
     }
 
     private func poll() async {
-        repeat { try? await Task.sleep(for: interval) } while resumeReadyWaiters()
+        repeat { await Ticker.sleep(about: interval) } while resumeReadyWaiters()
     }
 
     /// - Returns: false if no task was waiting, so that the timer ends.

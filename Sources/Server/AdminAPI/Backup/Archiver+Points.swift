@@ -28,6 +28,21 @@ extension Archiver {
             || point.covered.adding(seconds: settings.fullEverySeconds) <= store.now
     }
 
+    /// When the next differential point is due; nil if none is taken.
+    private var differentialDue: UTCTime? {
+        guard let full = progress.point, let every = settings.differentialEverySeconds,
+            store.clusterLevel >= .three
+        else { return nil }
+        return (progress.differential ?? full.covered).adding(seconds: every)
+    }
+
+    /// Until a full or a differential point is due. Not positive if one is.
+    var timeUntilPoint: Duration {
+        guard !needsPoint, let full = progress.point else { return .zero }
+        let fullDue = full.covered.adding(seconds: settings.fullEverySeconds)
+        return .seconds(min(fullDue, differentialDue ?? fullDue).seconds(since: store.now))
+    }
+
     /// Each attempt may leave locked packs behind, so attempts become rare: up to an hour apart.
     mutating func delayPoint(after failures: Int) {
         nextPointAttempt = .now + min(interval * (1 << min(failures - 1, 12)), .seconds(3_600))
@@ -35,10 +50,7 @@ extension Archiver {
 
     mutating func startPointIfDue() async throws {
         if needsPoint { return try await startPoint(on: nil) }
-        guard let full = progress.point, let every = settings.differentialEverySeconds,
-            store.clusterLevel >= .three,
-            (progress.differential ?? full.covered).adding(seconds: every) <= store.now
-        else { return }
+        guard let full = progress.point, let due = differentialDue, due <= store.now else { return }
         guard let base = try await StoredManifest.find(full.sequence, in: chain.store),
             base.signer == key.signer, base.manifest.covered == full.covered
         else { return try await broke("\(ChainManifest.key(full.sequence)) is missing or damaged") }

@@ -15,7 +15,10 @@ import TransportSecurity
 /// keyspace. It performs the steps of `PointPlanner` and `SegmentPlanner`, and signs the manifests. Its successor finds
 /// the positions in the repository, and the holds keep the history until then.
 struct Archiver {
+    /// Between two steps while a point or a segment is in flight.
     private static let pollInterval: Duration = .milliseconds(50)
+    /// Nothing announces a step of the cluster's clock, or the end of an update of the catalogue.
+    private static let pauseMax: Duration = .seconds(1)
     /// Between two checks that the repository still has the chain, in archive intervals.
     private static let chainCheckIntervals: Int64 = 12
     /// While the repository fails, the state may grow by this much before the holds are released.
@@ -115,13 +118,25 @@ struct Archiver {
         while !Task.isCancelled {
             do {
                 try await step()
-                try await Task.sleep(for: Self.pollInterval)
+                try await Task.sleep(for: pause)
             } catch {
                 if Task.isCancelled || error is KeyRotated { break }
                 await failed(error)
                 try? await Task.sleep(for: min(interval, .seconds(1)))
             }
         }
+    }
+
+    /// The time until `step` has something to do. Each of its conditions must appear here.
+    private var pause: Duration {
+        guard point == nil, segments?.cut == nil, segments?.running.isEmpty != false else {
+            return Self.pollInterval
+        }
+        let now = ContinuousClock.now
+        var pause = min(
+            Self.pauseMax, nextChainCheck - now, max(nextPointAttempt - now, timeUntilPoint))
+        if segments != nil { pause = min(pause, nextSegment - now) }
+        return max(pause, Self.pollInterval)
     }
 
     private mutating func step() async throws {

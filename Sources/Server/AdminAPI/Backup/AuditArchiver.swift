@@ -77,7 +77,7 @@ package final class AuditArchiver: Sendable {
             tasks.addTask { await self.createGroups() }
             var absent: [KeyspaceID] = (1...KeyspaceID.auditGroupsMax).map(
                 KeyspaceID.init(auditGroup:))
-            while (try? await Task.sleep(for: Self.pollInterval)) != nil {
+            while await Ticker.sleep(about: Self.pollInterval) {
                 for group in absent where store.location(of: group) == .here {
                     absent.removeAll { $0 == group }
                     tasks.addTask { await self.run(group) }

@@ -14,6 +14,8 @@ import WireProtocol
 /// the status for the metrics.
 package final class BackupScheduler: Sendable {
     private static let pollInterval: Duration = .milliseconds(200)
+    /// Between two updates of a follower's status, which depends on the time and on the holds.
+    private static let statusInterval: Duration = .seconds(1)
 
     private struct State {
         var status = Spine_V1_BackupStatus()
@@ -85,11 +87,15 @@ package final class BackupScheduler: Sendable {
             disabledAt = records.settings == nil ? revision : nil
         }
         var changes = ChangeFollower(store.changes, atMostEvery: Self.pollInterval)
-        // While backups are enabled, the status depends on the time.
+        var fallback: Duration?
         repeat {
-            await reconcile(isLeader: store.status(of: .system)?.ledTerm != nil)
+            let isLeader = store.status(of: .system)?.ledTerm != nil
+            await reconcile(isLeader: isLeader)
+            // Nothing announces a restore of another keyspace, which must stop the archiver promptly.
+            fallback = disabledAt != nil ? nil : isLeader ? Ticker.period : Self.statusInterval
         } while await changes.next(
-            isPending: disabledAt == nil || disabledAt != store.revision(of: .system))
+            isPending: disabledAt != nil && disabledAt != store.revision(of: .system),
+            fallback: fallback)
         await stopArchiver()
     }
 

@@ -16,6 +16,8 @@ package final class SettingsFollower: Sendable {
     package typealias Admit = @Sendable (ClusterSettings.Name, ClusterSettings) throws -> Void
 
     static let interval: Duration = .milliseconds(200)
+    /// Between two checks of the keyspaces that await their restore. They open without a change in `system`.
+    private static let openingInterval: Duration = .milliseconds(500)
 
     private struct State {
         var cluster = SettingsState()
@@ -83,15 +85,15 @@ package final class SettingsFollower: Sendable {
                     seen = (revision, level)
                 }
                 try await forgetOpened()
-                // A keyspace opens without a change in `system`.
-                isPending = !notRestored.isEmpty
+                isPending = false
             } catch {
                 isPending = true
                 logger.debug(
                     "following the cluster's settings will be retried",
                     metadata: ["cause": "\(error)"])
             }
-        } while await changes.next(isPending: isPending)
+        } while await changes.next(
+            isPending: isPending, fallback: notRestored.isEmpty ? nil : Self.openingInterval)
     }
 
     private func follow(_ cluster: SettingsState) {

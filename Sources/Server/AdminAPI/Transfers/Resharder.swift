@@ -28,6 +28,7 @@ package final class Resharder: Sendable {
     private let isStopping = Atomic(false)
     /// The keyspaces that have a task.
     private let tended = Mutex<Set<String>>([])
+    private let tasksEnded = Atomic(0)
 
     /// - Parameter store: without access control.
     package init(
@@ -58,21 +59,24 @@ package final class Resharder: Sendable {
     package func run() async {
         await withDiscardingTaskGroup { group in
             var changes = ChangeFollower(store.changes, atMostEvery: Self.pollInterval)
-            var (seen, isPending) = (Revision?.none, true)
+            var seen: (revision: Revision?, tasksEnded: Int) = (nil, 0)
+            var isPending = true
             while await changes.next(isPending: isPending) {
-                let revision = store.revision(of: .system)
-                isPending = store.status(of: .system)?.ledTerm != nil && revision != seen
+                let current = (store.revision(of: .system), tasksEnded.load(ordering: .acquiring))
+                isPending = store.status(of: .system)?.ledTerm != nil && current != seen
                 guard isPending,
                     let report = try? await store.keyspaces(linearizable: false, .system).get()
                 else { continue }
                 let maps = report.shardMaps.filter { !$0.isPartitionedBase }
-                // A task that is about to end must be started again.
-                (seen, isPending) = maps.isEmpty ? (revision, false) : (nil, true)
+                (seen, isPending) = (current, false)
                 for keyspace in maps.map(\.keyspace)
                 where tended.withLock({ $0.insert(keyspace.name).inserted }) {
                     group.addTask { [self] in
                         await tend(keyspace)
                         _ = tended.withLock { $0.remove(keyspace.name) }
+                        // The keyspace or the leadership may be back by now, and need a new task.
+                        tasksEnded.add(1, ordering: .releasing)
+                        store.changes.notify()
                     }
                 }
                 try? await Task.sleep(for: Self.pollInterval * 3)
@@ -86,8 +90,10 @@ package final class Resharder: Sendable {
         client.isWanted = { [self] in isWanted }
         guard var planner = store.shards(of: keyspace).map(ShardPlanner.init) else { return }
         let start = ContinuousClock.now
+        var changes = ChangeFollower(store.changes, atMostEvery: Self.pollInterval / 2)
         while isWanted, !Task.isCancelled, let map = store.shards(of: keyspace) {
-            switch planner.nextStep(for: map, at: .now - start) {
+            let step = planner.nextStep(for: map, at: .now - start)
+            switch step {
             case .retire(let numbers):
                 try? await Task.sleep(for: Self.retirementDelay)
                 if var next = store.shards(of: keyspace), case let old = next {
@@ -102,7 +108,8 @@ package final class Resharder: Sendable {
                 planner.inspectionEnded(isRefused: isRefused, at: .now - start)
             case nil: break
             }
-            try? await Task.sleep(for: Self.pollInterval / 2)
+            // The map and the leadership are notified. Inspections fall due by the clock.
+            _ = await changes.next(isPending: step != nil, fallback: Ticker.period)
         }
     }
 

@@ -2,6 +2,7 @@ import Logging
 import Primitives
 import RecordStore
 import StoreAPI
+import Threading
 
 /// Raises and ends this member's alarm CORRUPT as its state is given up, disputed and sound again.
 enum IntegrityWatch {
@@ -39,7 +40,7 @@ struct IntegrityMonitor: NodeComponent {
     func run() async {
         // A small state is replaced before anybody looks: it is told of all the same.
         var rebuildsTold = 0
-        while (try? await Task.sleep(for: IntegrityWatch.interval)) != nil {
+        while await Ticker.sleep(about: IntegrityWatch.interval) {
             let own = alarms.knownAlarms.first { $0.member == id && $0.kind == .corrupt }
             let rebuilds = metrics.rebuilds.value
             let trust = rebuilds > rebuildsTold ? .distrusted : stateGuard.trust

@@ -103,7 +103,7 @@ struct SpaceMonitor: NodeComponent {
     func run() async {
         let watch = configuration.spaceWatch
         var withoutReserve: Set<SpaceReserve> = []
-        while (try? await Task.sleep(for: SpaceWatch.interval)) != nil {
+        while await Ticker.sleep(about: SpaceWatch.interval) {
             let own = alarms.knownAlarms.first { $0.member == id && $0.kind == .noSpace }
             var disks: [DiskSpace?] = []
             for reserve in storage.directory.reserves {

@@ -45,7 +45,7 @@ struct PeerProber: NodeComponent {
             logClockAlarms()
             // Repeats a write of the data directory that failed.
             level.adopt(level.levels.committed)
-        } while (try? await Task.sleep(for: Self.probeInterval)) != nil
+        } while await Ticker.sleep(about: Self.probeInterval)
     }
 
     /// A request, or the response to `request`.

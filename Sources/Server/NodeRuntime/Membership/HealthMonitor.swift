@@ -5,6 +5,7 @@ import Primitives
 import RecordModel
 import StoreAPI
 import Synchronization
+import Threading
 
 /// This member's view of every replica's health, of what each group can lose, and of the repairs
 /// (docs/operations/health.md). It reads no disk and needs no quorum. Any thread.
@@ -100,7 +101,7 @@ final class HealthMonitor: NodeComponent {
             await followVoters()
             let inputs = currentInputs()
             if inputs != settled { settled = observe(inputs, at: .now - start) ? inputs : nil }
-        } while (try? await Task.sleep(for: PeerProber.probeInterval)) != nil
+        } while await Ticker.sleep(about: PeerProber.probeInterval)
     }
 
     func followZoneRule() async {

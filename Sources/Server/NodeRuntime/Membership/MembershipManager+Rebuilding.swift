@@ -3,6 +3,7 @@ import MultiRaft
 import PeerProtocol
 import Primitives
 import RecordModel
+import Threading
 
 /// The side of a quarantined member in its rebuild (docs/decisions/0037-self-healing.md). `SelfHealing` is the
 /// leader's side.
@@ -19,7 +20,7 @@ extension MembershipManager {
 
     /// Until the task is cancelled.
     func requestRebuildWhileQuarantined() async {
-        while (try? await Task.sleep(for: Self.retryInterval)) != nil {
+        while await Ticker.sleep(about: Self.retryInterval) {
             guard isQuarantined, mayRebuild, !keeper.isGone else { continue }
             // Its replica of group 0 may know neither the leader nor the current members.
             for found in await askForRosters() { learn(found.membership, at: found.revision) }

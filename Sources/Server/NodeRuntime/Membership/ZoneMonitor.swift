@@ -4,6 +4,7 @@ import Primitives
 import RecordModel
 import StoreAPI
 import Synchronization
+import Threading
 
 /// Whether writes can come to as many zones as they must, for whoever watches over the cluster.
 final class ZoneMonitor: NodeComponent {
@@ -19,7 +20,7 @@ final class ZoneMonitor: NodeComponent {
 
     /// Until the task is cancelled.
     func run() async {
-        while (try? await Task.sleep(for: Self.zoneInterval)) != nil {
+        while await Ticker.sleep(about: Self.zoneInterval) {
             let standings = await mailboxes.withGroups { multi in
                 var standings: [GroupID: ZoneStanding] = [:]
                 for group in self.stores.keys { standings[group] = multi.zoneStanding(of: group) }

@@ -55,15 +55,17 @@ final class PlacementManager: NodeComponent {
     /// Until the task is cancelled.
     func run() async {
         var timer: Task<Void, Never>?
+        var earliest = ContinuousClock.now
         keeper.wake()
         for await _ in keeper.changes {
+            if .now < earliest { try? await Task.sleep(until: earliest) }
             let pause = await look() ? Self.busyInterval : Self.idleInterval
             timer?.cancel()
             timer = Task { [keeper] in
-                if (try? await Task.sleep(for: pause)) != nil { keeper.wake() }
+                if await Ticker.sleep(about: pause) { keeper.wake() }
             }
             // With auditing on, group 0 changes many times a second.
-            try? await Task.sleep(for: Self.busyInterval / 2)
+            earliest = .now + Self.busyInterval / 2
         }
         timer?.cancel()
     }

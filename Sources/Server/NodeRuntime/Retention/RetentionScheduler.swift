@@ -20,7 +20,7 @@ struct RetentionScheduler: NodeComponent {
 
     /// Whoever leads a keyspace looks whether anything may go. Until the task is cancelled.
     func letGoRegularly() async {
-        while (try? await Task.sleep(for: Self.retentionInterval)) != nil {
+        while await Ticker.sleep(about: Self.retentionInterval) {
             for keyspace in stores.keyspaces where keyspace != .system {
                 guard board.status(of: keyspace.group)?.role == .leader else { continue }
                 let now = clock.now()

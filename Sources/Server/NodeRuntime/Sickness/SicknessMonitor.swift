@@ -72,7 +72,7 @@ final class SicknessMonitor: NodeComponent {
         let lanes = mailboxes.apply.lanes
         var apply = lanes.map { _ in HangDetector(samplesToHang: 60, samplesToRecover: 6) }
         var milestone = 5
-        while (try? await Task.sleep(for: .milliseconds(500))) != nil {
+        while await Ticker.sleep(about: .milliseconds(500)) {
             log.observe(metrics.logActivity.current)
             for index in lanes.indices { apply[index].observe(lanes[index].activity.current) }
             findings.withLock { $0.isHung = log.isHung || apply.contains(where: \.isHung) }

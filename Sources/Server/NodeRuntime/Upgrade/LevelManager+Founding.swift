@@ -14,6 +14,8 @@ extension LevelManager {
     /// the next founder.
     private static let leaderWait: Duration = .seconds(10)
     private static let retryInterval: Duration = .milliseconds(100)
+    /// Nothing announces that a peer's offer has expired.
+    private static let offerCheckInterval: Duration = .seconds(1)
 
     /// Stores the highest level that the connected founders offer. Called on the leader of group 0 until it succeeds.
     func storeFirstLevel() async {
@@ -79,11 +81,13 @@ extension LevelManager {
                 adopt(state.record.level)
                 let isDue = !isFirstStart || isSettled(state) || ContinuousClock.now >= deadline
                 if isDue, clusterLevel >= state.record.level { return }
-            } else if !isFirstStart {
+                await board.changes.wait(after: seen, orAbout: Self.offerCheckInterval)
+            } else if isFirstStart {
+                // Nothing announces that a failed read would now succeed.
+                await board.changes.wait(after: seen, until: .now + Self.retryInterval)
+            } else {
                 return
             }
-            // Nothing announces that a failed read would now succeed, or that a peer's offer has expired.
-            await board.changes.wait(after: seen, until: .now + Self.retryInterval)
         }
     }
 

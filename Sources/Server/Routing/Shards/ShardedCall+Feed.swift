@@ -137,8 +137,9 @@ extension ShardedCall {
     /// Throws `Moved` once the map lacks one of the shards.
     func awaitReplacement(of shards: [ShardMap.Shard]) async throws {
         let numbers = Set(shards.map(\.number))
+        var changes = ChangeFollower(store.changes, atMostEvery: Self.mapPollInterval)
         while numbers.isSubset(of: try map().shards.map(\.number)) {
-            try await Task.sleep(for: Self.mapPollInterval)
+            guard await changes.next(isPending: false) else { throw CancellationError() }
         }
         throw Moved()
     }
