@@ -139,7 +139,10 @@ extension ShardedCall {
         let numbers = Set(shards.map(\.number))
         var changes = ChangeFollower(store.changes, atMostEvery: Self.mapPollInterval)
         while numbers.isSubset(of: try map().shards.map(\.number)) {
-            guard await changes.next(isPending: false) else { throw CancellationError() }
+            // A missed notification would stall the feed in silence.
+            guard await changes.next(isPending: false, fallback: .seconds(1)) else {
+                throw CancellationError()
+            }
         }
         throw Moved()
     }
