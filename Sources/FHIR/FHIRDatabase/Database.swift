@@ -15,6 +15,7 @@ package struct Database: Sendable {
         let records: any RecordService
         let settings: DatabaseSettings
         let newID: @Sendable () -> String
+        let router: any PartitionRouter
         let services: Set<NHSService>
         let memberBases = Mutex<(origins: [String], former: String?, urls: [String])>(([], nil, []))
 
@@ -23,6 +24,7 @@ package struct Database: Sendable {
             _ newID: @escaping @Sendable () -> String
         ) {
             (self.records, self.settings, self.newID) = (records, settings, newID)
+            router = settings.partitioned ?? SinglePartition.shared
             services = settings.services
         }
     }
@@ -70,6 +72,8 @@ package struct Database: Sendable {
 
     package var clusterLevel: ClusterLevel { base.records.status.clusterLevel }
     package var newID: @Sendable () -> String { base.newID }
+
+    var router: any PartitionRouter { base.router }
 
     /// The replica that the database was made with: a plain base's only partition, or the one of a background task.
     package var replica: Partition {
@@ -177,7 +181,7 @@ package struct Database: Sendable {
     package func transact<Value>(retries: Int? = nil, _ attempt: () async throws -> Value?)
         async throws(FHIRFailure) -> Value
     {
-        if let queue = settings.partitioned?.criteria, CriteriaQueue.Ticket.current == nil {
+        if let queue = router.criteriaQueue, CriteriaQueue.Ticket.current == nil {
             do {
                 return try await queue.withTicket { try await transact(retries: retries, attempt) }
             } catch { throw FHIRFailure(wrapping: error) }

@@ -43,7 +43,9 @@ package struct FHIRBase: Sendable {
             }
         } catch {
             // The target of a move has served nobody yet.
-            if partitioned != nil, error.diagnostics == FHIRFailure(.refused(.closed)).diagnostics {
+            if db.router.refusesClosedReads,
+                error.diagnostics == FHIRFailure(.refused(.closed)).diagnostics
+            {
                 return AuditedPerson()
             }
             person = try await db.withView {

@@ -68,7 +68,7 @@ struct PartitionedExportFile: ExportFile {
     init(_ file: String, of job: ExportJob, after: String?, _ db: Database) throws {
         call = ExportChunkCall(
             id: job.id, file: file, namesPatients: db.audit?.admission.auditsReads == true)
-        partitions = Range(try db.partitioned.layout.all)
+        partitions = Range(db.layout.all)
         if RecordTypes.isLinked(file),
             job.group != nil || job.items.contains(where: { $0.name == "patient" })
         {

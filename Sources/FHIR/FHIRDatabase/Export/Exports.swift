@@ -31,9 +31,7 @@ package struct Exports: Sendable {
             items: items,
             revision: revisions[0], time: time,
             owner: db.access.grant.isUnrestricted ? nil : db.access.owner)
-        if db.settings.partitioned != nil {
-            (job.revisions, job.isAtMoment) = (revisions, isAtMoment)
-        }
+        db.router.addCut(revisions, isAtMoment: isAtMoment, to: &job)
         job.usesPeriods = group != nil && db.clusterLevel >= .four
         let members = try await currentMembers(for: &job, listed: listed)
         var merged: String?
@@ -142,9 +140,7 @@ package struct Exports: Sendable {
     package func open(_ file: String, of job: ExportJob, after checkpoint: String?) async throws
         -> any ExportFile
     {
-        try await db.settings.partitioned == nil
-            ? PlainExportFile(file, of: job, after: checkpoint, db)
-            : PartitionedExportFile(file, of: job, after: checkpoint, db)
+        try await db.router.open(file, of: job, after: checkpoint, in: db)
     }
 
     /// - Returns: a warning for the client.

@@ -5,10 +5,10 @@ import RecordModel
 extension Database {
     private static let concurrentCallsMax = 32
 
-    var layout: PartitionLayout { settings.partitioned?.layout ?? PartitionLayout(count: 1) }
+    var layout: PartitionLayout { router.layout }
 
     /// Whether a view leaves the calling task's thread free.
-    package var runsViewsOnReadThreads: Bool { settings.partitioned == nil }
+    package var runsViewsOnReadThreads: Bool { router.hasWholeViews }
 
     /// Throws in a plain base.
     package var partitioned: PartitionedBase {
@@ -88,7 +88,7 @@ extension Database {
 
     /// The partition that has the key, or else the one that would have its claim.
     func partition(of key: Bytes) async throws(FHIRFailure) -> Int {
-        guard settings.partitioned != nil else { return PartitionLayout.first }
+        guard layout.count > 1 else { return PartitionLayout.first }
         let directory = layout.directory(of: key)
         return directory.isFixed
             ? directory.partition
@@ -97,14 +97,14 @@ extension Database {
 
     /// Of all partitions, in their order.
     func currentRevisions() async throws(FHIRFailure) -> [Revision] {
-        try await call(LookupCall(lookups: []), inEach: partitioned.layout.all).sorted {
+        try await call(LookupCall(lookups: []), inEach: layout.all).sorted {
             $0.key < $1.key
         }.map(\.value.revision)
     }
 
     func outlastDefinitionLeases() async {
         // Cancellation means that nobody waits for the response.
-        try? await Task.sleep(for: settings.partitioned?.definitions.lease ?? .zero)
+        try? await Task.sleep(for: router.definitionLease?.lease ?? .zero)
     }
 
     /// Applies transactions that precede a request's own, so an unknown outcome is harmless.
@@ -123,12 +123,11 @@ extension Database {
 
     /// Writes the server's own records, which the first partition holds.
     package func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
-        guard settings.partitioned != nil else { return try await replica.execute(txn) }
-        return try await call(WriteCall(txn: txn), in: PartitionLayout.first)
+        try await router.execute(txn, in: self)
     }
 }
 
 extension Database {
     /// Members of release 0.3.0 cannot serve PDS or its events from a partitioned base.
-    package var canHoldPDS: Bool { settings.partitioned == nil || clusterLevel >= .four }
+    package var canHoldPDS: Bool { router.agreement(in: self) != .unavailable }
 }

@@ -18,7 +18,7 @@ package struct Partition: Sendable {
 
     /// Starts a message about it. It is empty for a plain base.
     package var messagePrefix: String {
-        db.settings.partitioned == nil ? "" : "Partition \(number): "
+        db.router.shownNumber(of: number).map { "Partition \($0): " } ?? ""
     }
 
     /// As `Database.withView`, with this replica as the view's reader.
@@ -56,7 +56,7 @@ package struct Partition: Sendable {
         linearizable: Bool, whileClosed: Bool = false, on loop: (any EventLoop)?,
         _ body: @escaping @Sendable (RecordReader) throws -> Int
     ) async throws(FHIRFailure) {
-        let mustServe = linearizable && !whileClosed && db.settings.partitioned != nil
+        let mustServe = linearizable && !whileClosed && db.router.refusesClosedReads
         let attempt: BriefRead = { reader throws(RecordReadFailure) in
             if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
             do {
@@ -112,7 +112,7 @@ package struct Partition: Sendable {
         _ submit: (TransactionPart) async throws(FHIRFailure) -> Result
     ) async throws(FHIRFailure) -> Result {
         var guards = given
-        if !guards.isEmpty, db.settings.partitioned != nil {
+        if !guards.isEmpty, !db.router.hasWholeViews {
             guards = try await withReader(linearizable: false) {
                 let view = try caches.makeView(
                     $0, at: nil, limits: db.limits.search, zone: db.settings.zone)

@@ -14,7 +14,8 @@ extension Database {
         let key = KeptResource.key(type, id)
         let policy = policy
         if !isConfined(permissions, type), policy?.guards(type) != true,
-            let record = try await record(key, unlessHolding: true),
+            let record = try await router.record(
+                key, at: PartitionSnapshot(), unlessHolding: true, in: self),
             policy?.mayWithhold(record) != true
         {
             return record
@@ -46,9 +47,7 @@ extension Database {
                 return try Self.content(of: disclosed(found, in: view))
             }
             if isConfined(.read, type) { throw FHIRFailure.concealed(key) }
-            guard view.partitions == nil, try revision < view.reader.historyFloor else {
-                throw unknown
-            }
+            guard try view.isKnownToBeCompacted(revision) else { throw unknown }
             throw FHIRFailure(
                 404, .notFound,
                 "This version of \(type)/\(id) is no longer kept, because the history was compacted. _history lists the remaining versions"
@@ -62,10 +61,7 @@ extension Database {
         for permissions: SMARTPermissions
     ) async throws(FHIRFailure) -> Record? {
         let key = KeptResource.key(type, id)
-        var snapshot = PartitionSnapshot(revisions: criteria?.byPartition.mapValues(\.since) ?? [:])
-        if settings.partitioned == nil {
-            snapshot.revisions[PartitionLayout.first] = criteria?.since
-        }
+        let snapshot = PartitionSnapshot(revisions: criteria?.revisions ?? [:])
         guard isConfined(permissions, type) else { return try await record(key, at: snapshot) }
         return try await ViewRunner(unscreened, at: snapshot).run(
             ViewOptions(permissions: permissions)
@@ -103,50 +99,17 @@ extension Database {
 
     // These two disregard the scopes and the policy.
 
-    /// - Parameter unlessHolding: gives nil if the group has recovery holds, which only a view applies.
-    func record(
-        _ key: Bytes, at snapshot: PartitionSnapshot = PartitionSnapshot(),
-        unlessHolding: Bool = false
-    )
+    func record(_ key: Bytes, at snapshot: PartitionSnapshot = PartitionSnapshot())
         async throws(FHIRFailure) -> Record?
     {
-        if let home = settings.partitioned?.layout.directory(of: key).partition {
-            // Most keys are at their home, which saves two runs of a view.
-            let reply = try await call(
-                LookupCall(lookups: [.record(key)], revision: snapshot.revisions[home]), in: home
-            ).replies[0]
-            guard let holders = reply.elsewhere[""], !holders.isEmpty else {
-                return unlessHolding && reply.hasHolds ? nil : reply.versions.first?.content
-            }
-            let calls = holders.map {
-                ($0, LookupCall(lookups: [.record(key)], revision: snapshot.revisions[$0]))
-            }
-            return try await call(Dictionary(uniqueKeysWithValues: calls)).values.flatMap {
-                unlessHolding && $0.replies[0].hasHolds ? [] : $0.replies[0].versions
-            }.first?.content
-        }
-        if unlessHolding {
-            return try await replica.withReader { reader in
-                let record = try reader.hasHolds() ? nil : reader.record(key)
-                return (record, record?.value.count ?? 0)
-            }
-        }
-        return try await replica.record(key, at: snapshot.revisions[PartitionLayout.first])
+        try await router.record(key, at: snapshot, unlessHolding: false, in: self)
     }
 
     func lastVersion(of key: Bytes, before: Revision? = nil) async throws(FHIRFailure)
         -> RecordVersion?
     {
-        if settings.partitioned != nil {
-            return try await withView { try $0.lastVersion(of: key, before: before) }
-        }
-        do {
-            return try await replica.records.history(of: key, limit: 1, before: before).first
-        } catch {
-            throw FHIRFailure(error)
-        }
+        try await router.lastVersion(of: key, before: before, in: self)
     }
-
 }
 
 extension Record: HoldsRecords {

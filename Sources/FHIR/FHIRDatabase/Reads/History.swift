@@ -62,24 +62,23 @@ package struct History: Sendable {
         let path = [type, id].compactMap(\.self).joined(separator: "/")
         let call = HistoryCall(
             type: type, id: id, query: query, count: count, bytesMax: db.limits.pageBytesMax)
-        return try await db.settings.partitioned == nil
-            ? plainHistory(call, path, token: token) : partitionedHistory(call, path, token: token)
+        return try await db.router.page(call, path: path, token: token, of: self)
     }
 
-    private func plainHistory(_ asked: HistoryCall, _ path: String, token: String?)
+    func pageFromReplica(_ asked: HistoryCall, _ path: String, token: String?)
         async throws(FHIRFailure) -> HistoryPage
     {
-        let fingerprint = CRC32C.checksum(Bytes(path.utf8))
+        let binding = PageToken.Binding.checksum(ofPath: path)
         var call = asked
         switch try token.map({ token throws(FHIRFailure) in
-            try PageToken(token, fingerprint: fingerprint).position
+            try PageToken(token, binding).position
         }) {
         case nil: break
         case .history(let revision) where call.id != nil && revision > .none:
             call.before = .first(of: revision)
         case .snapshot(let position):
-            guard case .after(let last) = position.cursor else { throw PageToken.failure }
-            (call.before, call.shown) = (last, position.revision)
+            guard case .after(let last) = position.onlyCursor else { throw PageToken.failure }
+            (call.before, call.shown) = (last, position.revisions[PartitionLayout.first])
         default: throw PageToken.failure
         }
         let reply = try await call.run(on: db.replica)
@@ -87,37 +86,40 @@ package struct History: Sendable {
         if case .after(let last) = reply.page.next {
             let position: PageToken.Position =
                 call.id == nil
-                ? .snapshot(.init(revision: reply.revision, cursor: .after(last)))
+                ? .snapshot(
+                    PagePosition(
+                        revisions: [PartitionLayout.first: reply.revision],
+                        cursors: [PartitionLayout.first: .after(last)]))
                 : .history(before: last.revision)
-            next = PageToken(fingerprint: fingerprint, position: position).text
+            next = PageToken(binding: binding, position: position).text
         }
         return (reply.page.items.map(\.value), reply.total, next, reply.hasWithheld)
     }
 
     /// Merges the partitions' histories by timestamp.
-    private func partitionedHistory(_ asked: HistoryCall, _ path: String, token: String?)
+    func pageFromPartitions(_ asked: HistoryCall, _ path: String, token: String?)
         async throws(FHIRFailure) -> HistoryPage
     {
-        let identity = "\(try db.partitioned.incarnation) \(path)/_history"
+        let binding = PageToken.Binding.digest("\(db.router.incarnation) \(path)/_history")
         if let token {
-            let opened = try PartitionedPageToken.open(token, for: identity, db)
-            return try await mergedPage(asked, identity, from: opened.cursors, at: opened.snapshot)
+            let opened = try PagePosition(token: token, binding, in: db)
+            return try await mergedPage(asked, binding, from: opened.cursors, at: opened.snapshot)
         }
         if let type = asked.type, let id = asked.id {
             let own = try await db.partition(of: KeptResource.key(type, id))
             return try await mergedPage(
-                asked, identity, from: [own: .offset(0)], at: PartitionSnapshot())
+                asked, binding, from: [own: .offset(0)], at: PartitionSnapshot())
         }
         let all: [Int: Search.Cursor] = Dictionary(
             uniqueKeysWithValues: db.layout.all.map { ($0, .offset(0)) })
         return try await db.atOneMoment(needsAll: true) { snapshot in
-            let page = try await mergedPage(asked, identity, from: all, at: snapshot)
+            let page = try await mergedPage(asked, binding, from: all, at: snapshot)
             return (page, snapshot)
         }.value
     }
 
     private func mergedPage(
-        _ asked: HistoryCall, _ identity: String, from cursors: [Int: Search.Cursor],
+        _ asked: HistoryCall, _ binding: PageToken.Binding, from cursors: [Int: Search.Cursor],
         at start: PartitionSnapshot
     ) async throws(FHIRFailure) -> HistoryPage {
         var (wanted, snapshot) = (cursors, start)
@@ -146,10 +148,10 @@ package struct History: Sendable {
             }
             wanted = merged.advance()
         } while !wanted.isEmpty && ContinuousClock.now < end
-        let next = PartitionedPageToken(
+        let next = PagePosition(
             revisions: snapshot.revisions, cursors: merged.cursors, moments: snapshot.moments)
         return (
-            merged.values, total, next.cursors.isEmpty ? nil : next.text(for: identity), hasWithheld
+            merged.values, total, next.cursors.isEmpty ? nil : next.token(binding), hasWithheld
         )
     }
 

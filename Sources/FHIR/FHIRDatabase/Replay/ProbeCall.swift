@@ -15,8 +15,9 @@ struct ProbeCall: PartitionCall {
             let states: [KeyProbe.State] = try probes.map { probe in
                 var state = try probe.state(in: reader, attacks)
                 state.partition = partition.number
-                if !state.hasVersions, let layout = partition.db.settings.partitioned?.layout {
-                    state.elsewhere = try Lookup.holders(of: probe.key, reader, layout)
+                if !state.hasVersions {
+                    state.elsewhere = try partition.db.router.claimedPartitions(
+                        of: probe.key, reader)
                 }
                 return state
             }

@@ -12,17 +12,16 @@ final class CountedTotals: Sendable {
         /// A hash with this process's random seed, because a form can have megabytes of parameters.
         private let search: Int
 
-        /// - Parameter revisions: by partition; a plain base has one.
         init(
-            _ access: FHIRAccess, _ asked: SearchsetRequest, ignoring ignored: Set<QueryItem> = [],
-            revisions: [Int: Revision], now: Int
+            _ access: FHIRAccess, _ asked: SearchsetRequest, ignoring ignored: Set<QueryItem>,
+            at position: PagePosition
         ) {
             var hasher = Hasher()
             hasher.combine(asked.base + asked.path)
             hasher.combine(asked.selecting.filter { !ignored.contains($0) })
             hasher.combine(asked.total)
-            hasher.combine(revisions)
-            hasher.combine(now)
+            hasher.combine(position.revisions)
+            hasher.combine(position.now)
             grant = access.grant
             (policy, actor) = (access.policy, access.actor)
             search = hasher.finalize()

@@ -29,7 +29,7 @@ package struct FHIRIndexer: Sendable {
     /// Until the task is cancelled.
     package func run() async {
         let (db, records) = (partition.db, partition.records)
-        let lease = db.settings.partitioned?.definitions
+        let lease = db.router.definitionLease
         let gauge = partition.db.settings.metrics.groupsWithHolds
         var counted = 0 { didSet { gauge.add(counted - oldValue) } }
         defer { counted = 0 }

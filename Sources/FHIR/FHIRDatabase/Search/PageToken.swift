@@ -3,35 +3,40 @@ import FHIRCore
 import Primitives
 import RecordModel
 
-/// Where a page of a search or history ended, as the `_page` parameter of its next link carries it:
-/// base64url of version (1 byte), CRC-32C of what was asked (4), the position, CRC-32C of all
-/// before (4). It holds all that is needed, so it outlives restarts and works at every node. The
-/// checksums find damage and a token of another search; a forged one reaches nothing that the
-/// search itself would not show.
-struct PageToken: Hashable, Sendable {
-    enum Position: Hashable, Sendable {
+/// Where a page of a search or history starts, as the `_page` parameter of a link carries it in base64url.
+///
+/// It holds all that is needed, so it outlives restarts and works at every member. Its binding finds damage and a token
+/// of another request. A forged one reaches nothing that the request itself would not show.
+///
+/// Invariants:
+/// 1. A token with a checksum names no partition but the first, and no moment.
+/// 2. A token with a digest has a `snapshot` position.
+/// 3. The bytes of both forms are those of release 0.4.0, because any member may get a token in a rolling upgrade.
+struct PageToken: Sendable {
+    /// Ties a token to its request, and selects its form.
+    enum Binding: Sendable {
+        /// For a plain base: a version (1 byte), this CRC-32C of what was asked (4), the position, and the CRC-32C of
+        /// all before (4).
+        case checksum(UInt32)
+        /// For a partitioned base: a `ContinuationToken` for this text, which identifies the base and what was asked.
+        case digest(String)
+
+        static func checksum(ofPath path: String) -> Binding {
+            .checksum(CRC32C.checksum(Bytes(path.utf8)))
+        }
+    }
+
+    enum Position: Sendable {
         /// `since` is the revision of the first page. Release 0.2.0 neither writes nor reads it.
         case search(QueryPosition, since: Revision?)
         /// The same place, as the index of a term in a version. It needs cluster level 4.
         case term(UInt32, of: VersionPosition, alternative: UInt32, since: Revision)
         case history(before: Revision)
-        case snapshot(SnapshotPosition)
+        case snapshot(PagePosition)
     }
 
-    /// A place in a result that is read at one revision.
-    struct SnapshotPosition: Hashable, Sendable {
-        var revision: Revision
-        /// The time of the first page, for the prefix `ap`.
-        var now: Int64 = 0
-        /// CRC-32C of the parameters that select the resources.
-        var query: UInt32 = 0
-        var cursor: Search.Cursor
-        /// The matches before the page, if known. Beside `after`, it needs cluster level 3.
-        var offset: Int?
-    }
-
-    var fingerprint: UInt32
-    var position: Position
+    let binding: Binding
+    let position: Position
 
     private static let searchVersion: UInt8 = 1
     private static let historyVersion: UInt8 = 2
@@ -46,7 +51,67 @@ struct PageToken: Hashable, Sendable {
             Base64.url.decode(text.utf8)?.first)
     }
 
+    init(binding: Binding, position: Position) {
+        (self.binding, self.position) = (binding, position)
+    }
+
+    /// - Parameter binding: of the request that the token came with.
+    init(_ text: String, _ binding: Binding) throws(FHIRFailure) {
+        guard let bytes = Base64.url.decode(text.utf8) else { throw Self.failure }
+        self.binding = binding
+        do {
+            switch binding {
+            case .checksum(let fingerprint):
+                position = try Self.position(in: bytes, fingerprint: fingerprint)
+            case .digest(let request):
+                position = .snapshot(try Self.position(in: bytes, sealedFor: request))
+            }
+        } catch {
+            throw Self.failure
+        }
+    }
+
     var text: String {
+        switch (binding, position) {
+        case (.checksum(let fingerprint), _): Base64.url.encode(bytes(fingerprint: fingerprint))
+        case (.digest(let request), .snapshot(let start)):
+            Base64.url.encode(Self.bytes(of: start, sealedFor: request))
+        case (.digest, _): preconditionFailure("a page token with a digest has no snapshot")
+        }
+    }
+
+    // MARK: With a digest
+
+    private static func bytes(of start: PagePosition, sealedFor request: String) -> Bytes {
+        var wire = ByteWriter()
+        // Release 0.3.0 keeps the total in the fifth field.
+        wire.put(start.revisions, start.cursors, start.offset ?? 0, start.now, Int?.none)
+        start.moments?.write(to: &wire)
+        return ContinuationToken.seal(wire.bytes, for: Bytes(request.utf8))
+    }
+
+    private static func position(in bytes: Bytes, sealedFor request: String) throws -> PagePosition
+    {
+        guard let body = ContinuationToken.open(bytes, for: Bytes(request.utf8)) else {
+            throw failure
+        }
+        var wire = ByteReader(body)
+        var start = PagePosition(revisions: try wire.take(), cursors: try wire.take())
+        let (offset, now): (Int, Int) = try (wire.take(), wire.take())
+        let _: Int? = try wire.takeOptional()
+        if wire.remaining > 0 { start.moments = try PartitionSnapshot.Moments(from: &wire) }
+        try wire.expectEnd()
+        guard [offset, now].allSatisfy((0..<1 << 60).contains),
+            start.moments == nil || start.moments?.ofOthers != nil,
+            start.revisions.values.allSatisfy({ $0 > .none })
+        else { throw failure }
+        (start.offset, start.now) = (offset, now)
+        return start
+    }
+
+    // MARK: With a checksum
+
+    private func bytes(fingerprint: UInt32) -> Bytes {
         var writer = ByteWriter()
         switch position {
         case .search(let position, let since):
@@ -67,19 +132,24 @@ struct PageToken: Hashable, Sendable {
             writer.write(fingerprint)
             writer.write(before.rawValue)
         case .snapshot(let position):
-            if case .after = position.cursor {
+            let revision: Revision = position.revisions[PartitionLayout.first] ?? .none
+            assert(
+                position.moments == nil && Array(position.revisions.keys) == [PartitionLayout.first]
+                    && position.cursors.keys.allSatisfy { $0 == PartitionLayout.first },
+                "a page token with a checksum cannot hold \(position)")
+            if case .after = position.onlyCursor {
                 writer.write(
                     position.offset == nil ? Self.afterVersion : Self.afterWithOffsetVersion)
             } else {
                 writer.write(Self.offsetVersion)
             }
             writer.write(fingerprint)
-            writer.write(position.revision.rawValue)
-            writer.write(position.now)
+            writer.write(revision.rawValue)
+            writer.write(Int64(position.now))
             writer.write(position.query)
             // Releases up to 0.3.0 keep the total here, and count again if it is -1.
             writer.write(Int64(-1))
-            switch position.cursor {
+            switch position.onlyCursor {
             case .after(let last):
                 writer.write(last.revision.rawValue)
                 writer.write(last.subRevision)
@@ -88,76 +158,68 @@ struct PageToken: Hashable, Sendable {
             }
         }
         writer.write(CRC32C.checksum(writer.bytes))
-        return Base64.url.encode(writer.bytes)
+        return writer.bytes
     }
 
-    /// - Parameter fingerprint: of the request that the token came with.
-    init(_ text: String, fingerprint: UInt32) throws(FHIRFailure) {
-        guard let bytes = Base64.url.decode(text.utf8), bytes.count > 4 else { throw Self.failure }
-        do {
-            var checksum = ByteReader(bytes.suffix(4))
-            guard try checksum.read(UInt32.self, "checksum") == CRC32C.checksum(bytes.dropLast(4))
-            else { throw Self.failure }
-            var reader = ByteReader(bytes.dropLast(4))
-            let version = try reader.read(UInt8.self, "version")
-            self.fingerprint = try reader.read(UInt32.self, "fingerprint")
-            switch version {
-            case Self.searchVersion, Self.searchSinceVersion:
-                let after = QueryPosition(
-                    alternative: try reader.read(UInt32.self, "alternative"),
-                    value: Bytes(try reader.readLengthPrefixed("value")),
-                    key: Bytes(try reader.readLengthPrefixed("key")))
-                let since =
-                    version == Self.searchVersion
-                    ? nil : Revision(try reader.read(Int64.self, "since"))
-                if let since, since <= .none { throw Self.failure }
-                position = .search(after, since: since)
-            case Self.termVersion:
-                let (term, alternative) = try (
-                    reader.read(UInt32.self, "term"), reader.read(UInt32.self, "alternative")
-                )
-                let (last, since): (VersionPosition, Revision) = try (reader.take(), reader.take())
-                guard since > .none, last.revision > .none, last.subRevision < .max else {
-                    throw Self.failure
-                }
-                position = .term(term, of: last, alternative: alternative, since: since)
-            case Self.historyVersion:
-                position = .history(before: Revision(try reader.read(Int64.self, "before")))
-            case Self.afterVersion, Self.offsetVersion, Self.afterWithOffsetVersion:
-                let revision = Revision(try reader.read(Int64.self, "revision"))
-                let (now, query) = (
-                    try reader.read(Int64.self, "now"), try reader.read(UInt32.self, "query")
-                )
-                _ = try reader.read(Int64.self, "total")
-                let last =
-                    version != Self.offsetVersion
-                    ? Revision(try reader.read(Int64.self, "last")) : nil
-                let number = try reader.read(UInt32.self, "number")
-                var offset: Int? = last == nil ? Int(number) : nil
-                if version == Self.afterWithOffsetVersion {
-                    offset = Int(try reader.read(UInt32.self, "offset"))
-                }
-                guard revision > .none, (0..<1 << 60).contains(now),
-                    (Revision.none...revision).contains(last ?? revision)
-                else { throw Self.failure }
-                position = .snapshot(
-                    SnapshotPosition(
-                        revision: revision, now: now, query: query,
-                        cursor: last.map {
-                            .after(VersionPosition(revision: $0, subRevision: number))
-                        } ?? .offset(Int(number)), offset: offset))
-            default: throw Self.failure
+    private static func position(in bytes: Bytes, fingerprint: UInt32) throws -> Position {
+        guard bytes.count > 4 else { throw failure }
+        var checksum = ByteReader(bytes.suffix(4))
+        guard try checksum.read(UInt32.self, "checksum") == CRC32C.checksum(bytes.dropLast(4))
+        else { throw failure }
+        var reader = ByteReader(bytes.dropLast(4))
+        let version = try reader.read(UInt8.self, "version")
+        guard try reader.read(UInt32.self, "fingerprint") == fingerprint else { throw failure }
+        let position: Position
+        switch version {
+        case searchVersion, searchSinceVersion:
+            let after = QueryPosition(
+                alternative: try reader.read(UInt32.self, "alternative"),
+                value: Bytes(try reader.readLengthPrefixed("value")),
+                key: Bytes(try reader.readLengthPrefixed("key")))
+            let since =
+                version == searchVersion
+                ? nil : Revision(try reader.read(Int64.self, "since"))
+            if let since, since <= .none { throw failure }
+            position = .search(after, since: since)
+        case termVersion:
+            let (term, alternative) = try (
+                reader.read(UInt32.self, "term"), reader.read(UInt32.self, "alternative")
+            )
+            let (last, since): (VersionPosition, Revision) = try (reader.take(), reader.take())
+            guard since > .none, last.revision > .none, last.subRevision < .max else {
+                throw failure
             }
-            try reader.expectEnd()
-        } catch {
-            throw Self.failure
+            position = .term(term, of: last, alternative: alternative, since: since)
+        case historyVersion:
+            position = .history(before: Revision(try reader.read(Int64.self, "before")))
+        case afterVersion, offsetVersion, afterWithOffsetVersion:
+            let revision = Revision(try reader.read(Int64.self, "revision"))
+            let (now, query) = (
+                try reader.read(Int64.self, "now"), try reader.read(UInt32.self, "query")
+            )
+            _ = try reader.read(Int64.self, "total")
+            let last =
+                version != offsetVersion
+                ? Revision(try reader.read(Int64.self, "last")) : nil
+            let number = try reader.read(UInt32.self, "number")
+            var offset: Int? = last == nil ? Int(number) : nil
+            if version == afterWithOffsetVersion {
+                offset = Int(try reader.read(UInt32.self, "offset"))
+            }
+            guard revision > .none, (0..<1 << 60).contains(now),
+                (Revision.none...revision).contains(last ?? revision)
+            else { throw failure }
+            var start = PagePosition(
+                revisions: [PartitionLayout.first: revision], offset: offset, now: Int(now),
+                query: query)
+            start.cursors[PartitionLayout.first] = last.map {
+                .after(VersionPosition(revision: $0, subRevision: number))
+            }
+            position = .snapshot(start)
+        default: throw failure
         }
-        if self.fingerprint != fingerprint { throw Self.failure }
-    }
-
-    init(fingerprint: UInt32, position: Position) {
-        self.fingerprint = fingerprint
-        self.position = position
+        try reader.expectEnd()
+        return position
     }
 
     static let failure = FHIRFailure(
@@ -187,28 +249,5 @@ struct PageToken: Hashable, Sendable {
             }
         }
         return CRC32C.checksum(writer.bytes)
-    }
-}
-
-/// Below cluster level 3, a member of release 0.2.0 may get the token. It reads only `after` without an offset for the
-/// order of positions, and only `offset` for other orders.
-extension PageToken.SnapshotPosition {
-    func next(after page: Search.Page, of search: Search, level: ClusterLevel) -> Self? {
-        guard let cursor = page.next else { return nil }
-        var next = self
-        next.cursor = cursor
-        next.offset = offset.map { $0 + page.matches.count }
-        guard level < .three, let skipped = next.offset else { return next }
-        if search.isByPosition { next.offset = nil } else { next.cursor = .offset(skipped) }
-        return next
-    }
-
-    func previous(count: Int, _ limits: SearchLimits, level: ClusterLevel) -> Self? {
-        guard level >= .three, let offset, offset > 0, offset - count <= limits.offsetMax else {
-            return nil
-        }
-        var previous = self
-        previous.cursor = .offset(max(0, offset - count))
-        return previous
     }
 }

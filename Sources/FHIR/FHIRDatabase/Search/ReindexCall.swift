@@ -33,7 +33,7 @@ struct ReindexCall: PartitionCall {
             let pending = try reader.unindexedKeys(prefix: [], oversized: false, limit: 1)
             let isCurrent: Bool =
                 try view.isIndexed && pending.isEmpty && view.indexesCurrentParameters()
-                && (view.partitions == nil || PartitionLayout.hasCompleteDirectory(reader))
+                && view.hasCompleteDirectory()
             let isComplete: Bool =
                 isCurrent && view.indexState != nil && view.indexState?.cursor == nil
                 && view.definition?.isOutdated(at: level) != true

@@ -14,28 +14,30 @@ struct Searcher: Sendable {
         try checkCount(of: asked.items)
         let notices =
             asked.paging.token == nil ? try await db.refuseUndoneTimes(in: asked.items) : []
-        var page = try await checkedPage(asked)
+        var page = try await db.router.page(withAdditions(asked), by: self)
         page.notices += notices
         page.caveat = page.caveat ?? WithheldProbe.caveat(for: asked.target, in: db)
         return page
     }
 
-    private func checkedPage(_ given: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
-        var asked = given
+    private func withAdditions(_ given: SearchsetRequest) throws(FHIRFailure) -> SearchsetRequest {
+        guard case .everything(let type, let id) = given.target else { return given }
+        var (asked, rest) = (given, given.items)
+        asked.shownTypes = try Self.takeTypes(from: &rest)
+        if let types = asked.shownTypes { _ = try db.access.searchableTypes(types) }
+        asked.additions = Everything(db: db, type: type, id: id).additions(
+            given.items, showing: asked.shownTypes)
+        return asked
+    }
+
+    /// Finds the matches and the included resources in one view of the database's replica.
+    func pageFromReplica(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
         let (items, paging, terms) = (asked.items, asked.paging, TermSearch(db: db))
-        if case .everything(let type, let id) = asked.target {
-            var rest = items
-            asked.shownTypes = try Self.takeTypes(from: &rest)
-            if let types = asked.shownTypes { _ = try db.access.searchableTypes(types) }
-            asked.additions = Everything(db: db, type: type, id: id).additions(
-                items, showing: asked.shownTypes)
-        }
         guard case .resources(let scope) = asked.target else { return try await indexedPage(asked) }
         // While the index is being built, the records' own terms answer the searches that they can.
         let others = items.filter { !Paging.names.contains($0.name) }
         var fallback: (type: String, ignored: IgnoredParameters)?
-        if db.settings.partitioned == nil, let type = scope.type, scope.compartment == nil,
-            paging.count > 0,
+        if let type = scope.type, scope.compartment == nil, paging.count > 0,
             db.seesAll(of: type),
             (try? terms.clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
                 != nil,
@@ -181,28 +183,15 @@ struct Searcher: Sendable {
     }
 
     private func indexedPage(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
-        guard [nil, "none", "estimate", "accurate"].contains(asked.total) else {
-            throw FHIRFailure(400, .value, "_total must be none, estimate or accurate")
-        }
+        try asked.checkTotal()
         let probe = try WithheldProbe(asked, in: db)
-        if db.settings.partitioned != nil {
-            guard let probe else { return try await partitionedPage(asked) }
-            async let found = try? probe.searcher.partitionedPage(probe.request)
-            var page = try await partitionedPage(asked)
-            page.notices += WithheldProbe.notices(await found)
-            return page
-        }
-        var start: PageToken.SnapshotPosition?
-        if let token = asked.paging.token {
-            guard
-                case .snapshot(let position) = try PageToken(token, fingerprint: asked.fingerprint)
-                    .position
-            else { throw PageToken.failure }
-            start = position
+        let start: PagePosition? = try asked.paging.token.map { token throws(FHIRFailure) in
+            try PagePosition(token: token, .checksum(ofPath: asked.path), in: db)
         }
         let level = db.clusterLevel
-        return try await db.replica.withView(base: asked.base, at: start?.revision) {
-            [start] view in
+        return try await db.replica.withView(
+            base: asked.base, at: start?.revisions[PartitionLayout.first]
+        ) { view in
             var page = try plainPage(asked, from: start, level, view)
             if let probe {
                 page.notices += WithheldProbe.notices(
@@ -215,14 +204,12 @@ struct Searcher: Sendable {
     }
 
     private func plainPage(
-        _ asked: SearchsetRequest, from start: PageToken.SnapshotPosition?, _ level: ClusterLevel,
+        _ asked: SearchsetRequest, from start: PagePosition?, _ level: ClusterLevel,
         _ view: SearchView
     ) throws -> SearchsetPage {
-        let (paging, total, selecting) = (
-            asked.paging, asked.total, asked.selecting
-        )
+        let (paging, selecting) = (asked.paging, asked.selecting)
         if asked.explains { try Self.checkMayExplain(view) }
-        view.now = start?.now ?? view.now
+        if let start { view.now = Int64(start.now) }
         var unknown = selecting
         let search = try parseSearch(asked.target, &unknown, view)
         db.audit?.note(patients: chainedPatients(in: view))
@@ -236,47 +223,34 @@ struct Searcher: Sendable {
             isCountOnly
             ? nil
             : try search.page(
-                from: start?.cursor ?? .offset(paging.offset), count: paging.count,
+                from: start?.onlyCursor ?? .offset(paging.offset), count: paging.count,
                 bytesMax: db.limits.pageBytesMax)
         try result.show(page?.matches ?? [], including: page?.included ?? [], view)
         let shown = result.matches.count
-        func totalKey(_ ignored: Set<QueryItem>) -> CountedTotals.Key {
-            CountedTotals.Key(
-                db.access, asked, ignoring: ignored, revisions: [0: view.revision],
-                now: Int(view.now))
+        let here = PagePosition(
+            revisions: [PartitionLayout.first: view.revision],
+            offset: start == nil ? paging.offset : start?.offset, now: Int(view.now), query: query)
+        var next: PagePosition?
+        if let page, let cursor = page.next {
+            next = here.advanced(by: page.matches.count, to: [PartitionLayout.first: cursor])
+            if level < .three { next = next?.forLevelTwo(isByPosition: search.isByPosition) }
         }
-        let known =
-            start == nil ? nil : db.settings.caches.totals.total(for: totalKey(result.ignored))
-        result.total = known
-        if let page, start == nil, paging.offset == 0, page.next == nil {
-            result.total = total == "none" ? nil : shown
-        } else if result.total == nil, isCountOnly || total == "accurate" || total == "estimate" {
-            result.total = max(
+        let pager = SearchPager(
+            asked, from: here, isCountOnly: isCountOnly, ignoring: result.ignored, in: db)
+        try pager.finish(
+            &result, at: here, next: next,
+            offsetMax: level >= .three ? db.limits.search.offsetMax : nil,
+            binding: .checksum(ofPath: asked.path)
+        ) {
+            max(
                 shown == 0 ? 0 : paging.offset + shown,
-                try search.count(of: asked.shownTypes, estimating: total == "estimate"))
-        }
-        if let counted = result.total, page?.next != nil {
-            db.settings.caches.totals.remember(counted, for: totalKey(result.ignored))
-        }
-
-        let here = PageToken.SnapshotPosition(
-            revision: view.revision, now: view.now, query: query,
-            cursor: .offset(0), offset: start == nil ? paging.offset : start?.offset)
-        func token(_ position: PageToken.SnapshotPosition) -> String {
-            PageToken(fingerprint: asked.fingerprint, position: .snapshot(position)).text
-        }
-        if let page {
-            result.next = here.next(after: page, of: search, level: level).map(token)
-            result.previous = here.previous(count: paging.count, db.limits.search, level: level).map
-            {
-                (token($0), min(paging.count, here.offset ?? 0))
-            }
+                try search.count(of: asked.shownTypes, estimating: asked.total == "estimate"))
         }
         result.noteHolds(view.holdReads?.hasWithheld == true)
         result.plan = asked.explains ? view.plan.description : nil
         // Without a total, the plan tells whether the offset skipped any matches.
         let tellsOfOthers: Bool =
-            result.total.map { $0 > shown && known == nil }
+            result.total.map { $0 > shown && pager.knownTotal == nil }
             ?? (result.plan != nil && shown == 0)
         if tellsOfOthers, auditsCounts(of: asked),
             let clues = try countedPatients(result.total ?? search.count(), by: search)

@@ -37,9 +37,15 @@ package struct SearchsetRequest: Sendable {
 
     package var path: String { target.path }
     var total: String? { items.last { $0.name == "_total" }?.value }
+
+    func checkTotal() throws(FHIRFailure) {
+        guard [nil, "none", "estimate", "accurate"].contains(total) else {
+            throw FHIRFailure(400, .value, "_total must be none, estimate or accurate")
+        }
+    }
+
     /// The parameters that select resources.
     var selecting: [QueryItem] { items.filter { !Self.formNames.contains($0.name) } }
-    var fingerprint: UInt32 { CRC32C.checksum(Bytes(path.utf8)) }
 }
 
 /// The contents of a searchset Bundle.

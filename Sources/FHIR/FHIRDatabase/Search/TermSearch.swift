@@ -22,10 +22,10 @@ struct TermSearch: Sendable {
         let used = items.filter { SearchClause.implements($0.name, of: type) }
         var query = RecordQuery(
             used.isEmpty ? [.all(of: type)] : try clauses(type, used), limit: 1)
-        let fingerprint = PageToken.fingerprint(of: query)
+        let binding = PageToken.Binding.checksum(PageToken.fingerprint(of: query))
         var since: Revision?
         if let token = paging.token {
-            let page = try PageToken(token, fingerprint: fingerprint)
+            let page = try PageToken(token, binding)
             guard case .search(let position, let first) = try await opened(page.position) else {
                 throw FHIRFailure(
                     400, .value,
@@ -73,7 +73,7 @@ struct TermSearch: Sendable {
         if let after = query.after {
             page.next =
                 PageToken(
-                    fingerprint: fingerprint,
+                    binding: binding,
                     position: try await place(after, at: query.revision, since: since)
                 ).text
         } else if paging.token == nil {

@@ -89,7 +89,7 @@ extension Partition {
     {
         SubscriptionCursor.put(
             id, base: cursor.base, position: position, starts: cursor.starts,
-            epoch: db.settings.partitioned.map { _ in cursor.epoch })
+            epoch: db.router.storedEpoch(of: cursor))
     }
 }
 

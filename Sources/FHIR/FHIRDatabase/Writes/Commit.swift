@@ -157,11 +157,11 @@ final class Commit: Sendable {
         -> AppliedTxn
     {
         guard let audit = db.audit, audit.admission.auditsWrites else {
-            return try await apply(writes)
+            return try await db.router.apply(writes, base: base, in: db)
         }
         let applied: AppliedTxn
         do throws(FHIRFailure) {
-            applied = try await apply(writes)
+            applied = try await db.router.apply(writes, base: base, in: db)
         } catch {
             // The write may have been applied.
             if error.status == 504 {
@@ -198,12 +198,4 @@ final class Commit: Sendable {
         }
         return applied
     }
-
-    private func apply(_ writes: WriteSet) async throws(FHIRFailure) -> AppliedTxn {
-        if db.settings.partitioned != nil {
-            return try await PartitionedWrite(db: db).apply(writes, base: base)
-        }
-        return try await db.replica.run(writes.call(db, base: base))
-    }
-
 }

@@ -46,10 +46,12 @@ package struct Conditions: Sendable {
             throw FHIRFailure(400, .required, "A conditional interaction needs search criteria")
         }
         let identity = Set(items + [QueryItem(name: "_type", value: type)])
+        return try await db.router.matches(type, items, identity: identity, by: self)
+    }
 
-        if db.settings.partitioned != nil {
-            return try await partitionedMatches(type, items, identity: identity)
-        }
+    func matchesInReplica(_ type: String, _ items: [QueryItem], identity: Set<QueryItem>)
+        async throws(FHIRFailure) -> Matches
+    {
         if !db.settings.caches.isIndexReady, db.seesAll(of: type),
             let clauses = try? TermSearch(db: db).clauses(type, items)
         {
@@ -66,7 +68,7 @@ package struct Conditions: Sendable {
         }
     }
 
-    private func partitionedMatches(
+    func partitionedMatches(
         _ type: String, _ items: [QueryItem], identity: Set<QueryItem>
     ) async throws(FHIRFailure) -> Matches {
         let lead = db.leadPartition(.type(type), items)

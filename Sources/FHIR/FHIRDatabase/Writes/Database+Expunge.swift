@@ -34,10 +34,8 @@ extension Database {
         let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
         audit?.review?.noteWrite(breaking: broken)
         let count = try await call(ExpungeCall(key: key), in: partition(of: key))
-        if settings.partitioned != nil, SharedDefinitions.types.contains(type) {
-            _ = try await execute(
-                TxnRequest(success: [.put(PutRequest(key: DefinitionLease.changeKey, value: []))]))
-            await outlastDefinitionLeases()
+        if SharedDefinitions.types.contains(type) {
+            try await router.retireErasedDefinitions(in: self)
         }
         guard count > 0 else { throw FHIRFailure(404, .notFound, "\(name) is not known") }
         return count

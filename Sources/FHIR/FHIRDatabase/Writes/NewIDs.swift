@@ -27,14 +27,7 @@ package struct NewIDs: Sendable {
 extension Database {
     /// The ids belong to the partition that will most likely take these resources.
     package func newIDs(for resources: @autoclosure () -> [JSONValue]) -> NewIDs {
-        guard settings.partitioned != nil else { return NewIDs(next: newID) }
-        // A bundle's patient shows in its first entries, or is created by it.
-        let names: [String] = resources().prefix(4).compactMap(\.object).compactMap { tree in
-            tree["resourceType"] == "Patient"
-                ? PatientMentions.numbers(of: tree).min() : Filing(tree).subjects.min()
-        }
-        let partition = layout.home(of: names.first ?? newID())
-        return NewIDs { layout.id(like: newID(), in: partition) }
+        router.newIDs(for: resources, in: self)
     }
 
     /// For a resource that is filed under an NHS number.

@@ -12,9 +12,7 @@ struct ReferentialIntegrity: Sendable {
 
     /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
     func check(_ writes: inout WriteSet) async throws(FHIRFailure) {
-        let before =
-            try await db.settings.partitioned == nil || writes.deletions.isEmpty
-            ? [] : db.currentRevisions()
+        let before = try await writes.deletions.isEmpty ? [] : db.router.revisionsForGuards(in: db)
         let (compares, guards) = try await db.withView(for: .read) { [writes] view in
             try view.prefetch(writes.referencedKeys)
             let ownPatient = db.access.grant.patient.map { KeptResource.key("Patient", $0) }

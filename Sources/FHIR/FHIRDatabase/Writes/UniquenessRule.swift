@@ -45,12 +45,16 @@ struct UniquenessRule: Sendable {
 
     /// - Throws: 409 for a duplicate.
     func check(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
-        guard let base = db.settings.partitioned else {
-            return try await check(writes, db.settings.caches.uniqueParameters)
-        }
+        let known = try await db.router.uniqueParameters(in: db)
+        let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
+        guard
+            !definitions.isEmpty || !usesCopy
+                || known.all.contains(where: { unique in
+                    writes.resources.contains { $0.type == unique.type }
+                })
+        else { return Uniqueness(parameters: known) }
         do {
-            return try await check(
-                writes, UniqueParameters(base.definitions.current(db)))
+            return try await check(writes, adding: definitions, to: known)
         } catch {
             guard error.code == .duplicate,
                 try await !writes.guards.compactMap(\.exclusion).areFree()
@@ -59,16 +63,9 @@ struct UniquenessRule: Sendable {
         }
     }
 
-    private func check(_ writes: WriteSet, _ known: UniqueParameters)
-        async throws(FHIRFailure) -> Uniqueness
-    {
-        let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
-        guard
-            !definitions.isEmpty || !usesCopy
-                || known.all.contains(where: { unique in
-                    writes.resources.contains { $0.type == unique.type }
-                })
-        else { return Uniqueness(parameters: known) }
+    private func check(
+        _ writes: WriteSet, adding definitions: [JSONObject], to known: UniqueParameters
+    ) async throws(FHIRFailure) -> Uniqueness {
         let inFirst: Revision? =
             try await known.isLeased && !definitions.isEmpty
             ? db.call(LookupCall(lookups: []), in: PartitionLayout.first).revision : nil
@@ -131,13 +128,7 @@ struct UniquenessRule: Sendable {
         for (key, version) in checked.keptVersions
         where try await db.record(key)?.modRevision != version { return true }
         if checked.parameters.isLeased { return false }
-        if db.settings.partitioned != nil {
-            return try await db.record(UniqueParameters.markerKey)?.modRevision
-                != checked.parameters.marker
-        }
-        return try await db.withView(linearizable: false) {
-            try db.settings.caches.uniqueParameters(in: $0).marker != checked.parameters.marker
-        }
+        return try await db.router.uniqueMarker(in: db) != checked.parameters.marker
     }
 
     private func checkMayAdd(_ unique: UniqueParameter) throws(FHIRFailure) {

@@ -71,11 +71,9 @@ package struct WriteSet: Sendable {
                 + records.map { .put($0) },
             failure: guards.isEmpty ? [] : [Self.probe],
             guards: self.guards.compactMap(\.query))
-        var call = WriteCall(
+        return WriteCall(
             txn: txn, guards: guards,
             filings: Dictionary(resources.map { ($0.key, $0.filing) }) { $1 })
-        if db.settings.partitioned == nil { call.txn.success += liftedHolds.map(\.deletion) }
-        return call
     }
 
     /// The targets of the relative references, other than the resources of this set.
@@ -104,6 +102,11 @@ package struct WriteGuard: Sendable {
     var directory: Set<KeyRange> = []
     /// In a partitioned base: evaluates the criteria again, and gives nil if their match is another.
     var renewed: (@Sendable () async throws(FHIRFailure) -> WriteGuard?)?
+
+    /// The revision at which each partition was read.
+    var revisions: [Int: Revision] {
+        byPartition.isEmpty ? [PartitionLayout.first: since] : byPartition.mapValues(\.since)
+    }
 
     func moved(to revision: Revision) -> WriteGuard {
         var other = self

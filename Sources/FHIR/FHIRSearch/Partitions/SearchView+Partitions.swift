@@ -23,6 +23,16 @@ extension SearchView {
         try locate(key, .version(key, before: nil))
     }
 
+    /// Whether the history no longer has a revision. That is unknown if the revision may be of another partition.
+    package func isKnownToBeCompacted(_ revision: Revision) throws -> Bool {
+        try partitions == nil && revision < reader.historyFloor
+    }
+
+    /// Whether the view's own partition has all its claims and markers. A plain base needs none.
+    package func hasCompleteDirectory() throws -> Bool {
+        try partitions == nil || PartitionLayout.hasCompleteDirectory(reader)
+    }
+
     /// Asks for all the keys in one run, where the caller stops at the first that is missing.
     package func prefetch(_ keys: @autoclosure () -> [Bytes], withLastVersions: Bool = false) throws
     {

@@ -68,10 +68,10 @@ extension Partition {
     func run<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
         do { return try await call.run(on: self) } catch {
             var failure = FHIRFailure(wrapping: error)
-            if failure.isStoreUnavailable, db.settings.partitioned != nil,
+            if failure.isStoreUnavailable, let shown = db.router.shownNumber(of: number),
                 !failure.diagnostics.contains("partition ")
             {
-                failure.diagnostics += " (partition \(db.settings.mount).\(number))"
+                failure.diagnostics += " (partition \(db.settings.mount).\(shown))"
             }
             throw failure
         }

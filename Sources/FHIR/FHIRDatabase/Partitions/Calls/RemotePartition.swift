@@ -64,17 +64,14 @@ package func servePartitionCall(
     let (name, incarnation, partition): (String, Int, Int) = try (
         wire.take(), wire.take(), wire.take()
     )
-    guard case .here(let base) = await bases.locate(name, confirming: true),
-        base.partitioned?.incarnation ?? 0 == UInt64(truncatingIfNeeded: incarnation)
-    else { return nil }
-    let db = Database(records: base.directRecords, settings: settings.of(base)).acting(
-        for: try wire.take())
+    guard case .here(let base) = await bases.locate(name, confirming: true) else { return nil }
+    let whole = Database(records: base.directRecords, settings: settings.of(base))
+    guard whole.router.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
+    let db = whole.acting(for: try wire.take())
     guard db.layout.all.contains(partition),
-        case .here(let records, let caches) = await base.partitioned?.locate(partition, true)
-            ?? .here(base.directRecords, base.caches)
+        var replica = await db.router.replica(of: partition, in: db)
     else { return nil }
-    let replica = Partition(
-        db: db, number: partition, records: records, caches: caches, snapshot: try wire.take())
+    replica.snapshot = try wire.take()
     guard let kind = PartitionCallKind(rawValue: try wire.take()) else { throw wire.invalid }
     let call = try kind.type.init(from: &wire)
     try wire.expectEnd()

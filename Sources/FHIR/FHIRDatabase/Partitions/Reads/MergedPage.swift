@@ -36,60 +36,6 @@ extension PartitionPage.Item {
     }
 }
 
-/// A `_page` of a partitioned base. It names places by position, so that no sort value appears in a URL.
-struct PartitionedPageToken: WireValue {
-    var revisions: [Int: Revision] = [:]
-    /// Of the partitions that have more results. None starts at `offset`.
-    var cursors: [Int: Search.Cursor] = [:]
-    /// The results before the page.
-    var offset = 0
-    /// The time of the first page.
-    var now = 0
-    /// Needs cluster level 4.
-    var moments: PartitionSnapshot.Moments?
-
-    var snapshot: PartitionSnapshot {
-        PartitionSnapshot(revisions: revisions, isPast: true, moments: moments)
-    }
-
-    /// - Parameter request: identifies the base and what was asked.
-    func text(for request: String) -> String {
-        Base64.url.encode(ContinuationToken.seal(wireBytes, for: Bytes(request.utf8)))
-    }
-
-    static func open(_ text: String, for request: String, _ db: Database)
-        throws(FHIRFailure) -> Self
-    {
-        guard
-            let bytes = Base64.url.decode(text.utf8).flatMap({
-                ContinuationToken.open($0, for: Bytes(request.utf8))
-            }),
-            let token = try? Self(wireBytes: bytes),
-            [token.offset, token.now].allSatisfy((0..<1 << 60).contains),
-            token.cursors.keys.allSatisfy(db.layout.all.contains),
-            token.moments.map({ $0.ofOthers != nil && db.readsAtMoments }) != false,
-            token.revisions.values.allSatisfy({ $0 > .none })
-        else { throw PageToken.failure }
-        return token
-    }
-}
-
-extension PartitionedPageToken {
-    /// Release 0.3.0 keeps the total in the fifth field.
-    func write(to wire: inout ByteWriter) {
-        wire.put(revisions, cursors, offset, now, Int?.none)
-        moments?.write(to: &wire)
-    }
-
-    init(from wire: inout ByteReader) throws {
-        self.init(
-            revisions: try wire.take(), cursors: try wire.take(), offset: try wire.take(),
-            now: try wire.take())
-        let _: Int? = try wire.takeOptional()
-        if wire.remaining > 0 { moments = try PartitionSnapshot.Moments(from: &wire) }
-    }
-}
-
 /// Merges the results of several partitions. A result is taken only when every partition has shown its next one, so
 /// the order is exact.
 struct MergedPage<Value: WireValue> {

@@ -33,7 +33,7 @@ struct PartitionedSearch {
             try await ask(start([lead]), findsPartitions: true)
             wanted = start(replies[lead]?.partitions.filter { $0 != lead } ?? [])
         } else if cursors.isEmpty {
-            wanted = start(Array(try db.partitioned.layout.all))
+            wanted = start(Array(db.layout.all))
         }
         let end = db.searchEnd
         repeat {
@@ -69,7 +69,6 @@ struct PartitionedSearch {
 extension Database {
     /// The partition that most likely has the matches. A wrong guess costs time, and changes no result.
     func leadPartition(_ target: SearchTarget, _ items: [QueryItem]) -> Int? {
-        guard let layout = settings.partitioned?.layout else { return nil }
         if PartitionLayout.isInFirst(target.typeName ?? "") { return PartitionLayout.first }
         var name: String? = access.grant.patient ?? target.owner
         for item in items where name == nil {

@@ -6,7 +6,21 @@ import RecordModel
 import Threading
 
 extension Searcher {
-    func partitionedPage(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+    /// Merges the matches of the partitions, and then finds the included resources.
+    func pageFromPartitions(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+        try asked.checkTotal()
+        guard let probe = try WithheldProbe(asked, in: db) else {
+            return try await partitionedPage(asked)
+        }
+        async let found = try? probe.searcher.partitionedPage(probe.request)
+        var page = try await partitionedPage(asked)
+        page.notices += WithheldProbe.notices(await found)
+        return page
+    }
+
+    private func partitionedPage(_ asked: SearchsetRequest) async throws(FHIRFailure)
+        -> SearchsetPage
+    {
         guard asked.paging.token == nil else {
             return try await partitionedPage(asked, at: PartitionSnapshot()).0.page
         }
@@ -39,24 +53,26 @@ extension Searcher {
     private func partitionedPage(_ asked: SearchsetRequest, at start: PartitionSnapshot)
         async throws(FHIRFailure) -> (FoundPage, PartitionSnapshot)
     {
-        let (base, paging) = (try db.partitioned, asked.paging)
+        let paging = asked.paging
         let includes = asked.selecting.filter {
             ["_include", "_revinclude"].contains($0.name.prefix { $0 != ":" })
         }
         let isWithinOne = isWithinOneRecord(asked.target)
-        func identity(_ items: [QueryItem]) -> String {
-            "\(base.incarnation)\(isWithinOne ? "*" : "") \(asked.path)?\(PercentCoding.encode(items))"
+        func binding(_ items: [QueryItem]) -> PageToken.Binding {
+            .digest(
+                "\(db.router.incarnation)\(isWithinOne ? "*" : "") \(asked.path)?\(PercentCoding.encode(items))"
+            )
         }
         var (token, snapshot) = (
-            PartitionedPageToken(offset: paging.offset, now: Int(wallClockMicroseconds())), start
+            PagePosition(offset: paging.offset, now: Int(wallClockMicroseconds())), start
         )
         if let text = paging.token {
-            token = try .open(text, for: identity(asked.selecting), db)
+            token = try PagePosition(token: text, binding(asked.selecting), in: db)
             snapshot = token.snapshot
         }
         let isCountOnly = try ResultShape(asked.items, types: []).isCountOnly || paging.count == 0
         if isCountOnly { (token.cursors, token.offset) = ([:], 0) }
-        let skipped = token.cursors.isEmpty ? token.offset : 0
+        let skipped = token.cursors.isEmpty ? token.offset ?? 0 : 0
         guard skipped <= db.limits.partitionedOffsetMax else {
             throw FHIRFailure(
                 400, .tooCostly,
@@ -78,13 +94,9 @@ extension Searcher {
         if lead == nil, snapshot.moments != nil {
             hasWithheld = try await call.planJoins(on: db, at: snapshot)
         }
+        let pager = SearchPager(asked, from: token, isCountOnly: isCountOnly, in: db)
+        let wantsTotal: Bool = pager.wantsCount
         var total: Int?
-        if paging.token != nil {
-            total = db.settings.caches.totals.total(
-                for: .init(db.access, asked, revisions: token.revisions, now: token.now))
-        }
-        let wantsTotal =
-            total == nil && (isCountOnly || ["accurate", "estimate"].contains(asked.total))
         // The plan tells whether an offset has skipped any matches.
         if wantsTotal || call.namesCounted && asked.explains && skipped > 0 {
             call.total = asked.total == "estimate" ? .estimate : .accurate
@@ -127,37 +139,16 @@ extension Searcher {
             return page
         }
         page.noteHolds(hasWithheld || search.hasWithheld)
-        if !isCountOnly, paging.token == nil, skipped == 0, cursors.isEmpty {
-            total = asked.total == "none" ? nil : page.matches.count
-        } else if wantsTotal, total == nil {
-            total = max(
-                found.isEmpty ? 0 : skipped + page.matches.count,
-                replies.reduce(0) { $0 + $1.total })
-        }
         let later =
             read.moments == nil || read.isPast
             ? search.snapshot : read.forLaterPages(start: token.now)
-        (page.total, token.revisions, token.moments) = (total, later.revisions, later.moments)
-        if let total, !cursors.isEmpty {
-            db.settings.caches.totals.remember(
-                total,
-                for: .init(
-                    db.access, asked, ignoring: page.ignored, revisions: token.revisions,
-                    now: token.now))
-        }
-        func link(_ cursors: [Int: Search.Cursor], offset: Int) -> String {
-            var linked = token
-            (linked.cursors, linked.offset) = (cursors, offset)
-            return linked.text(
-                for: identity(asked.selecting.filter { !replies[0].unknown.contains($0) }))
-        }
-        if !cursors.isEmpty { page.next = link(cursors, offset: token.offset + found.count) }
-        if token.offset > 0, token.offset - paging.count <= db.limits.partitionedOffsetMax {
-            page.previous = (
-                link([:], offset: max(0, token.offset - paging.count)),
-                min(paging.count, token.offset)
-            )
-        }
+        (token.revisions, token.moments) = (later.revisions, later.moments)
+        let seen: Int = found.isEmpty ? 0 : skipped + page.matches.count
+        pager.finish(
+            &page, at: token, next: token.advanced(by: found.count, to: cursors),
+            offsetMax: db.limits.partitionedOffsetMax,
+            binding: binding(asked.selecting.filter { !replies[0].unknown.contains($0) })
+        ) { total ?? max(seen, replies.reduce(0) { $0 + $1.total }) }
         if asked.explains, let first = search.replies.min(by: { $0.key < $1.key }) {
             page.plan = "\(first.value.plan), partitions=\(search.snapshot.revisions.count)"
         }

@@ -212,7 +212,7 @@ extension Database {
     ///
     /// - Returns: the stored records, by the number of their entry.
     package func unchanged(among writes: WriteSet) async throws(FHIRFailure) -> [Int?: Record] {
-        guard settings.partitioned != nil, clusterLevel < .four,
+        guard router.agreement(in: self) == .unavailable,
             writes.resources.contains(where: { !RecordTypes.shared.contains($0.type) })
         else { return [:] }
         let shared = writes.resources.filter {
