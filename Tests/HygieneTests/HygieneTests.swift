@@ -45,6 +45,17 @@ import Testing
         }
     }
 
+    @Test func theDatabaseLeavesPartitionsToItsRouter() throws {
+        let routing = ["/Database.swift", "/Database+Partitions.swift", "/ViewRunner.swift"]
+        for file in try repository.swiftFiles(ofTarget: "FHIRDatabase")
+        where !routing.contains(where: file.path.hasSuffix)
+            && !file.path.hasSuffix("Settings.swift")
+        {
+            #expect(
+                !file.text.contains("settings.partitioned"), "\(file.path): use PartitionRouter")
+        }
+    }
+
     /// Optimised by Swift 6.3, a task that returns `(index, await value())` can return index 0 (swiftlang/swift#91911).
     @Test func noTupleIsBuiltAcrossAnAwait() throws {
         for file in try repository.files(below: "Sources", extensions: ["swift"])

@@ -8,7 +8,8 @@ import Synchronization
 /// One FHIR base for one caller: read, search and transact, without HTTP (decision 0050).
 ///
 /// Every API reaches resources through it. It confines the caller to its scopes, applies the record policy, and hides
-/// how the base is partitioned.
+/// how the base is partitioned. The invariants of writes are stated at `Commit`, those of pages at `SearchPager`, and
+/// those of a base's division at `PartitionRouter` and `PartitionLayout`.
 package struct Database: Sendable {
     /// A request copies its database many times, and the settings hold many references.
     private final class Base: Sendable {

@@ -11,7 +11,7 @@ import RecordStore
 ///
 /// Invariants:
 /// 1. A database keeps its router, and a router keeps its layout. A moved base gets a new router and incarnation.
-/// 2. A `WriteGuard` is used only with the router that made it, because its revisions are those of that base's groups.
+/// 2. `apply` gets only guards of its own kind of base (`WriteGuard`, invariant 1).
 protocol PartitionRouter: AnyObject, Sendable {
     var layout: PartitionLayout { get }
     /// Tells a base from an earlier one of the same name. It is 0 for a plain base.

@@ -105,7 +105,7 @@ extension Database {
         try await router.record(key, at: snapshot, unlessHolding: false, in: self)
     }
 
-    func lastVersion(of key: Bytes, before: Revision? = nil) async throws(FHIRFailure)
+    package func lastVersion(of key: Bytes, before: Revision? = nil) async throws(FHIRFailure)
         -> RecordVersion?
     {
         try await router.lastVersion(of: key, before: before, in: self)

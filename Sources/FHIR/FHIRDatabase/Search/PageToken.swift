@@ -136,7 +136,7 @@ struct PageToken: Sendable {
             assert(
                 position.moments == nil && Array(position.revisions.keys) == [PartitionLayout.first]
                     && position.cursors.keys.allSatisfy { $0 == PartitionLayout.first },
-                "a page token with a checksum cannot hold \(position)")
+                "a page token with a checksum names another partition or a moment")
             if case .after = position.onlyCursor {
                 writer.write(
                     position.offset == nil ? Self.afterVersion : Self.afterWithOffsetVersion)

@@ -7,6 +7,12 @@ import RecordModel
 import RecordStore
 
 /// Takes a `WriteSet` through all checks, and applies it.
+///
+/// Invariants:
+/// 1. The checks keep the caller's deletions and resources in their order, and add resources only after them. Responses
+///    and audit entries find a write's result by its index.
+/// 2. The checks keep all of the caller's conditions, and only add their own.
+/// 3. Each of the caller's resources has one entry in `Committed.findings`.
 final class Commit: Sendable {
     let db: Database
     private let unscreened: Database
@@ -33,6 +39,9 @@ final class Commit: Sendable {
             try await writes.wasValidated
             ? sent.map { _ in [] }
             : Validation(validating).validate(sent, base: base, wantsWarnings: wantsWarnings)
+        assert(
+            findings.count == writes.resources.count,
+            "\(writes.resources.count) resources have \(findings.count) lists of findings")
         var unique = UniquenessRule(db: unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
@@ -57,6 +66,7 @@ final class Commit: Sendable {
             if db.settings.checksReferences {
                 try await ReferentialIntegrity(db: unscreened).check(&checked)
             }
+            Self.checkInvariants(of: checked, from: writes)
             db.audit?.review?.noteWrite(breaking: rules)
             result.applied = try await applyAudited(checked)
             if result.succeeded {
@@ -78,6 +88,19 @@ final class Commit: Sendable {
             )
             return nil
         }
+    }
+
+    /// The messages leave out the keys, which may be NHS numbers.
+    private static func checkInvariants(of checked: WriteSet, from given: WriteSet) {
+        assert(
+            checked.deletions == given.deletions
+                && checked.resources.map(\.key).starts(with: given.resources.map(\.key)),
+            "a check has dropped or reordered a write")
+        assert(
+            checked.compares.starts(with: given.compares)
+                && checked.observed.starts(with: given.observed)
+                && checked.guards.map(\.criteria).starts(with: given.guards.map(\.criteria)),
+            "a check has dropped a condition of the write")
     }
 
     /// Completes and authorizes the writes, and adds the compares under which the result holds.

@@ -6,6 +6,10 @@ import Primitives
 import RecordModel
 
 /// The result of checking a write against the unique parameters.
+///
+/// Invariants:
+/// 1. All guards come from one run of one view, so one revision stands for them all.
+/// 2. A result with `outdatesCriteria` protects no write, because its check has stopped at the duplicate.
 struct Uniqueness: Sendable {
     var parameters: UniqueParameters
     var guards: [DerivedGuard] = []
@@ -21,6 +25,10 @@ struct Uniqueness: Sendable {
 
     /// Adds the conditions under which the result holds.
     func protect(_ writes: inout WriteSet) {
+        assert(
+            guards.allSatisfy { $0.since == guards[0].since },
+            "the guards of unique values have the revisions \(guards.map(\.since))")
+        precondition(!outdatesCriteria, "a write with a duplicate would be applied")
         writes.compares += parameters.compares
         if let exclusion { writes.exclusions.append(exclusion) }
         if let since = guards.first?.since {

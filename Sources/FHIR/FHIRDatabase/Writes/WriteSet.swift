@@ -85,6 +85,10 @@ package struct WriteSet: Sendable {
 }
 
 /// Holds while no resource has been written that the criteria of a conditional interaction may match.
+///
+/// Invariants:
+/// 1. A guard for a plain base has `query` or `derived`, and no `byPartition`. A guard for a partitioned base has only
+///    `byPartition`. Each router enforces only its own form, so it must never get the other.
 package struct WriteGuard: Sendable {
     /// The revision at which the criteria were evaluated.
     package var since: Revision

@@ -38,6 +38,10 @@ extension PartitionPage.Item {
 
 /// Merges the results of several partitions. A result is taken only when every partition has shown its next one, so
 /// the order is exact.
+///
+/// Invariants:
+/// 1. It takes at most `count` results, and none until the offset has been skipped.
+/// 2. A partition is asked again only when its results so far have all been taken or skipped, so none is lost.
 struct MergedPage<Value: WireValue> {
     private struct Stream {
         var cursor: Search.Cursor
@@ -70,6 +74,9 @@ struct MergedPage<Value: WireValue> {
     }
 
     mutating func add(_ page: PartitionPage<Value>, of partition: Int, from cursor: Search.Cursor) {
+        assert(
+            streams[partition]?.items.isEmpty != false,
+            "a page of partition \(partition) replaces results that have not been taken")
         streams[partition] = Stream(
             cursor: cursor, items: page.items[...], next: page.next, isStalled: page.items.isEmpty)
     }
@@ -78,6 +85,11 @@ struct MergedPage<Value: WireValue> {
     ///
     /// - Returns: the cursors of those partitions; none if the page is complete.
     mutating func advance() -> [Int: Search.Cursor] {
+        defer {
+            assert(
+                values.count <= count && (values.isEmpty || toSkip == 0),
+                "\(values.count) of \(count) results were taken, with \(toSkip) left to skip")
+        }
         while values.count < count, freeBytes > 0 {
             let drained = streams.filter { $1.items.isEmpty && $1.next != nil }
             if drained.values.contains(where: \.isStalled) { break }

@@ -9,6 +9,10 @@ import Transactions
 /// A `WriteSet` divided among partitions. One part is an ordinary log entry, and several take a two-phase commit.
 ///
 /// A partition that only has conditions takes read locks.
+///
+/// Invariants:
+/// 1. Each deletion and resource is in exactly one part, and keeps its order there. `combined` relies on that order.
+/// 2. Each partition that a guard has read has a part, with that guard.
 struct PartitionTransaction: Sendable {
     private let writes: WriteSet
     private let placement: WritePlacement
@@ -49,6 +53,22 @@ struct PartitionTransaction: Sendable {
             let partition = db.layout.partition(holding: held, writtenIn: place(held))
             parts[partition] = parts[partition] ?? empty
             lifts[partition, default: []].append(deletion)
+        }
+        assert(partsHoldAllWrites, "the parts of a transaction differ from its writes")
+        assert(partsHoldAllGuards, "the parts of a transaction lack a guard")
+    }
+
+    private var partsHoldAllWrites: Bool {
+        let keys: [Bytes] = writes.deletions + writes.resources.map(\.key)
+        let placed: [Int: [Bytes]] = parts.mapValues { $0.deletions + $0.resources.map(\.key) }
+        return placed.filter { !$0.value.isEmpty }
+            == Dictionary(grouping: keys, by: placement.partition(of:))
+    }
+
+    private var partsHoldAllGuards: Bool {
+        let read: [Int] = writes.guards.flatMap(\.byPartition.keys)
+        return Dictionary(grouping: read) { $0 }.allSatisfy {
+            parts[$0.key]?.guards.count == $0.value.count
         }
     }
 

@@ -11,6 +11,10 @@ struct PartitionedWrite: Sendable {
 
     /// Applies the writes atomically. The results start with those of the deletions and the resources.
     func apply(_ writes: WriteSet, base: String) async throws(FHIRFailure) -> AppliedTxn {
+        // No part would get such a guard, and the write could then store a duplicate.
+        precondition(
+            writes.guards.allSatisfy { $0.query == nil && $0.derived.isEmpty },
+            "a write to a partitioned base has a guard from a plain base")
         let applied: AppliedTxn = try await db.transact(retries: db.limits.rereadsMax) {
             try await db.clusterLevel >= .four
                 ? attempt(writes, base: base) : LevelThreeWrite(db: db).attempt(writes, base: base)

@@ -8,6 +8,10 @@ import RecordModel
 ///
 /// A stored key stays where it is, even if its patient changes. A new resource goes to its patient's home, and any other
 /// key to `main`.
+///
+/// Invariants:
+/// 1. If the writes may span partitions, each Patient goes to the home of its id. Reads look for it only there.
+/// 2. A resource with a new id goes to the partition of its directory entry, or gets a claim there.
 struct WritePlacement: Sendable {
     /// The keys that cannot choose. A range counts as its first key.
     private(set) var bound: [Bytes: Int] = [:]
@@ -82,6 +86,20 @@ struct WritePlacement: Sendable {
         markers = zip(writes.resources, names).flatMap {
             layout.markers(of: $1.all, type: $0.type, in: partition(of: $0.key))
         }
+        checkInvariants(for: writes, layout, maySpan: maySpan)
+    }
+
+    private func checkInvariants(for writes: WriteSet, _ layout: PartitionLayout, maySpan: Bool) {
+        assert(
+            !maySpan
+                || writes.resources.allSatisfy {
+                    $0.type != "Patient" || partition(of: $0.key) == layout.home(of: $0.id)
+                }, "a Patient would be stored outside its home partition")
+        assert(
+            writes.resources.allSatisfy {
+                !$0.hasNewID || unclaimed.contains($0.key)
+                    || partition(of: $0.key) == layout.directory(of: $0.key).partition
+            }, "a new resource would be stored where no read finds it")
     }
 
     /// - Parameter view: nil for a key that is known to be unused.
