@@ -264,7 +264,7 @@ let package = Package(
             [
                 "Coordination", "Transactions",
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
-                "FHIRCore", "FHIRDatabase", "FHIRServer", "NHSRecords", "Threading",
+                "FHIRCore", "FHIRDatabase", "FHIRServer", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
                 "Routing", nioCore, log, protobuf,
             ]),
@@ -274,6 +274,7 @@ let package = Package(
                 "AccessModel", "Cryptography", "FHIRCore", "FHIRSearch", "FHIRDatabase",
                 "FHIRServer",
                 "FHIRValidation", "JSON", "NHSRecords", "Primitives", "RecordModel", "RecordStore",
+                "Threading",
             ],
             swiftSettings: strict),
         // The console's HTML, CSS and JavaScript, as constants in the binary.
@@ -343,7 +344,7 @@ let package = Package(
             dependencies: [
                 "Coordination", "Transactions",
                 "AccessModel", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
-                "FHIRTerminology", "FHIRValidation", "JSON", "NHSRecords", "Primitives",
+                "FHIRTerminology", "FHIRValidation", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "RPC", "Telemetry", "Threading",
                 "WireProtocol", nioCore, log, protobuf,
             ],
@@ -351,7 +352,7 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
-                "AccessModel", "FHIRDatabase", "NHSRecords",
+                "AccessModel", "FHIRDatabase",
                 "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
@@ -407,7 +408,7 @@ let package = Package(
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
                 "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", nioHTTP1,
-                "Cryptography", "TimeZones",
+                "Cryptography", "TimeZones", "NHSRecords",
             ],
             swiftSettings: strict),
         .executableTarget(

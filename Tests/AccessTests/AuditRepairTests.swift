@@ -25,7 +25,7 @@ import Testing
         let node = MemoryNode(eventLoop: MultiThreadedEventLoopGroup.singleton.next())
         controller = try AccessController(
             store: MemoryStore(node: node, faultsFor: nil), tokenIdleSeconds: 60,
-            logger: Logger(label: "test"))
+            summaryPrefix: "DocumentReference/scr-", logger: Logger(label: "test"))
     }
 
     private func appendBlock() async throws {

@@ -47,7 +47,7 @@ import WireProtocol
         let node = MemoryNode(eventLoop: MultiThreadedEventLoopGroup.singleton.next())
         controller = try AccessController(
             store: MemoryStore(node: node, faultsFor: nil), tokenIdleSeconds: 60,
-            logger: Logger(label: "test"))
+            summaryPrefix: "DocumentReference/scr-", logger: Logger(label: "test"))
         try await controller.update { $0 = try .example() }
     }
 

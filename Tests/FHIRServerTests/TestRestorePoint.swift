@@ -60,7 +60,8 @@ struct TestRestorePoint {
                 && (ResourceKey(key) != nil || key.starts(with: ReplayedRecords.receiptPrefix))
             {
                 let step = try Reversion(
-                    key, to: reader.record(key, at: start), over: reader.record(key)?.modRevision)
+                    key, to: reader.record(key, at: start), over: reader.record(key)?.modRevision,
+                    rules: db.services.rules)
                 let outcome = try await db.writing(as: Authorship(author: "operator", .revert)) {
                     try await $0.passingHolds.revert(step)
                 }

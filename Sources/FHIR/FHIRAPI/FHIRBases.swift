@@ -5,7 +5,6 @@ import BearerTokens
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
-import NHSRecords
 import Primitives
 import RPC
 import RecordModel
@@ -157,9 +156,9 @@ package final class FHIRBases: FHIRBaseDirectory {
             (patient.base, patient.id) = (base.name, id)
             return patient
         }
-        // Only PDS links numbers for all bases. A tenant's wrong merge must not bring in another person's entries.
+        // Only the registry links numbers for all bases. A tenant's wrong merge must not bring in another person's entries.
         if !request.id.isEmpty
-            || base.name == settings.database.serviceBases[.pds] ?? FHIRBase.builtInName
+            || base.name == settings.database.registryBase ?? FHIRBase.builtInName
         {
             found.nhsNumbers = Array(person.numbers)
         }
@@ -180,7 +179,7 @@ package final class FHIRBases: FHIRBaseDirectory {
         settings.bases = self
         let records = StoreRecordService(store: store, keyspace: .fhir) { false }
         let directory = await Database(records: records, settings: settings).directoryForReport()
-        for code in codes { found.organisationNames[code] = directory[code]?.name }
+        for code in codes { found.organisationNames[code] = directory.name(of: code) }
         return found
     }
 

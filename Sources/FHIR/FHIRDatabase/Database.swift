@@ -17,7 +17,7 @@ package struct Database: Sendable {
         let settings: DatabaseSettings
         let newID: @Sendable () -> String
         let router: any PartitionRouter
-        let services: Set<NHSService>
+        let services: BaseServices
         let memberBases = Mutex<(origins: [String], former: String?, urls: [String])>(([], nil, []))
 
         init(
@@ -111,8 +111,7 @@ package struct Database: Sendable {
         }
     }
 
-    /// The services whose records are in this base.
-    var services: Set<NHSService> { base.services }
+    package var services: BaseServices { base.services }
 
     /// This base's URL at each member with the former base's, and the former base.
     var otherNames: (urls: [String], former: FormerBase?) {

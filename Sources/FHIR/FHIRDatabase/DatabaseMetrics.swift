@@ -1,4 +1,3 @@
-import NHSRecords
 import Synchronization
 
 /// The counters of the database layer. Any thread may record.
@@ -22,13 +21,6 @@ package final class DatabaseMetrics: Sendable {
     package let overrides = DatabaseMetrics.countsByRule()
     /// Requests that a rule would have refused or redacted, had the policy been enforced.
     package let unenforced = DatabaseMetrics.countsByRule()
-    let directoryStates = Mutex<[Organisation.Kind: String]>([:])
-
-    /// A list is `empty` on a member without a replica of the directory.
-    package var directoryLists: [(name: String, state: String)] {
-        let states = directoryStates.withLock { $0 }
-        return Organisation.Kind.allCases.map { ($0.rawValue, states[$0] ?? "empty") }
-    }
 
     private static func countsByRule() -> [RecordPolicy.Rule: Count] {
         Dictionary(uniqueKeysWithValues: RecordPolicy.Rule.allCases.map { ($0, Count()) })

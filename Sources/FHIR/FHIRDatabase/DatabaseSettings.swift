@@ -32,16 +32,16 @@ package struct DatabaseSettings: Sendable {
     /// Shared by the listeners and the background work of a base.
     package var caches = FHIRCaches()
     /// The base that holds each service's records about patients.
-    package var serviceBases: [NHSService: String] = [:]
+    package var serviceBases: [RecordOwner: String] = [:]
     /// The base that holds the directory of organisations.
     package var directoryBase: String?
     /// Shared by all bases of a process.
-    let directoryCache = DirectoryCache()
+    package let rules: any ServiceRules
     package var retention = ServiceRetention()
     /// Shared by all bases of a process.
     package let metrics = DatabaseMetrics()
 
-    package init() {}
+    package init(rules: any ServiceRules) { self.rules = rules }
 
     /// The settings of one base, from those of the built-in base.
     package func of(_ base: FHIRBase) -> DatabaseSettings {
@@ -80,8 +80,10 @@ package struct DatabaseSettings: Sendable {
         return "\(FHIRBase.root(of: stored, mount: former.name))/\(mount)"
     }
 
-    /// The services whose records are in this base.
-    package var services: Set<NHSService> { Set(serviceBases.filter { $1 == mount }.keys) }
+    package var services: BaseServices { BaseServices(self) }
+
+    /// The base whose Patients say who a person is; nil if no service is the registry.
+    package var registryBase: String? { serviceBases.first { $0.key.role == .registry }?.value }
 }
 
 /// `--fhir-validation`.

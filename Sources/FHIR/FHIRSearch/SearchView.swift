@@ -60,7 +60,7 @@ package final class SearchView {
     package var screen: Screen?
     /// nil if no recovery hold can affect the view.
     package var holdReads: HoldReads?
-    /// nil if the base's own Patients stand for PDS.
+    /// nil if the base's own Patients stand for the registry.
     package var registry: RegistryReads?
     package var parsed: ParsedResources?
     /// Set for the criteria of a conditional interaction, in which one word of a name must not

@@ -47,13 +47,16 @@ package final class FHIRMetrics: Sendable {
     private let facadeRequests = Mutex<[String: Requests]>([:])
     let inFlight = Count()
     private let database: DatabaseMetrics
+    private let organisations: any OrganisationSource
     let notificationsDelivered = Count()
     let notificationsFailed = Count()
     let subscriptionsFailing = Count()
     let subscriptionLag = Lag()
     let exportFailures = Count()
 
-    init(_ database: DatabaseMetrics) { self.database = database }
+    init(_ settings: DatabaseSettings) {
+        (database, organisations) = (settings.metrics, settings.rules.organisations)
+    }
 
     func record(_ interaction: FHIRInteraction?, status: Int, duration: TimeAmount) {
         record(in: interaction.flatMap { requests[$0] } ?? otherRequests, status, duration)
@@ -145,14 +148,8 @@ package final class FHIRMetrics: Sendable {
                     ("rule=\"\($0.rawValue)\"", "\(counts[$0]?.value ?? 0)")
                 })
         }
-        let lists = MetricLine(
-            name: "spine_ods_list_state", help: "1 for the state of each list of organisations.",
-            type: "gauge",
-            samples: database.directoryLists.map {
-                ("list=\"\($0.name)\",state=\"\($0.state)\"", "1")
-            })
         let others: [MetricLine] = [
-            lists,
+            organisations.metric,
             byRule(
                 "spine_fhir_policy_overrides_total",
                 "Requests that used a right to override a rule of the record policy.",

@@ -10,7 +10,7 @@ import TransportSecurity
 /// Where the FHIR server listens and what it takes.
 @dynamicMemberLookup
 package struct FHIRServerSettings: Sendable {
-    package var database = DatabaseSettings()
+    package var database: DatabaseSettings
     package var host: String
     /// 0: one that is free, which `FHIRHTTPServer.start` returns.
     package var port: Int
@@ -29,7 +29,7 @@ package struct FHIRServerSettings: Sendable {
     package var facades: [any FHIRFacade] = [] {
         didSet {
             for facade in facades {
-                if facade.service == .ods {
+                if facade.service.role == .directory {
                     database.directoryBase = facade.base
                 } else {
                     database.serviceBases[facade.service] = facade.base
@@ -52,16 +52,18 @@ package struct FHIRServerSettings: Sendable {
     package let updates = SettingsUpdates()
 
     package init(
-        host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,
+        rules: any ServiceRules, host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,
         security: ServerSecurity? = nil,
         limits: FHIRLimits = FHIRLimits(), softwareVersion: String = "unknown"
     ) {
+        var database = DatabaseSettings(rules: rules)
         self.host = host
         self.port = port
         database.baseURL = baseURL
         self.security = security
         database.limits = limits
-        metrics = FHIRMetrics(database.metrics)
+        self.database = database
+        metrics = FHIRMetrics(database)
         self.softwareVersion = softwareVersion
     }
 

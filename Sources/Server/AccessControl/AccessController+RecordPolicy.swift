@@ -7,8 +7,6 @@ import WireProtocol
 
 /// The setting of the record policy, and its effect on key-value requests (docs/reference/record-policy.md).
 extension AccessController {
-    private static let summaryKeys = KeySet([.prefix(Bytes("DocumentReference/scr-".utf8))])
-
     private enum LevelFour {
         case reached
         /// By a hold, an older release or `--max-cluster-level`.
@@ -85,7 +83,7 @@ extension AccessController {
         }
 
         guard keyspace.isFHIR, principal.privileges.isUnderRecordPolicy,
-            (returned() ?? ranges).contains(where: Self.summaryKeys.intersects)
+            (returned() ?? ranges).contains(where: summaryKeys.intersects)
         else { return nil }
         return countOverride()
     }

@@ -25,6 +25,7 @@ package final class AccessController: Sendable {
     let passwords: Passwords
     let tenants = Tenants()
     let logger: Logger
+    let summaryKeys: KeySet
     /// By reason.
     let denials = Mutex<[String: UInt64]>([:])
     let logins = Atomic(0)
@@ -36,13 +37,16 @@ package final class AccessController: Sendable {
     private let streams = Mutex<[ObjectIdentifier: Admission]>([:])
     private let tasks = Mutex<[Task<Void, Never>]>([])
 
-    /// - Parameter connections: to each member's server for forwarded calls.
+    /// - Parameters:
+    ///   - summaryPrefix: of the keys in a FHIR base whose records a patient can opt out of.
+    ///   - connections: to each member's server for forwarded calls.
     package init(
-        store: any Store, tokenIdleSeconds: UInt64,
+        store: any Store, tokenIdleSeconds: UInt64, summaryPrefix: String,
         connections: @escaping @Sendable (NodeID) -> RPCClient? = { _ in nil }, logger: Logger
     ) throws(CryptoError) {
         self.store = store
         self.logger = logger
+        summaryKeys = KeySet([.prefix(Bytes(summaryPrefix.utf8))])
         cache = PolicyCache(store: store)
         tokens = Tokens(idleSeconds: tokenIdleSeconds)
         passwords = try Passwords()

@@ -4,10 +4,12 @@ import StoreAPI
 import WireProtocol
 
 extension EntryPoint {
-    /// Approvers and the audit log get the SHA-256 fingerprints of `eps-authorities` in place of the certificates.
+    /// Approvers and the audit log get the SHA-256 fingerprints of a setting's certificates in place of them.
     var showingFingerprints: EntryPoint {
         refined(Spine_V1_SetSettingRequest.self) { entry, request, _ in
-            guard request.name == ClusterSettings.Name.epsAuthorities.rawValue else { return }
+            guard ClusterSettings.Name(rawValue: request.name)?.holdsCertificates == true else {
+                return
+            }
             let parts = request.value.split(separator: ",", maxSplits: 64)
             let prints: [String] = parts.compactMap { part in
                 Base64.standard.decode(leniently: String(part)).flatMap { try? Crypto.sha256($0) }?

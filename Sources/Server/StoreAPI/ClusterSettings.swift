@@ -39,11 +39,15 @@ package struct ClusterSettings: Hashable, Sendable {
         package var hasFlag: Bool { storesDefault || self == .baseURL || self == .encryption }
         /// Whether records that were written under the default would be misread under another value.
         package var storesDefault: Bool { Self.bases.contains(self) || self == .timeZone }
-        package var bytesMax: Int { self == .epsAuthorities ? 32 << 10 : ClusterSettings.bytesMax }
+        /// Whether its value is a list of certificates.
+        package var holdsCertificates: Bool { self == .epsAuthorities }
+        /// The setting that records when this one first had a value.
+        package var firstSetAt: Name? { self == .epsAuthorities ? .epsSignaturesFrom : nil }
+        package var bytesMax: Int { holdsCertificates ? 32 << 10 : ClusterSettings.bytesMax }
 
         /// A value as logs, metrics and tables show it.
         package func abbreviating(_ value: String) -> String {
-            guard self == .epsAuthorities, !value.isEmpty else { return value }
+            guard holdsCertificates, !value.isEmpty else { return value }
             let count = value.split(separator: ",").count
             return "\(count) certificate\(count == 1 ? "" : "s")"
         }

@@ -1,6 +1,7 @@
 import AccessControl
 import ArgumentParser
 import Logging
+import NHSRecords
 import NodeRuntime
 import StoreAPI
 
@@ -17,7 +18,7 @@ struct AccessOptions: ParsableArguments {
 
     func start(node: Node, store: any Store, logger: Logger) async throws -> AccessController {
         let access = try AccessController(
-            store: store, tokenIdleSeconds: authTokenTtl,
+            store: store, tokenIdleSeconds: authTokenTtl, summaryPrefix: NHSService.summaryPrefix,
             connections: { node.forwarding.client(of: $0, isLasting: false) }, logger: logger)
         await access.start()
         node.decisions.deliver { [weak access] in access?.record(decision: $0, in: $1, $2) }

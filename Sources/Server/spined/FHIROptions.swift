@@ -126,7 +126,7 @@ struct FHIROptions: ParsableArguments {
 
     /// Without the settings that the cluster stores.
     var settings: FHIRServerSettings {
-        var settings = FHIRServerSettings(softwareVersion: ProductVersion.number)
+        var settings = FHIRServerSettings(rules: NHSRules(), softwareVersion: ProductVersion.number)
         settings.softwareCommit = ProductVersion.commit
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.proxies = fhirTrustedProxies ?? TrustedProxies()

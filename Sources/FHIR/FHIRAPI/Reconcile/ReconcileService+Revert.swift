@@ -51,7 +51,9 @@ extension ReconcileService {
         let earlier: Record? = if case .put(let record) = version.kind { record } else { nil }
         return (
             version,
-            try Reversion(version.key, to: earlier, over: expected > 0 ? Revision(expected) : nil)
+            try Reversion(
+                version.key, to: earlier, over: expected > 0 ? Revision(expected) : nil,
+                rules: rules)
         )
     }
 }

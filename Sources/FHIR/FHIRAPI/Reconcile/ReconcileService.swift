@@ -32,6 +32,8 @@ package struct ReconcileService: StoreService {
         self.connections = connections
     }
 
+    var rules: any ServiceRules { settings.database.rules }
+
     /// For the peer port.
     package var trustedMethods: [String: RPCMethod] { ReplayedShards.trustedMethods(store) }
 

@@ -70,7 +70,7 @@ package struct FHIRAdmissionRequest: Sendable {
     package var patients: @Sendable () -> [String] = { [] }
     /// `X-Emergency-Reason`.
     package var emergencyReason: String?
-    /// `NHSD-Session-URID` and `NHSD-End-User-Organisation-ODS`, for the audit log.
+    /// The role and the organisation that the request's headers state, for the audit log.
     package var statedRole, statedOrganisation: String?
     /// The console cannot write, so nobody administers patients there.
     package var isConsole = false

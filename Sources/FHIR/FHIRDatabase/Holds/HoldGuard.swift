@@ -1,7 +1,6 @@
 import FHIRCore
 import FHIRSearch
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -27,9 +26,10 @@ struct HoldGuard {
             }
         }
         // A revert places its holds first, so a write that builds on a reverted version finds them.
-        try await partition.withReader { [caches = partition.caches] reader in
+        try await partition.withReader {
+            [caches = partition.caches, services = partition.db.services] reader in
             caches.hasHolds = try reader.hasHolds()
-            for operation in txn.success { try Self.check(operation, reader) }
+            for operation in txn.success { try Self.check(operation, reader, services) }
             return ((), 0)
         }
         var checked = txn
@@ -45,7 +45,9 @@ struct HoldGuard {
     }
 
     /// A client may repeat the lost protection, which then outlasts the hold.
-    private static func check(_ operation: Operation, _ reader: RecordReader) throws {
+    private static func check(
+        _ operation: Operation, _ reader: RecordReader, _ services: BaseServices
+    ) throws {
         let (key, value): (Bytes, Bytes?)
         switch operation {
         case .put(let put): (key, value) = (put.key, put.value)
@@ -57,7 +59,7 @@ struct HoldGuard {
             RecoveryHold(key: $0.key, value: $0.value)
         }.reasons.subtracting(value == nil ? [.mergeTarget, .withdrawal] : [.mergeTarget])
         if !reasons.isEmpty, let value, let content = try JSONParser.parse(value).object,
-            Protection.repeats(reasons, content, as: name)
+            services.rules.repeats(reasons, content, as: name)
         {
             return
         }

@@ -24,6 +24,7 @@ package struct HoldScreen: Sendable {
 
     fileprivate let caller: RecordPolicy.Caller
     fileprivate let mode: HoldMode
+    fileprivate let summaryPrefix: String
 
     private var restricts: Bool { mode == .enforced && !caller.rights.contains(.restricted) }
 
@@ -32,7 +33,7 @@ package struct HoldScreen: Sendable {
         -> Set<RecoveryHold.Reason>
     {
         let own = try view.holds(on: key, in: partition).reasons
-        guard key.starts(with: NHSService.summaryPrefix.utf8), let id = ResourceKey(key)?.id else {
+        guard key.starts(with: summaryPrefix.utf8), let id = ResourceKey(key)?.id else {
             return own
         }
         return own.union(
@@ -60,7 +61,7 @@ package struct HoldScreen: Sendable {
         (record.terms, record.checksum) = (
             (record.terms + [Self.term]).sortedWithoutDuplicates(), nil
         )
-        // PDS takes a relative's restriction from the label.
+        // The registry takes a relative's restriction from the label.
         if mode == .enforced || stored.key.type == "RelatedPerson" {
             record.value = Self.labelled(stored.tree, for: reasons).serialized()
         }
@@ -116,7 +117,9 @@ extension Database {
     }
 
     private var holdScreen: HoldScreen? {
-        holdMode <= .service ? HoldScreen(caller: access.policy, mode: holdMode) : nil
+        guard holdMode <= .service else { return nil }
+        return HoldScreen(
+            caller: access.policy, mode: holdMode, summaryPrefix: services.rules.summaryPrefix)
     }
 
     /// Gives the view the record policy's screen, behind that of the holds if it has met any.

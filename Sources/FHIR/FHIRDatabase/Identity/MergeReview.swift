@@ -83,7 +83,7 @@ package struct MergeReview: Sendable {
     /// The caller's credentials are for this base, so it gets searches in place of those bases' records.
     private mutating func addOtherBases(_ settings: DatabaseSettings, base: String) {
         let others = Set(settings.serviceBases.values).subtracting([settings.mount]).sorted()
-        guard settings.services.contains(.pds), !others.isEmpty, !person.numbers.isEmpty else {
+        guard settings.services.has(.registry), !others.isEmpty, !person.numbers.isEmpty else {
             return
         }
         let numbers = person.numbers.map { "\(NHSNumber.system)|\($0)" }.joined(separator: ",")

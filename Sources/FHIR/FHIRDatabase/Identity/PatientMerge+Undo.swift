@@ -2,7 +2,6 @@ import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 
@@ -30,13 +29,15 @@ extension PatientMerge {
                 return nil
             }
             let start = try await start(of: old.stored)
-            var tree = Self.labelled(old.stored, person.restriction) ?? old.stored.rendered
-            tree = tree.with(
-                "link", items: tree.items("link").filter { $0["type"] != "replaced-by" })
-            if tree["active"] == false { tree = tree.with("active", start?.before["active"]) }
+            let kept: JSONValue =
+                Self.labelled(old.stored, person.restriction) ?? old.stored.rendered
+            var tree = kept.object ?? JSONObject()
+            let links = (tree["link"]?.array ?? []).filter { $0["type"] != "replaced-by" }
+            tree["link"] = links.isEmpty ? .none : .some(.array(links))
+            if tree["active"] == false { tree["active"] = start?.before["active"] }
             guard
                 try await isPreview
-                    ? true : commit(Self.writing(tree, over: old.stored, of: [person]))
+                    ? true : commit(Self.writing(.object(tree), over: old.stored, of: [person]))
             else { return nil }
             return MergeReview(of: person, source: source, since: start?.time)
         }
@@ -77,14 +78,16 @@ extension PatientMerge {
         -> JSONValue?
     {
         guard Demographics.Confidentiality(restrictionOf: patient.tree) < level else { return nil }
-        let tree = patient.rendered
-        let meta = tree["meta"] ?? [:]
-        let others = meta.items("security").filter {
+        var tree = patient.rendered.object ?? JSONObject()
+        var meta = tree["meta"]?.object ?? JSONObject()
+        let others = (meta["security"]?.array ?? []).filter {
             $0["system"] != confidentiality || $0["code"] == "REDACTED"
         }
         let label: JSONValue = [
             "system": confidentiality, "code": level == .restricted ? "R" : "V",
         ]
-        return tree.with("meta", meta.with("security", items: others + [label]))
+        meta["security"] = .array(others + [label])
+        tree["meta"] = .object(meta)
+        return .object(tree)
     }
 }

@@ -3,7 +3,6 @@ import FHIRCore
 import FHIRSearch
 import FHIRValidation
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 
@@ -135,24 +134,27 @@ package struct PatientMerge: Sendable {
                 "Only Patient/\(old.person.isDead ? source : target) is recorded as dead. If they are one person, correct the wrong record first"
             )
         }
-        try checkPDS(old.person, in: view)
+        try checkRegistry(old.person, in: view)
         try checkLimits(old.person, new.person, in: view)
         return Plan(
             old: old, new: new,
             fence: try view.record(Self.fenceKey))
     }
 
-    private func checkPDS(_ old: PatientIdentity, in view: SearchView) throws {
-        if db.settings.services.contains(.pds), !old.numbers.isEmpty, !NHSNumber.isValid(target) {
+    private func checkRegistry(_ old: PatientIdentity, in view: SearchView) throws {
+        if let registry = db.services.owner(.registry)?.name, !old.numbers.isEmpty,
+            !NHSNumber.isValid(target)
+        {
             throw Self.refusal(
-                "The source is in PDS, and the target's id is no NHS number, so the patient would leave PDS. Merge in the other direction"
+                "The source is in \(registry), and the target's id is no NHS number, so the patient would leave \(registry). Merge in the other direction"
             )
         }
         if view.registry != nil,
             try view.patientRecords.identity(ofNumber: source)?.ids.contains(target) == false
         {
+            let registry: String = db.services.remoteRegistry?.owner.name ?? "the registry"
             throw Self.refusal(
-                "The source is in PDS, which is in another base. Merge the patients there")
+                "The source is in \(registry), which is in another base. Merge the patients there")
         }
     }
 
@@ -179,13 +181,13 @@ package struct PatientMerge: Sendable {
     }
 
     private func writes(_ plan: Plan) throws -> WriteSet {
-        let tree = plan.old.stored.rendered
+        var tree = plan.old.stored.rendered.object ?? JSONObject()
         let link: JSONValue = [
             "other": ["reference": .string("Patient/\(target)")], "type": "replaced-by",
         ]
-        var writes = try Self.writing(
-            tree.with("active", false).with("link", items: tree.items("link") + [link]),
-            over: plan.old.stored, of: plan.people)
+        tree["active"] = .bool(false)
+        tree["link"] = .array((tree["link"]?.array ?? []) + [link])
+        var writes = try Self.writing(.object(tree), over: plan.old.stored, of: plan.people)
         writes.compares += Precondition(unchanged: plan.fence).compares(Self.fenceKey)
         writes.records = [PutRequest(key: Self.fenceKey, value: [])]
         return writes
@@ -200,7 +202,7 @@ package struct PatientMerge: Sendable {
         let names: [Set<String>] = [old, new].map { patient in
             Set(
                 (patient["name"]?.array ?? []).map { name in
-                    "\(name["family"]?.string ?? "") \(name.items("given").first?.string ?? "")"
+                    "\(name["family"]?.string ?? "") \(name["given"]?.array?.first?.string ?? "")"
                         .lowercased()
                 })
         }

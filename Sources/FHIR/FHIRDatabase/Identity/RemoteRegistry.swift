@@ -2,22 +2,21 @@ import FHIRSearch
 import Primitives
 import RecordModel
 
-/// PDS, for a base that holds another service's records. A base of no service is a tenant's, and never asks PDS.
+/// The registry of patients, for a base that holds another service's records.
 struct RemoteRegistry: Sendable {
     private let db: Database
+    private let owner: RecordOwner
     private let name: String
 
-    /// nil if the base's own Patients stand for PDS. Below cluster level 4 they always do.
+    /// nil if the base's own Patients stand for the registry. Below cluster level 4 they always do.
     init?(_ db: Database) {
-        guard let name = db.settings.serviceBases[.pds], name != db.settings.mount,
-            db.settings.serviceBases.values.contains(db.settings.mount), db.clusterLevel >= .four
-        else { return nil }
-        (self.db, self.name) = (db, name)
+        guard let remote = db.services.remoteRegistry, db.clusterLevel >= .four else { return nil }
+        (self.db, owner, name) = (db, remote.owner, remote.base)
     }
 
     /// One linearizable read.
     ///
-    /// - Throws: 503 if PDS's base does not respond.
+    /// - Throws: 503 if the registry's base does not respond.
     func identities(of numbers: Set<String>) async throws(FHIRFailure) -> RegistryReads.Known {
         let found = try await send(IdentityCall(numbers: Array(numbers)))
         guard db.holdMode == .passed else { return found }
@@ -31,7 +30,7 @@ struct RemoteRegistry: Sendable {
 
     func send<Call: PartitionCall>(_ call: Call) async throws(FHIRFailure) -> Call.Reply {
         try await db.send(
-            call, toBase: name, failing: "the patient cannot be checked in PDS's base"
+            call, toBase: name, failing: "the patient cannot be checked in \(owner.name)'s base"
         ) {
             base throws(FHIRFailure) in try await base.replica.run(call)
         }
@@ -126,7 +125,7 @@ extension PatientIdentity: WireValue {
 }
 
 extension Database {
-    /// What PDS knows of a number; nil if it does not hold it.
+    /// What the registry knows of a number; nil if it does not hold it.
     package func identity(of number: String) async throws(FHIRFailure) -> PatientIdentity? {
         guard let registry = RemoteRegistry(self) else {
             return try await withView { try $0.patientRecords.identity(ofNumber: number) }

@@ -1,10 +1,7 @@
 import FHIRSearch
-import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
-import Synchronization
-import Threading
 
 /// Reports the states of the directory's lists in this member's replica, also while no request uses them.
 package struct DirectoryMonitor: Sendable {
@@ -16,31 +13,25 @@ package struct DirectoryMonitor: Sendable {
         partition = Database(records: records, settings: settings).passingHolds.replica
     }
 
+    private var source: any OrganisationSource { partition.db.services.rules.organisations }
+
     /// Until the task is cancelled.
     package func run() async {
         let settings = partition.db.settings
         guard settings.directoryBase == settings.mount, partition.number == PartitionLayout.first
         else { return }
-        var (directory, revisions) = (OrganisationDirectory(), [Revision]())
         while !Task.isCancelled {
             // Other metrics report a replica that cannot be read.
-            if let records = try? await read(), records.map(\.modRevision) != revisions {
-                (directory, revisions) = (
-                    DirectoryCopy(records).directory, records.map(\.modRevision)
-                )
-            }
-            var states = directory.lists.mapValues { $0.state(at: wallClockMicroseconds()) }
-            for kind in directory.damaged { states[kind] = "damaged" }
-            settings.metrics.directoryStates.withLock { [states] in $0 = states }
+            if let records = try? await read() { source.replicaHolds(records) }
             try? await Task.sleep(for: Self.interval)
         }
-        settings.metrics.directoryStates.withLock { $0 = [:] }
+        source.replicaHolds([])
     }
 
     private func read() async throws -> [Record] {
         try await partition.withReader(linearizable: false) { reader in
             var records: [Record] = []
-            try reader.forEachRecord(in: .prefix(OrganisationList.keyPrefix)) {
+            try reader.forEachRecord(in: .prefix(source.keyPrefix)) {
                 records.append($0)
                 return true
             }

@@ -128,6 +128,6 @@ extension Database {
 }
 
 extension Database {
-    /// Members of release 0.3.0 cannot serve PDS or its events from a partitioned base.
-    package var canHoldPDS: Bool { router.agreement(in: self) != .unavailable }
+    /// Members of release 0.3.0 cannot serve the registry or its events from a partitioned base.
+    package var canHoldRegistry: Bool { router.agreement(in: self) != .unavailable }
 }

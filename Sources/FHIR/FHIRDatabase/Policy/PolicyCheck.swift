@@ -3,7 +3,6 @@ import FHIRCore
 import FHIRSearch
 import FHIRValidation
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -11,7 +10,7 @@ import RecordStore
 /// Gathers the facts that `RecordPolicy` decides on, for one caller in one base.
 struct PolicyCheck: Sendable {
     var caller: RecordPolicy.Caller
-    let services: Set<NHSService>
+    let services: BaseServices
 
     /// Erasure has a right of its own, which no rule may block.
     var erasing: PolicyCheck {
@@ -20,20 +19,22 @@ struct PolicyCheck: Sendable {
         return check
     }
 
+    private var summaryPrefix: String { services.rules.summaryPrefix }
+
     private var redacts: Bool {
         caller.mode == .enforced && caller.kind != .administrator
             && !caller.rights.contains(.restricted)
     }
     private var hidesSummaries: Bool {
-        caller.mode == .enforced && services.contains(.scr) && !caller.rights.contains(.override)
+        caller.mode == .enforced && services.has(.summaries) && !caller.rights.contains(.override)
     }
 
     /// The prefixes of the services' records that may be withheld.
     private var guarded: [String] {
         redacts
-            ? services.subtracting([.pds]).flatMap(\.prefixes)
+            ? services.owners.filter { $0.role != .registry }.flatMap(\.prefixes)
                 + (caller.kind == .user ? ["Bundle/"] : [])
-            : hidesSummaries ? [NHSService.summaryPrefix] : []
+            : hidesSummaries ? [summaryPrefix] : []
     }
 
     /// nil if nothing is hidden from the caller.
@@ -77,18 +78,18 @@ struct PolicyCheck: Sendable {
     /// Whether a rule can apply to the caller's read of a resource.
     func concerns(_ key: Bytes, _ filing: Filing?) -> Bool {
         guard caller.kind != .administrator else {
-            return key.starts(with: NHSService.summaryPrefix.utf8)
+            return key.starts(with: summaryPrefix.utf8)
         }
         return mayBeOwned(key)
             || filing.map { $0.label != .unrestricted || !$0.people.isEmpty } == true
     }
 
     func mayBeOwned(_ key: Bytes) -> Bool {
-        services.contains { $0.prefixes.contains { key.starts(with: $0.utf8) } }
+        services.owners.contains { $0.prefixes.contains { key.starts(with: $0.utf8) } }
     }
 
-    func owner(of filing: Filing, in view: SearchView) throws -> NHSService? {
-        try NHSService.allCases.first { try services.contains($0) && $0.owns(filing, in: view) }
+    func owner(of filing: Filing, in view: SearchView) throws -> RecordOwner? {
+        try services.owners.first { try $0.owns(filing, in: view) }
     }
 
     /// It leaves out the facts that cannot affect a read by this caller.
@@ -109,30 +110,31 @@ struct PolicyCheck: Sendable {
             entries += inner.tree["entry"]?.array ?? []
         }
         let name = "\(filing.type)/\(filing.id)"
-        if services.contains(.scr), name.hasPrefix(NHSService.summaryPrefix) {
-            facts.isOptedOut = try isOptedOut(
-                String(name.dropFirst(NHSService.summaryPrefix.count)), in: view)
+        if services.has(.summaries), name.hasPrefix(summaryPrefix) {
+            facts.isOptedOut = try services.rules.isOptedOut(
+                String(name.dropFirst(summaryPrefix.count)), in: view)
         }
         guard caller.kind != .administrator else { return facts }
         let people = filing.people
         // A Bundle's owner costs a lookup, and matters only if its patient is restricted.
-        let mayBeMessage = filing.type == "Bundle" && services.contains(.eps)
+        let messaging: RecordOwner? = filing.type == "Bundle" ? services.owner(.messaging) : nil
+        let mayBeMessage = messaging != nil
         if !mayBeMessage { facts.service = try owner(of: filing, in: view) }
         guard !people.isEmpty || facts.service != nil || mayBeMessage else { return facts }
         let isPatient = filing.type == "Patient"
         // Only a later version may say who the person is.
         var versions = [filing] + (latest.map { [Filing($0.tree)] } ?? [])
         // A release names the pharmacy, and only its Task names the patient.
-        if mayBeMessage, people.isEmpty {
-            versions += try NHSService.referrers(of: name, in: view).filter {
-                $0.name.hasPrefix("Task/eps-")
-            }.map { Filing(try $0.resource(in: view).tree) }
+        if let messaging, people.isEmpty {
+            versions += try messaging.tasks(of: name, in: view).map {
+                Filing(try $0.resource(in: view).tree)
+            }
         }
         let numbers = Set(versions.flatMap(\.people).flatMap(PatientMentions.numbers)).union(
             isPatient ? [] : versions.flatMap(\.mentions.numbers))
         var labels = people.map { Demographics.Confidentiality(restrictionOf: $0) }
         if Filing.personTypes.contains(filing.type) { labels.append(facts.label) }
-        // An invalidation may have replaced the label `R`. That holds in a restored copy of PDS's base too.
+        // An invalidation may have replaced the label `R`. That holds in a restored copy of the registry's base too.
         if isPatient, NHSNumber.isValid(filing.id),
             Demographics.Confidentiality(latest?.tree ?? filing.tree) == .invalidated
         {
@@ -152,20 +154,12 @@ struct PolicyCheck: Sendable {
             {
                 facts.restriction = max(facts.restriction, .restricted)
             }
-            if facts.restriction != .unrestricted { facts.service = .eps }
+            if facts.restriction != .unrestricted { facts.service = messaging }
         } else if mayBeMessage, facts.restriction != .unrestricted {
             facts.service = try owner(of: filing, in: view)
             if facts.service == nil, people.isEmpty { facts.restriction = .unrestricted }
         }
         return facts
-    }
-
-    /// Under any of the patient's numbers. A Consent that cannot be read counts as a refusal.
-    private func isOptedOut(_ number: String, in view: SearchView) throws -> Bool {
-        let patient = try view.patientRecords.identity(ofNumber: number)
-        let consents = try SummaryConsents(
-            of: patient?.numbers ?? [number], heldLinks: patient?.heldLinks ?? [], in: view)
-        return (try? consents.permission()) != .ask
     }
 }
 

@@ -1,6 +1,5 @@
 import AccessModel
 import FHIRSearch
-import NHSRecords
 import RecordModel
 
 /// The rules that hold for a record on every route (docs/reference/record-policy.md). They are pure.
@@ -63,7 +62,7 @@ package enum RecordPolicy {
 
     /// What a resource's filing and its patients' identities say of it.
     struct Facts {
-        var service: NHSService?
+        var service: RecordOwner?
         /// Of this version or the latest, whichever is stricter.
         var label = Demographics.Confidentiality.unrestricted
         /// Of the people that it describes, or of the patient of a service's record.
@@ -95,7 +94,7 @@ package enum RecordPolicy {
         var rules: [Rule] = []
         if case .write(let changing) = action {
             let isSystem = kind == .administrator || kind == .system
-            if let service = facts.service, service != .pds || !isSystem {
+            if let service = facts.service, service.role != .registry || !isSystem {
                 rules.append(.serviceRecord)
             }
             if !isSystem,
@@ -119,7 +118,9 @@ package enum RecordPolicy {
             })
         else { return .allow }
         // A prescription, summary or pointer names the patient's practice and pharmacy throughout.
-        guard rule == .restriction, case .read = action, [nil, .pds].contains(facts.service) else {
+        guard rule == .restriction, case .read = action,
+            [nil, .registry].contains(facts.service?.role)
+        else {
             return .deny(rule)
         }
         return .hideFields
@@ -133,7 +134,7 @@ package enum RecordPolicy {
             case .unchecked: "\(name) could not be checked"
             case .optOut: "The patient of \(name) has opted out of the Summary Care Record"
             case .serviceRecord:
-                "\(name) is a record of \(facts.service?.rawValue ?? "a service"). Change it through that API"
+                "\(name) is a record of \(facts.service?.name ?? "a service"). Change it through that API"
             case .identity:
                 "Only an administrator, with the scope system/Patient.u, can make this change to \(name)"
             case .superseded:

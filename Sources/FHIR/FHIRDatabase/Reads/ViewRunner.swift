@@ -36,7 +36,7 @@ package protocol HoldsRecords {
     var bytesRead: Int { get }
 }
 
-/// Runs a view again and again, until it has had the reply to each of its lookups in other partitions and in PDS's base.
+/// Runs a view again and again, until it has had the reply to each of its lookups in other partitions and in the registry's base.
 struct ViewRunner: Sendable {
     /// Returns the bytes that its result holds.
     private typealias Body = @Sendable (SearchView) throws -> Int

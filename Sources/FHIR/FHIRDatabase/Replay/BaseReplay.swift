@@ -21,7 +21,7 @@ struct BaseReplay: ReplayTarget {
         var footprint = ReplayOrder.Footprint(written: transaction.changes.map(\.key))
         for change in transaction.changes {
             guard let key = ResourceKey(change.key) else { continue }
-            if change.name.hasPrefix(NHSService.summaryPrefix) {
+            if change.name.hasPrefix(db.services.rules.summaryPrefix) {
                 footprint.read.append(KeptResource.key("Consent", key.id))
             }
             for version in [change.before, change.after] {
@@ -123,7 +123,7 @@ struct BaseReplay: ReplayTarget {
             writes.resources.append(resource)
         }
         if !transaction.isTrusted,
-            let reason = try await UntrustedCheck(db: db).objection(to: transaction)
+            let reason = try await db.services.rules.objection(toUntrusted: transaction, in: db)
         {
             return .setAside(reason)
         }
@@ -192,5 +192,7 @@ struct BaseReplay: ReplayTarget {
 
 extension RecordVersion {
     /// nil for a deletion, and for a value that is not a JSON object.
-    var parsedContent: JSONObject? { content.flatMap { try? JSONParser.parse($0.value) }?.object }
+    package var parsedContent: JSONObject? {
+        content.flatMap { try? JSONParser.parse($0.value) }?.object
+    }
 }

@@ -1,7 +1,6 @@
 import FHIRCore
 import FHIRSearch
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 
@@ -15,7 +14,8 @@ extension Database {
     ) async throws(FHIRFailure) -> [ReplayOutcome] {
         do {
             try await reserveNumbers(of: transactions)
-            var (rest, outcomes) = (transactions.map(\.withoutBookkeeping)[...], [ReplayOutcome]())
+            var rest = transactions.map { $0.withoutBookkeeping(services.rules) }[...]
+            var outcomes: [ReplayOutcome] = []
             while !rest.isEmpty {
                 // A definition affects the checks of every later write.
                 let count = max(1, rest.prefix { !$0.changesDefinitions }.count)
@@ -45,20 +45,18 @@ extension Database {
     /// Moves the blocks of NHS numbers past those that the transactions issued, even for one that is set aside. Every
     /// registration changes its block, so comparing blocks would chain them all together.
     private func reserveNumbers(of transactions: [ReplayedTransaction]) async throws {
-
-        let prefix = ReplayedRecords.blockPrefix
-        let archived: [(block: NumberBlock, isTrusted: Bool)] = transactions.flatMap {
+        let (prefix, rules) = (ReplayedRecords.blockPrefix, services.rules)
+        let archived: [(block: Record, isTrusted: Bool)] = transactions.flatMap {
             transaction in
             transaction.changes.filter { $0.key.starts(with: prefix) }
-                .compactMap(\.after.content?.numberBlock).map { ($0, transaction.isTrusted) }
+                .compactMap(\.after.content).filter(rules.isBlock).map {
+                    ($0, transaction.isTrusted)
+                }
         }
         guard !archived.isEmpty else { return }
         try await transact { () -> Void? in
             let records = try await call(ScanCall(prefixes: [prefix]), in: PartitionLayout.first)
-            let stored: [NumberBlock] = records.compactMap(\.numberBlock)
-            let changed = NumberBlock.merging(archived, into: stored).filter {
-                !stored.contains($0)
-            }
+            let changed: [PutRequest] = rules.reserving(archived, in: records)
             guard !changed.isEmpty else { return () }
             let newest: Revision = records.map(\.modRevision).max() ?? Revision.none
             let txn = TxnRequest(
@@ -66,30 +64,22 @@ extension Database {
                     Compare(
                         range: .prefix(prefix), relation: .less, target: .modRevision(newest.next))
                 ],
-                success: changed.map {
-                    .put(PutRequest(key: prefix + $0.name.utf8, value: $0.stored.serialized()))
-                })
+                success: changed.map { .put($0) })
             return try await execute(txn).result.succeeded ? () : nil
         }
     }
 }
 
-extension Record {
-    fileprivate var numberBlock: NumberBlock? {
-        (try? JSONParser.parse(value)).flatMap(NumberBlock.init(stored:))
-    }
-}
-
 extension ReplayedTransaction {
-    fileprivate var hasDamagedBlock: Bool {
+    private func hasDamagedBlock(_ rules: any ReplayRules) -> Bool {
         changes.compactMap(\.after.content).contains {
-            $0.key.starts(with: ReplayedRecords.blockPrefix) && $0.numberBlock == nil
+            $0.key.starts(with: ReplayedRecords.blockPrefix) && !rules.isBlock($0)
         }
     }
 
-    fileprivate var withoutBookkeeping: ReplayedTransaction {
+    fileprivate func withoutBookkeeping(_ rules: any ReplayRules) -> ReplayedTransaction {
         var rest = self
-        if hasDamagedBlock { rest.fault = "its block of NHS numbers cannot be read" }
+        if hasDamagedBlock(rules) { rest.fault = "its block of NHS numbers cannot be read" }
         rest.subscriptionBase =
             changes.first { $0.key.starts(with: SubscriptionCursor.prefix) }?.after.content
             .flatMap(SubscriptionCursor.init)?.base

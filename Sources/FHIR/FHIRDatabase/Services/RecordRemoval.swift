@@ -23,9 +23,11 @@ struct RecordRemoval: Sendable {
         guard !records.isEmpty else { return 0 }
         // This member's clock may be wrong, but a quorum's clocks bound the timestamp of an entry.
         let now = try await partition.execute(TxnRequest(success: [])).timestamp.microseconds
-        let retention = partition.db.settings.retention
+        let (retention, rules) = (partition.db.settings.retention, partition.db.services.rules)
         let units: [(record: Record, keys: [Bytes])] = try await partition.withReader { reader in
-            let all = records.map { ($0, retention.expiredKeys(of: $0, kind, atMicroseconds: now)) }
+            let all = records.map {
+                ($0, retention.expiredKeys(of: $0, kind, atMicroseconds: now, rules))
+            }
             let unheld = try all.filter { _, keys in
                 try !keys.isEmpty && keys.allSatisfy { try reader.holdRecords(on: $0).isEmpty }
             }

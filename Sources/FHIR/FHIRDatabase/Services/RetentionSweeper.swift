@@ -29,13 +29,14 @@ package struct RetentionSweeper: Sendable {
     }
 
     private var retention: ServiceRetention { partition.db.settings.retention }
+    private var rules: any RetentionRules { partition.db.services.rules }
 
     /// Until the task is cancelled.
     package func run() async {
         let services = partition.db.settings.services
         guard !services.isEmpty else { return }
         let kinds = Kind.allCases.filter {
-            retention.seconds(of: $0) != nil && ($0 != .prescriptions || services.contains(.eps))
+            retention.seconds(of: $0) != nil && ($0 != .prescriptions || services.has(.messaging))
         }
         let interval: Duration = kinds.map(pause).reduce(.seconds(30), min)
         await LeaderLoop(every: interval) { partition.records.status.ledTerm }.run(
@@ -81,9 +82,9 @@ package struct RetentionSweeper: Sendable {
             if kind != .notes, await !partition.records.mayNotify() { return }
             // With a fixed start, frequent changes of leader would keep a long pass from ever reaching the last keys.
             let digits = String(Int.random(in: 0..<256), radix: 16, uppercase: kind != .receipts)
-            var tail = KeyRange.prefix(kind.prefix)
+            var tail = KeyRange.prefix(kind.prefix(rules))
             tail.lower += digits.utf8
-            pass = Pass(rest: [tail, KeyRange(lower: kind.prefix, end: .before(tail.lower))])
+            pass = Pass(rest: [tail, KeyRange(lower: kind.prefix(rules), end: .before(tail.lower))])
         }
         let (found, next) = try await expired(kind, in: pass.rest[0])
         // After a failure these records wait for the next pass, so that they cannot stop the others.
@@ -104,7 +105,8 @@ package struct RetentionSweeper: Sendable {
                     next = record.key
                     return false
                 }
-                let count = retention.expiredKeys(of: record, kind, atMicroseconds: now).count
+                let count = retention.expiredKeys(of: record, kind, atMicroseconds: now, rules)
+                    .count
                 if count > 0 { found.append(record) }
                 (visited, keys) = (visited + 1, keys + count)
                 return true

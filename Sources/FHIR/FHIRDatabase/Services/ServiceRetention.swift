@@ -1,7 +1,6 @@
 import FHIRCore
 import FHIRSearch
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 
@@ -10,11 +9,11 @@ package struct ServiceRetention: Sendable {
     package enum Kind: CaseIterable, Sendable {
         case notes, receipts, prescriptions
 
-        var prefix: Bytes {
+        func prefix(_ rules: any RetentionRules) -> Bytes {
             switch self {
             case .notes: RetentionRecords.notePrefix
             case .receipts: ReplayedRecords.receiptPrefix
-            case .prescriptions: Bytes("Task/eps-".utf8)
+            case .prescriptions: Bytes(rules.prescriptionPrefix.utf8)
             }
         }
     }
@@ -35,7 +34,9 @@ package struct ServiceRetention: Sendable {
     }
 
     /// The keys to remove, the record's own first; none if it is kept. A damaged record is kept for its repair.
-    func expiredKeys(of record: Record, _ kind: Kind, atMicroseconds now: UInt64) -> [Bytes] {
+    func expiredKeys(
+        of record: Record, _ kind: Kind, atMicroseconds now: UInt64, _ rules: any RetentionRules
+    ) -> [Bytes] {
         let age: Int64 = Int64(clamping: now) - Int64(clamping: record.timestamp.microseconds)
         guard let seconds = seconds(of: kind), age / 1_000_000 >= seconds else { return [] }
         if kind == .notes { return [record.key] }
@@ -43,19 +44,15 @@ package struct ServiceRetention: Sendable {
             return []
         }
         if kind == .receipts {
-            guard let digest = json["digest"]?.string else { return [] }
-            // Such a receipt is of no request: it keeps a summary's UUID from being used twice.
-            let isFirstUse: Bool =
-                json["id"]?.string?.hasPrefix("scr-") == true
-                && record.key == kind.prefix + digest.utf8
-            return isFirstUse ? [] : [record.key]
+            guard json["digest"]?.string != nil else { return [] }
+            return rules.isPermanent(receipt: json, under: record.key) ? [] : [record.key]
         }
-        guard let prescription = Prescription(task: json),
-            ResourceKey(record.key)?.id == prescription.id.taskID,
-            let end = prescription.finishTime(at: Int64(now / 1_000)),
-            (Int64(now / 1_000) - end) / 1_000 >= seconds
+        let milliseconds = Int64(now / 1_000)
+        guard
+            let end = rules.finish(
+                ofPrescription: json, under: record.key, atMilliseconds: milliseconds),
+            (milliseconds - end.time) / 1_000 >= seconds
         else { return [] }
-        let messages = Set(prescription.steps.compactMap { $0.request?.bundle })
-        return [record.key] + messages.sorted().map { KeptResource.key("Bundle", $0) }
+        return [record.key] + end.messages
     }
 }

@@ -78,7 +78,7 @@ package enum SubscriptionGrants {
             RecordPolicy.Caller($0.grant, mode, administers: false)
         }
         return (callers.first { $0.kind == .user } ?? callers.first).flatMap {
-            PolicyCheck(caller: $0, services: db.settings.services).screen
+            PolicyCheck(caller: $0, services: db.services).screen
         }
     }
 

@@ -1,7 +1,6 @@
 import FHIRCore
 import FHIRSearch
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 
@@ -23,11 +22,13 @@ package struct Reversion: Sendable {
     /// - Parameters:
     ///   - earlier: nil deletes the record.
     ///   - expected: nil if the record must be absent.
-    package init(_ key: Bytes, to earlier: Record?, over expected: Revision?) throws(FHIRFailure) {
+    package init(
+        _ key: Bytes, to earlier: Record?, over expected: Revision?, rules: any ServiceRules
+    ) throws(FHIRFailure) {
         let name = ResourceKey(key)
         guard
             name != nil || key.starts(with: "$request/".utf8)
-                || key.starts(with: OrganisationList.keyPrefix)
+                || key.starts(with: rules.organisations.keyPrefix)
         else {
             throw FHIRFailure(
                 400, .value, "Only a resource, a receipt or the directory can be reverted")

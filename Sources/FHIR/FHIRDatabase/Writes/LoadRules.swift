@@ -5,7 +5,6 @@ import FHIRSearch
 import FHIRTerminology
 import FHIRValidation
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 import WireProtocol
@@ -13,29 +12,41 @@ import WireProtocol
 /// The checks of `Commit` that one resource decides, for a first load into an empty base. A resource that needs stored
 /// state or side records is refused.
 package struct LoadRules: Sendable {
-    package enum Warning: String, Sendable {
-        case invalid = "the resource is invalid, and is loaded because of --fhir-validation warn"
-        case profile =
-            "a new base has only R4's profiles, so meta.profile was not checked; see `spinectl fhir validate --package`"
-        case versionedLink =
-            "a load gives new version ids, so links to the source's versions will be wrong; `spinectl fhir migrate` rewrites them"
-        case organisations =
-            "a load does not check ODS codes, so unknown or closed practices and pharmacies are accepted; `spinectl fhir import` into PDS's base reports them"
-        case checkDigit =
-            "the Patient's id has ten digits but is not a valid NHS number, so PDS cannot serve it"
-        case secondNumber =
-            "the Patient's id and its identifier are different NHS numbers; PDS finds it by its id"
-        case absoluteLink =
-            "an absolute link has this base's name, but is stored as a link to another server; if it means this base, make it relative or set fhir-base-url"
+    package struct Warning: Hashable, Sendable {
+        package let text: String
+
+        static let invalid = Warning(
+            text: "the resource is invalid, and is loaded because of --fhir-validation warn")
+        static let profile = Warning(
+            text:
+                "a new base has only R4's profiles, so meta.profile was not checked; see `spinectl fhir validate --package`"
+        )
+        static let versionedLink = Warning(
+            text:
+                "a load gives new version ids, so links to the source's versions will be wrong; `spinectl fhir migrate` rewrites them"
+        )
+        static let absoluteLink = Warning(
+            text:
+                "an absolute link has this base's name, but is stored as a link to another server; if it means this base, make it relative or set fhir-base-url"
+        )
     }
+
+    package typealias PatientWarnings = @Sendable (_ id: String, JSONObject) -> [String]
 
     private let mode: ValidationMode
     private let mount: String
     private let links: LocalLinks
     private let now: Int64
     private let profiles = ProfileCache()
+    private let refused: [RecordOwner]
+    private let patientWarnings: PatientWarnings
 
-    package init(_ member: Spine_V1_LoadRules, base: String) {
+    /// - Parameter refused: the services whose records need side records. A refusal names the first that claims one.
+    package init(
+        _ member: Spine_V1_LoadRules, base: String, refusing refused: [RecordOwner],
+        patientWarnings: @escaping PatientWarnings
+    ) {
+        (self.refused, self.patientWarnings) = (refused, patientWarnings)
         mode = ValidationMode(rawValue: member.validation) ?? .strict
         let url = member.baseURL.isEmpty ? nil : "\(FHIRBase.root(of: member.baseURL))/\(base)"
         let atMembers: [String] = member.origins.map { "\($0)/\(base)" }
@@ -64,27 +75,13 @@ package struct LoadRules: Sendable {
         guard changes.conditional.isEmpty else { throw Self.refusal("a conditional reference") }
         changes.apply(to: &resource)
         if mode != .off { try validate(.object(resource.tree), warn) }
-        if type == "Patient" { Self.checkForPDS(resource.tree, id: id, warn) }
+        if type == "Patient" {
+            for text in patientWarnings(id, resource.tree) { warn(Warning(text: text)) }
+        }
         let (put, bytesMax) = (resource.put, RecordLimits().valueBytesMax)
         guard put.terms.reduce(put.value.count, { $0 + $1.name.count + $1.value.count }) <= bytesMax
         else { throw Self.refusal("a resource of more than \(bytesMax >> 20) MiB") }
         return (put, resource.filing)
-    }
-
-    /// Only warnings, because the base may never become PDS's.
-    private static func checkForPDS(_ patient: JSONObject, id: String, _ warn: (Warning) -> Void) {
-        guard NHSNumber.isValid(id) else {
-            if id.utf8.count == 10, id.isDigits { warn(.checkDigit) }
-            return
-        }
-        if !OrganisationUse.all(inPatient: .object(patient), replacing: nil).isEmpty {
-            warn(.organisations)
-        }
-        if PatientIdentity.successorLink(in: patient) == nil,
-            !PatientRecords.presentNumbers(besideIDOf: patient).isEmpty
-        {
-            warn(.secondNumber)
-        }
     }
 
     private func refuseSpecial(_ resource: KeptResource) throws {
@@ -97,13 +94,9 @@ package struct LoadRules: Sendable {
             if UniqueParameter.added(by: [resource.tree], to: []).isEmpty { return }
             throw Self.refusal("a unique parameter")
         case let type where PartitionLayout.isInFirst(type): throw Self.refusal("a \(type)")
-        case "DocumentReference" where Pointer(stored: .object(resource.tree)) != nil:
-            throw Self.refusal("a record of \(NHSService.nrl.rawValue)")
         default:
-            let name = "\(resource.type)/\(resource.id)"
-            for service in [NHSService.eps, .scr]
-            where service.prefixes.contains(where: name.hasPrefix) {
-                throw Self.refusal("a record of \(service.rawValue)")
+            for owner in refused where owner.claims(resource.type, resource.id, resource.tree) {
+                throw Self.refusal("a record of \(owner.name)")
             }
         }
     }

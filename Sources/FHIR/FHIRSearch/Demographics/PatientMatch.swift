@@ -5,7 +5,7 @@ import Primitives
 import RecordModel
 import RecordStore
 
-/// `Patient/$match`: grades stored Patients against a description, with the name scoring of PDS traces.
+/// `Patient/$match`: grades stored Patients against a description, with the name scoring of demographic traces.
 package struct PatientMatch: Sendable {
     package enum Grade: String, Sendable { case certain, probable, possible }
 
@@ -160,7 +160,7 @@ package struct PatientMatch: Sendable {
         let name: Double? =
             traces.isEmpty ? 1 : traces.compactMap { $0.score(of: stored, at: view.now) }.max()
         let held = Self.identifiers(of: patient.tree)
-        // PDS keeps a patient under the NHS number, but any other id of ten digits may equal one by chance.
+        // The registry keeps a patient under the NHS number, but any other id of ten digits may equal one by chance.
         let hasNumberAsID: Bool =
             held[NHSNumber.system] == nil
             && identifiers[NHSNumber.system]?.contains(patient.key.id) == true

@@ -5,7 +5,7 @@ import JSON
 import Primitives
 import RecordModel
 
-/// One page of the patients who nominate a pharmacy in PDS, in the order in which their records were last written.
+/// One page of the patients who nominate a pharmacy in the registry, in the order in which their records were last written.
 package struct Nominations: Sendable {
     private static let pageCount = 50
 

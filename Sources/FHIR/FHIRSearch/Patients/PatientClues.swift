@@ -36,7 +36,7 @@ package struct PatientClues: Sendable {
         guard NHSNumber.isValid(nhsNumber) else {
             return add(patientIdentifier: "\(NHSNumber.system)|\(nhsNumber)")
         }
-        // PDS and the NRL know a patient by the number alone.
+        // The registry and the locator know a patient by the number alone.
         ids.insert(nhsNumber)
         numbers.insert(nhsNumber)
     }

@@ -23,16 +23,16 @@ package struct PatientIdentity: Hashable, Sendable {
     package var held: Set<RecoveryHold.Reason> = []
     /// The Patients that such a change had merged with these.
     package var heldLinks: [String] = []
-    /// An ODS code.
+    /// An organisation's code.
     package var nominatedPharmacy: String?
     /// In the order of `ids`. It is empty if the records are in another base.
     package var versions: [Revision] = []
 
     package init(ids: [String]) { self.ids = ids }
 
-    /// The survivor's id. In PDS it is the current NHS number.
+    /// The survivor's id. In the registry it is the current NHS number.
     package var current: String { ids[0] }
-    /// The current and former NHS numbers that PDS has given.
+    /// The current and former NHS numbers that the registry has given.
     package var numbers: [String] { ids.filter { NHSNumber.isValid($0) } }
 
     package func version(of id: String) -> Revision? { zip(ids, versions).first { $0.0 == id }?.1 }
@@ -117,9 +117,9 @@ package struct PatientIdentity: Hashable, Sendable {
     }
 }
 
-/// What one run of a view knows of PDS, when that is in another base. It works as `PartitionReads` does.
+/// What one run of a view knows of the registry, when that is in another base. It works as `PartitionReads` does.
 package final class RegistryReads {
-    /// By NHS number; nil for a number that PDS does not hold.
+    /// By NHS number; nil for a number that the registry does not hold.
     package typealias Known = [String: PatientIdentity?]
 
     private let known: Known

@@ -56,7 +56,7 @@ extension PatientRecords {
             .filter { $0 != number }
     }
 
-    /// - Parameter followingMerges: false needs neither the search index nor PDS.
+    /// - Parameter followingMerges: false needs neither the search index nor the registry.
     package func person(_ name: AuditedPerson.Name, followingMerges: Bool) throws -> AuditedPerson {
         var person = AuditedPerson()
         switch name {

@@ -32,7 +32,7 @@ extension PatientRecords {
         patientsByID.set(patient, for: id)
     }
 
-    /// What PDS knows of a number; nil if it does not hold it.
+    /// What the registry knows of a number; nil if it does not hold it.
     package func identity(ofNumber number: String) throws -> PatientIdentity? {
         guard NHSNumber.isValid(number) else { return nil }
         guard let registry = view.registry else { return try identity(ofPatient: number) }
@@ -76,7 +76,7 @@ extension PatientRecords {
         return identity
     }
 
-    /// The ids, with those of the Patients that a merge, here or in PDS, has made the same people.
+    /// The ids, with those of the Patients that a merge, here or in the registry, has made the same people.
     package func linked(to ids: Set<String>) throws -> Set<String> {
         guard ids.count > Self.resolvedSinglyMax, view.registry == nil,
             let merged = try newest({ try $0.findFew("Patient", Self.superseded(by: nil)) }),

@@ -16,7 +16,7 @@ extension PatientRecords {
 
     /// The ids of the Patients to whom the resources that are filed by this number belong.
     ///
-    /// The Patient whose id is the number comes first, because PDS assigned it. Several Patients share a number only
+    /// The Patient whose id is the number comes first, because the registry assigned it. Several Patients share a number only
     /// if they are the same person: otherwise one of them has it in error, and would get the other's record.
     func holders(of number: String) throws -> Set<String> {
         if let known = holdersByNumber[number] { return known }

@@ -1,8 +1,8 @@
 import AccessModel
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
-import NHSRecords
 import Primitives
 import RecordModel
 
@@ -20,7 +20,7 @@ struct AuditEventReport {
     var patientGrant: SMARTGrant?
     /// Names, organisations and prescription ids would show where a restricted patient lives.
     var isRestricted: Bool
-    var directory: OrganisationDirectory
+    var directory: any OrganisationNames
 
     /// Why the report may be incomplete.
     func gaps(in found: LoggedEntries) -> [String] {
@@ -95,12 +95,12 @@ struct AuditEventReport {
             ("organisation", detail.organisation), ("application", detail[.client]),
         ] {
             let coding = Self.coding("urn:spine:audit-agent", type)
-            let display: String? =
-                type == "organisation"
-                ? OrganisationDirectory.naming(name) { directory[$0]?.name } : nil
-            let who = Self.party(name).with("display", display.map(JSONValue.string))
+            var who = Self.party(name).object ?? JSONObject()
+            if type == "organisation" {
+                who["display"] = directory.display(ofAudited: name).map(JSONValue.string)
+            }
             agents.append([
-                "type": ["coding": [coding]], "who": who, "requestor": false,
+                "type": ["coding": [coding]], "who": .object(who), "requestor": false,
             ])
         }
         return agents

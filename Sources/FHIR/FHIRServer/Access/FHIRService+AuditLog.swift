@@ -89,12 +89,12 @@ extension FHIRService {
         return FHIRAnswer(status: 200, body: .object(bundle))
     }
 
-    /// The services' bases share PDS's patients. Any other base is a tenant's, and stands alone.
+    /// The services' bases share the registry's patients. Any other base is a tenant's, and stands alone.
     private func auditSubject(_ id: String, withKeys: Bool, _ audit: RequestAudit)
         async throws(FHIRFailure) -> AuditSubject
     {
         let related: Set<String> =
-            db.settings.services.isEmpty
+            db.services.isEmpty
             ? [db.settings.mount] : Set(db.settings.serviceBases.values)
         return try await audit.gatekeeper.subject(
             id, related: related, withKeys: withKeys, audit.admission

@@ -1,6 +1,7 @@
 import RPC
 import AccessModel
 import FHIRDatabase
+import FHIRSearch
 import JSON
 
 /// An API on the FHIR port that has its own routes, errors and access rules, over the resources of one base.
@@ -12,7 +13,7 @@ package protocol FHIRFacade: Sendable {
     var mount: String { get }
     /// The FHIR base that holds its resources.
     var base: String { get }
-    var service: NHSService { get }
+    var service: RecordOwner { get }
     /// Of all its responses.
     var contentType: String { get }
     /// Its OpenAPI document, to which the server adds `servers` and `info.version`.

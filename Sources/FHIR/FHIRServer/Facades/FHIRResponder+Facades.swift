@@ -45,7 +45,7 @@ extension FHIRResponder {
             operation = routed
             let handler = try routed.prepare()
             try head.checkEncoding()
-            if mounted.service == .pds, !service.db.canHoldPDS {
+            if mounted.service.role == .registry, !service.db.canHoldRegistry {
                 throw FHIRFailure(
                     .unavailable(
                         reason:
@@ -166,8 +166,8 @@ extension FHIRResponder {
             var headers = MessageHeaders()
             headers.reserveCapacity(10)
             headers[.contentType] = facade.contentType
-            // The NHS's contract tests send this parameter to EPS, and require it of the response.
-            if facade.service == .eps,
+            // The NHS's contract tests send this parameter with messages, and require it of the response.
+            if facade.service.role == .messaging,
                 head.fields[.contentType]?.hasSuffix("fhirVersion=4.0") == true
             {
                 headers[.contentType] = facade.contentType + "; fhirVersion=4.0"

@@ -1,4 +1,4 @@
-import FHIRDatabase
+import FHIRSearch
 
 /// A facade with the values that each of its requests needs.
 final class MountedFacade: Sendable {
@@ -8,7 +8,7 @@ final class MountedFacade: Sendable {
     /// The number of segments of `mount`.
     let depth: Int
     let base: String
-    let service: NHSService
+    let service: RecordOwner
     let contentType: String
 
     init(_ facade: any FHIRFacade) {

@@ -34,7 +34,7 @@ extension FHIRService {
                 422, .notSupported, "Filters need cluster level 4 (spinectl upgrade status)",
                 expression: "Subscription.criteria")
         }
-        guard db.canHoldPDS else {
+        guard db.canHoldRegistry else {
             throw FHIRFailure(
                 422, .notSupported,
                 "Subscription.criteria: in a base with partitions, these events need cluster level 4",

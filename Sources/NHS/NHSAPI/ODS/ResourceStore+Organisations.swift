@@ -1,8 +1,17 @@
+import FHIRDatabase
 import FHIRSearch
 import FHIRServer
 import NHSRecords
 
 extension ResourceStore {
+    func directory() async throws(FHIRFailure) -> DirectoryCopy {
+        try await directoryReader.current()
+    }
+
+    func findings(of uses: [OrganisationUse]) async -> [OrganisationUse.Finding] {
+        await directoryReader.findings(of: uses)
+    }
+
     /// Refuses the request, or adds to its header `Warning`.
     func check(_ uses: [OrganisationUse], else code: ServiceError.Code) async throws(ServiceError) {
         for finding in await findings(of: uses) {
@@ -28,8 +37,9 @@ extension ResourceStore {
 
     /// Never waits or refuses: a closed pharmacy must still return and claim, and a new one dispense.
     func warnOfSender(of message: PrescriptionMessage) {
-        for finding in unconfirmedFindings(of: [OrganisationUse(message.organisation, as: .sender)])
-        {
+        for finding in directoryReader.unconfirmedFindings(of: [
+            OrganisationUse(message.organisation, as: .sender)
+        ]) {
             warn(finding.text)
         }
     }

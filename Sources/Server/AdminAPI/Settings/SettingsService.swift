@@ -138,8 +138,8 @@ package struct SettingsService: StoreService {
             : .put(PutRequest(key: name.key, value: Bytes(value.utf8)))
         var operations = [operation]
         // Waiting prescriptions may have signatures that were never meant to verify here.
-        if name == .epsAuthorities, !value.isEmpty {
-            operations.append(ClusterSettings.Name.epsSignaturesFrom.putIfAbsent("\(store.now)"))
+        if let start = name.firstSetAt, !value.isEmpty {
+            operations.append(start.putIfAbsent("\(store.now)"))
         }
         _ = try await store.write(TxnRequest(success: operations), context)
         try await awaitMembers()

@@ -2,6 +2,7 @@ import ArgumentParser
 import BackupRepository
 import FHIRDatabase
 import FHIRTools
+import NHSRecords
 import RecordModel
 import RecoveryTools
 import SpineClient
@@ -89,7 +90,10 @@ struct FHIRLoadCommand: AsyncParsableCommand {
             target, map: try map(replicas: copies), replicas: Int(copies),
             start: (discardInterrupted ? nil : begun) ?? member.microseconds, rules: member,
             workspace: workspace)
-        let (rules, report) = (LoadRules(member, base: base), FHIRReport())
+        let rules = LoadRules(
+            member, base: base, refusing: [NHSService.nrl, NHSService.eps, NHSService.scr],
+            patientWarnings: LoadedPatient.warnings)
+        let report = FHIRReport()
         do {
             try await offload { [paths] in try Self.read(paths, rules, into: rows, report) }
         } catch {
@@ -125,7 +129,7 @@ struct FHIRLoadCommand: AsyncParsableCommand {
                             of: item.resource, type: item.type, id: item.id
                         ) { warning in
                             guard warned.withLock({ $0.insert(warning).inserted }) else { return }
-                            note(.warning, warning.rawValue + " (reported once)")
+                            note(.warning, warning.text + " (reported once)")
                         }
                         accepted.append((put, filing, item.file, item.line))
                     } catch {

@@ -1,3 +1,4 @@
+import FHIRDatabase
 import NHSRecords
 import Primitives
 import RecordModel
@@ -31,31 +32,31 @@ final class DirectoryCache: Sendable {
     func timedOut() { guarded.withLock { $0.hasTimedOut = true } }
 
     /// Its read starts after this call. Refreshes run one at a time, and the callers that wait share the next.
-    @discardableResult func refresh(from db: Database) -> Refresh {
+    @discardableResult func refresh(from reader: DirectoryReader) -> Refresh {
         guarded.withLock { state in
             if let pending = state.pending, !pending.hasStarted { return pending.task }
             let running = state.pending?.task
             let task: Refresh = Task.detached {
                 _ = await running?.value
-                return await self.run(db)
+                return await self.run(reader)
             }
             state.pending = (task, false)
             return task
         }
     }
 
-    private func run(_ db: Database) async -> Result<DirectoryCopy, FHIRFailure> {
+    private func run(_ reader: DirectoryReader) async -> Result<DirectoryCopy, FHIRFailure> {
         var copy = guarded.withLock { state in
             state.pending?.hasStarted = true
             return state.copy
         }
         var failure: FHIRFailure?
         do throws(FHIRFailure) {
-            let heads = try await db.directoryRecords(under: OrganisationList.headPrefix)
+            let heads = try await reader.records(under: OrganisationList.headPrefix)
             // A revert writes the pages one by one, after their head.
             if heads != copy.heads || !copy.directory.damaged.isEmpty {
                 copy = DirectoryCopy(
-                    try await db.directoryRecords(under: OrganisationList.keyPrefix))
+                    try await reader.records(under: OrganisationList.keyPrefix))
             }
         } catch {
             failure = error
@@ -69,10 +70,10 @@ final class DirectoryCache: Sendable {
     }
 }
 
-package struct DirectoryCopy: Sendable {
-    package let directory: OrganisationDirectory
+struct DirectoryCopy: Sendable {
+    let directory: OrganisationDirectory
     /// An import compares its list's head.
-    package let heads: [Record]
+    let heads: [Record]
 
     init(_ records: [Record] = []) {
         heads = records.filter { $0.key.starts(with: OrganisationList.headPrefix) }

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRDatabase
 import FHIRSearch
 import JSON
 import NHSRecords
@@ -31,8 +32,8 @@ struct UntrustedCheck {
         }
         let archived = ArchivedChange(
             id: key.id, before: before.map(JSONValue.object), after: after.map(JSONValue.object))
-        let services = db.settings.services
-        let isSummary: Bool = services.contains(.scr) && key.id.hasPrefix("scr-")
+        let services = db.services.owners
+        let isSummary: Bool = services.contains(NHSService.scr) && key.id.hasPrefix("scr-")
         switch key.type {
         case "Subscription":
             try ArchivedChange.require(
@@ -40,16 +41,16 @@ struct UntrustedCheck {
                     || after?["status"] == "off"
                         && archived.keepsAll(but: ["status", "error", "meta"]),
                 "A Subscription can only be deleted or switched off")
-        case "Patient" where services.contains(.pds):
+        case "Patient" where services.contains(NHSService.pds):
             try archived.checkPatient(at: Int64(transaction.time.microseconds))
-        case "Task" where services.contains(.eps) && key.id.hasPrefix("eps-"):
-            try archived.checkPrescription(zone: db.settings.zone) { id in
+        case "Task" where services.contains(NHSService.eps) && key.id.hasPrefix("eps-"):
+            try archived.checkPrescription(zone: db.zone) { id in
                 transaction.changes.first {
                     $0.name == "Bundle/\(id)" && $0.before?.content == nil
                 }?
                 .after.parsedContent.map(JSONValue.object)
             }
-        case "Bundle" where services.contains(.eps):
+        case "Bundle" where services.contains(NHSService.eps):
             guard let before else { return }
             try ArchivedChange.require(
                 try await !db.withView { try NHSService.eps.owns(Filing(before), in: $0) },
@@ -59,7 +60,8 @@ struct UntrustedCheck {
             try archived.checkSummary(under: consent?.parsedContent.map(JSONValue.object))
         case "Consent" where isSummary: try archived.checkPermission()
         case "AuditEvent" where isSummary: try archived.checkAlert()
-        case "DocumentReference" where services.contains(.nrl): try archived.checkPointer()
+        case "DocumentReference" where services.contains(NHSService.nrl):
+            try archived.checkPointer()
         default: break
         }
     }

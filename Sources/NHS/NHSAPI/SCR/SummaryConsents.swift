@@ -8,7 +8,7 @@ import RecordModel
 ///
 /// A merge may prove wrong, and either person may have made a choice meanwhile. An opt-out is therefore copied to every
 /// number, and a withdrawal lifts another number's own opt-out only while the two stay merged.
-package struct SummaryConsents: Sendable {
+struct SummaryConsents: Sendable {
     /// Extensions of a Consent. The value of each is the NHS number of the request.
     private static let copiedFrom = "urn:spine:scr:copied-from"
     private static let withdrawnUnder = "urn:spine:scr:withdrawn-under"
@@ -17,9 +17,9 @@ package struct SummaryConsents: Sendable {
     /// A recovery has undone an opt-out, or a merge with a number that has one.
     private var isHeld = false
     /// The newest versions, by NHS number.
-    package private(set) var records: [String: Record] = [:]
+    private(set) var records: [String: Record] = [:]
 
-    package init(of numbers: [String], heldLinks: [String] = [], in view: SearchView) throws {
+    init(of numbers: [String], heldLinks: [String] = [], in view: SearchView) throws {
         self.numbers = numbers
         for number in numbers {
             records[number] = try view.lastVersion(of: SummarySubject.key("Consent", number))?
@@ -36,7 +36,7 @@ package struct SummaryConsents: Sendable {
     /// An opt-out under any of the numbers wins.
     ///
     /// - Throws: 500 if a Consent is damaged, and 409 if an opt-out is held.
-    package func permission() throws(ServiceError) -> SummaryPermission {
+    func permission() throws(ServiceError) -> SummaryPermission {
         for number in numbers {
             let consent = consent(of: number)
             let withdrawal = consent?.part(Self.withdrawnUnder)?["valueString"]?.string
@@ -51,7 +51,7 @@ package struct SummaryConsents: Sendable {
     }
 
     /// The Consents to store under the patient's other numbers, when the permission is set under one.
-    package func spreading(_ permission: SummaryPermission, from named: String, date: String) -> [(
+    func spreading(_ permission: SummaryPermission, from named: String, date: String) -> [(
         number: String, consent: JSONValue
     )] {
         func mark(_ url: String) -> [JSONValue] {

@@ -1,0 +1,58 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// The decisions about the services' records that only the services can make.
+///
+/// Every `DatabaseSettings` is made with them, and no requirement has a default, so a base cannot lack a rule. Holds and
+/// replays ask in every base, because a restored copy of a service's base may have any name.
+package protocol ServiceRules: ConsentRules, RetentionRules, ReplayRules {
+    var organisations: any OrganisationSource { get }
+}
+
+/// For the record policy and the recovery holds.
+package protocol ConsentRules: AnyObject, Sendable {
+    /// A summary's key is this and the patient's NHS number. The patient's Consent has the same id.
+    var summaryPrefix: String { get }
+
+    /// Under any of the patient's numbers. A Consent that cannot be read counts as a refusal.
+    func isOptedOut(_ number: String, in view: SearchView) throws -> Bool
+
+    /// Whether new content has one of a resource's held protections, and may therefore be stored.
+    func repeats(_ held: Set<RecoveryHold.Reason>, _ content: JSONObject, as name: ResourceKey)
+        -> Bool
+}
+
+/// For `ServiceRetention`.
+package protocol RetentionRules: AnyObject, Sendable {
+    /// Of the keys of the prescriptions' Tasks.
+    var prescriptionPrefix: String { get }
+
+    /// When a prescription finished, in milliseconds since 1970, and the keys of its messages.
+    ///
+    /// - Returns: nil if it has not finished, or the Task is not the prescription that its key names.
+    func finish(ofPrescription task: JSONValue, under key: Bytes, atMilliseconds now: Int64) -> (
+        time: Int64, messages: [Bytes]
+    )?
+
+    /// Whether a receipt must never expire.
+    func isPermanent(receipt: JSONValue, under key: Bytes) -> Bool
+}
+
+/// For replays of archived transactions.
+package protocol ReplayRules: AnyObject, Sendable {
+    /// Checks a transaction that an attacker could have put into the archive.
+    ///
+    /// - Returns: why it must be set aside; nil if the server's own APIs could have made it.
+    func objection(toUntrusted transaction: ReplayedTransaction, in db: Database) async throws
+        -> String?
+
+    /// Whether a record under `ReplayedRecords.blockPrefix` is a readable block of NHS numbers.
+    func isBlock(_ record: Record) -> Bool
+
+    /// The writes after which the stored blocks cannot issue a number that an archived block has issued.
+    func reserving(_ archived: [(block: Record, isTrusted: Bool)], in stored: [Record])
+        -> [PutRequest]
+}
