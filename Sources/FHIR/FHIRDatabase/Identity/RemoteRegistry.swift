@@ -45,7 +45,7 @@ extension Database {
     ///   - here: runs it if this member serves the base. Every member serves a partitioned one.
     @_semantics("optimize.sil.specialize.generic.never")
     func send<Call: PartitionCall>(
-        _ call: Call, toBase name: String, failing: String,
+        _ call: Call, toBase name: String, failing: @autoclosure () -> String,
         here: (Database) async throws(FHIRFailure) -> Call.Reply
     ) async throws(FHIRFailure) -> Call.Reply {
         var cause = "no member serves it"
@@ -74,7 +74,7 @@ extension Database {
             }
         }
         throw FHIRFailure(
-            .unavailable(reason: "\(failing) \(name): \(cause)"))
+            .unavailable(reason: "\(failing()) \(name): \(cause)"))
     }
 }
 
