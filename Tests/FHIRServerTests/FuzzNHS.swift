@@ -32,7 +32,7 @@ func fuzzNHS(_ bytes: [UInt8]) -> (broken: String?, isAccepted: Bool) {
     {
         return ("a spliced view equals the tree's", false)
     }
-    _ = RelatedPersonView.resource(stored, number: nil, confidentiality: .unrestricted)
+    _ = RelatedPersonView.resource(.object(stored), number: nil)
     _ = try? PatientView.successor(of: stored)
     let repeated = PatientEvent.all(
         id: "9990000018", previous: stored, written: stored, latest: stored)

@@ -34,14 +34,14 @@ struct Receipt: Sendable {
     }
 
     /// The id and version of the resource that the request wrote; nil if it has not been applied.
-    func outcome(in view: SearchView) throws -> (id: String, version: Revision)? {
+    func outcome(in view: FacadeView) throws -> (id: String, version: Revision)? {
         guard let (members, version) = try content(in: view) else { return nil }
         guard let id = members["id"]?.string else { throw damaged }
         return (id, version)
     }
 
     /// What the request stored in its receipt; nil if it has not been applied.
-    func content(in view: SearchView) throws -> (members: JSONValue, version: Revision)? {
+    func content(in view: FacadeView) throws -> (members: JSONValue, version: Revision)? {
         guard let record = try view.record(key) else { return nil }
         return (try members(of: record.value), record.modRevision)
     }

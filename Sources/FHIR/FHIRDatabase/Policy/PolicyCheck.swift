@@ -201,13 +201,8 @@ extension Database {
         throw RecordPolicy.denial(of: String(decoding: version.key, as: UTF8.self), by: rule, facts)
     }
 
-    /// For a service's response: the content, with the people in it redacted if the patient is restricted. Like PDS, it
-    /// does so for administrators too, and with authentication off.
-    package func shown(_ json: JSONValue, of patient: PatientIdentity?) -> JSONValue {
-        restriction(of: patient).map { Redaction.apply(to: json, $0) } ?? json
-    }
-
-    /// The restriction that `shown` applies; nil if there is none. It notes an override for the audit log.
+    /// The restriction that applies to a service's response; nil if there is none. It also applies to administrators, and
+    /// with authentication off. An override is noted for the audit log.
     package func restriction(of patient: PatientIdentity?) -> Demographics.Confidentiality? {
         guard let level = patient?.restriction, level != .unrestricted else { return nil }
         var caller = access.policy

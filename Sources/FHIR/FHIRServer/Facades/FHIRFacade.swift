@@ -7,7 +7,7 @@ import JSON
 /// An API on the FHIR port that has its own routes, errors and access rules, over the resources of one base.
 ///
 /// The server authenticates, throttles and audits its requests. The facade decides what the caller may do, because the
-/// `ResourceStore` that it gets is not confined by SMART scopes.
+/// `ResourceStore` that it gets is not confined by SMART scopes. That store redacts and audits the resources that it discloses.
 package protocol FHIRFacade: Sendable {
     /// The path of its base, such as `/personal-demographics/FHIR/R4`.
     var mount: String { get }

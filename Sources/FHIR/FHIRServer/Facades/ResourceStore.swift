@@ -10,7 +10,7 @@ import RecordStore
 import Threading
 
 /// The FHIR layer as a facade uses it during one request. Writes are validated, indexed, versioned and audited like
-/// those of `/fhir`.
+/// those of `/fhir`. Reads give sealed resources, which `disclose` redacts and audits for a response.
 package struct ResourceStore: Sendable {
     /// Changes that are applied together, and only if all conditions hold.
     package struct Changes: Sendable {
@@ -38,8 +38,10 @@ package struct ResourceStore: Sendable {
         }
 
         /// Updates a resource if it is unchanged since it was read. It keeps its `meta`.
-        package mutating func replace(_ old: Resource, with resource: JSONValue) throws(FHIRFailure)
+        package mutating func replace(_ sealed: SealedResource, with resource: JSONValue)
+            throws(FHIRFailure)
         {
+            let old: Resource = sealed.unscreened
             var tree = try KeptResource.checked(resource, type: old.key.type)
             // `KeptResource` cleans up a `meta` that has a version. Without a stored one, nothing would remain of it.
             tree["meta"] = old.tree["meta"] == nil ? nil : old.rendered["meta"]
@@ -90,9 +92,9 @@ package struct ResourceStore: Sendable {
     /// How often a write starts again because a record that it depends on has changed.
     package static let attemptsMax = 20
 
-    /// A service applies its own rules of access, so this is neither confined nor screened.
+    /// A service applies its own rules of access, so this is neither confined nor screened. It must stay internal.
     let service: FHIRService
-    private let caller: Database
+    let caller: Database
     private let warnings = Warnings()
     /// The URL of `/fhir`.
     let base: String
@@ -137,10 +139,10 @@ package struct ResourceStore: Sendable {
     ///
     /// - Throws: what `body` throws, with the errors of the search and the store as `FHIRFailure`.
     package func read<Value: Sendable>(
-        hints: ReadHints = ReadHints(), _ body: @escaping @Sendable (SearchView) throws -> Value
+        hints: ReadHints = ReadHints(), _ body: @escaping @Sendable (FacadeView) throws -> Value
     ) async throws -> Value {
         let slot = ResultSlot<Value>()
-        try await withView(hints: hints) { slot.value = try body($0) }
+        try await withView(hints: hints) { slot.value = try body(FacadeView($0)) }
         return slot.take()
     }
 
@@ -159,24 +161,20 @@ package struct ResourceStore: Sendable {
         if let error = failure.value { throw error }
     }
 
-    /// One page of a FHIR search. Unlike a view's search, it has no limit on the matches in other partitions. It
-    /// audits nothing: call `noteRead` for each resource that is disclosed.
+    /// One page of a FHIR search. Unlike a view's search, it has no limit on the matches in other partitions.
     ///
     /// - Parameter page: the `next` of the previous page.
     package func search(
         _ type: String, _ parameters: [(name: String, value: String)], page: String? = nil
-    ) async throws(FHIRFailure) -> (resources: [Resource], next: String?) {
+    ) async throws(FHIRFailure) -> (resources: [SealedResource], next: String?) {
         let items: [QueryItem] =
             parameters.map { QueryItem(name: $0.name, value: $0.value) }
             + (page.map { [QueryItem(name: "_page", value: $0)] } ?? [])
         let found = try await service.db.acting(for: service.access).search(
             SearchsetRequest(.type(type), items, base: base, service.limits))
         found.notices.forEach(warn)
-        return (found.matches, found.next)
+        return (found.matches.map(SealedResource.init), found.next)
     }
-
-    /// For the queues and notes of a service.
-    package var database: Database { service.db }
 
     package var clusterLevel: ClusterLevel { service.db.clusterLevel }
 
@@ -201,24 +199,9 @@ package struct ResourceStore: Sendable {
         service.audit?.note(clues, isWrite: true)
     }
 
-    /// Notes for the audit log that the response discloses a resource.
-    package func noteRead(_ resource: Resource) { service.audit?.noteRead(resource) }
-
-    package func noteRead(_ record: Record) { service.audit?.noteRead(record) }
-
-    /// Patient data that a service is about to disclose, without the fields that the record policy hides from its caller.
-    package func shown(_ json: JSONValue, of patient: PatientIdentity?) -> JSONValue {
-        caller.shown(json, of: patient)
-    }
-
-    /// What PDS knows of a number; nil if it does not hold it. In a view, use `PatientRecords.identity(ofNumber:)`.
-    package func identity(of number: String) async throws(FHIRFailure) -> PatientIdentity? {
-        try await service.db.identity(of: number)
-    }
-
-    /// Whether `shown` redacts. A service then also leaves out its own fields that could locate the patient.
-    package func hidesLocation(of patient: PatientIdentity?) -> Bool {
-        caller.restriction(of: patient) != nil
+    /// Looks up an NHS number. In a view, use `FacadeView.patient`.
+    package func patient(_ number: String) async throws(FHIRFailure) -> ResolvedPatient {
+        ResolvedPatient(try await service.db.identity(of: number))
     }
 
     /// Needs cluster level 4.

@@ -8,12 +8,12 @@ import RecordModel
 
 /// A stored Subscription, for a facade that lets its callers manage their own.
 package struct FacadeSubscription: Sendable {
-    package let resource: Resource
+    package let resource: SealedResource
     /// False if it has no cursor: it is off, or a revert below cluster level 4 has brought it back.
     package let isDelivered: Bool
 
     /// nil if there is none, or the caller is not its creator. With authentication off, every caller counts as that.
-    package init?(id: String, of caller: FacadeRequest, in view: SearchView) throws {
+    package init?(id: String, of caller: FacadeRequest, in view: FacadeView) throws {
         let key = KeptResource.key("Subscription", id)
         try view.prefetch([key])
         let held = try view.holds(on: key).reasons
@@ -24,13 +24,15 @@ package struct FacadeSubscription: Sendable {
         try self.init(resource, of: caller, in: view)
     }
 
-    package init?(_ resource: Resource, of caller: FacadeRequest, in view: SearchView) throws {
+    package init?(_ resource: SealedResource, of caller: FacadeRequest, in view: FacadeView) throws
+    {
         guard
             caller.grant.isUnrestricted
-                || resource.record.terms.contains(SubscriptionGrants.term(creator: caller.access))
+                || resource.unscreened.record.terms.contains(
+                    SubscriptionGrants.term(creator: caller.access))
         else { return nil }
         self.resource = resource
-        isDelivered = try view.record(SubscriptionCursor.key(resource.key.id)) != nil
+        isDelivered = try view.version(of: SubscriptionCursor.key(resource.id)) != nil
     }
 }
 
@@ -49,7 +51,7 @@ extension ResourceStore.Changes {
         if !caller.grant.isUnrestricted {
             try resource.addGrants(of: caller.access, replacing: nil)
         }
-        require(resource.key, at: stored?.resource.record.modRevision)
+        require(resource.key, at: stored?.resource.version)
         writes.resources.append(resource)
     }
 }

@@ -27,7 +27,7 @@ struct DownloadPlan: Sendable {
             if store.clusterLevel >= .four {
                 let own: JSONValue = plan.candidates.isEmpty ? plan.json : [:]
                 let note = own.with("digest", .string(receipt.digest)).serialized()
-                let earlier = try await store.database.notes(
+                let earlier = try await store.notes(
                     named: receipt.name, adding: note, onlyIfFirst: true)
                 let first = try receipt.members(of: earlier.first ?? note)
                 if first["time"] != nil { return try DownloadPlan(first, receipt) }

@@ -1,4 +1,3 @@
-import FHIRCore
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
@@ -50,7 +49,7 @@ struct DownloadPlanner {
         guard store.clusterLevel >= .four else { return try await planAtLevelThree() }
         var (excluded, rechecks) = ([Bytes](), withRechecks)
         while plan.candidates.count < wanted {
-            let pages = try await store.database.queue(
+            let pages = try await store.queue(
                 of: pharmacy, at: plan.time,
                 excluding: excluded + plan.candidates.map { StoredPrescription.key($0.id) },
                 withRechecks: rechecks)
@@ -61,7 +60,7 @@ struct DownloadPlanner {
             for page in [pages[.failed] ?? [], pages[.suspended] ?? [], ready] {
                 deferrals += try await examine(page)
             }
-            try await store.database.deferEntries(deferrals, of: pharmacy)
+            try await store.deferEntries(deferrals, of: pharmacy)
             if ready.count < PharmacyQueue.pageCount { break }
             rechecks = false
         }
@@ -79,7 +78,7 @@ struct DownloadPlanner {
             let found = try await store.search("Task", search, page: page)
             _ = try await examine(
                 found.resources.map {
-                    .init(key: $0.record.key, reason: nil, time: 0, revision: $0.record.modRevision)
+                    .init(key: $0.key, reason: nil, time: 0, revision: $0.version)
                 })
             page = found.next
         } while page != nil && plan.candidates.count < wanted
@@ -137,22 +136,22 @@ struct DownloadPlanner {
         return try await store.read { view in
             var found: [Bytes: Queued] = [:]
             for key in keys {
-                guard let id = StoredPrescription.id(of: key), let record = try view.record(key)
+                guard let id = StoredPrescription.id(of: key),
+                    let version = try view.version(of: key)
                 else { continue }
                 let damage: ServiceError
                 do {
                     let read = try PrescriptionRead(id, for: nil, in: view)
-                    found[key] = Queued(id: id, version: record.modRevision, read: .success(read))
+                    found[key] = Queued(id: id, version: version, read: .success(read))
                     continue
                 } catch let error as ServiceError {
                     damage = error
                 } catch let error as SearchError where error.kind == .damaged {
                     damage = ServiceError(.internalError, FHIRFailure(wrapping: error).diagnostics)
                 }
-                let end = (try? JSONParser.parse(record.value))?["executionPeriod"]?["end"]?.string
                 found[key] = Queued(
-                    id: id, version: record.modRevision, read: .failure(damage),
-                    end: end.flatMap { DateInterval($0) }.map { $0.upper / 1_000 })
+                    id: id, version: version, read: .failure(damage),
+                    end: try StoredPrescription.end(ofDamaged: key, in: view))
             }
             return found
         }
@@ -168,7 +167,7 @@ struct DownloadPlanner {
                 prescription.awaitedBy == pharmacy ? prescription.validity.upperBound : 0
             guard time < end else { return .deferred(.expired, end) }
             if let order = read.order, store.clusterLevel >= .four {
-                prescription = prescription.scheduled(by: .object(order.tree), zone: store.zone)
+                prescription = order.scheduling(prescription, zone: store.zone)
             }
             let due = prescription.downloadableFrom
             guard due <= time else { return .deferred(.early, due) }
@@ -179,10 +178,10 @@ struct DownloadPlanner {
             // The download moves it to the patient's new pharmacy.
             if prescription.renominated(for: read.identity, at: time) != nil { return .ready }
             let next = try download.released(stored, order, read, receipt, at: time).prescription
-            return try store.checkSignature(of: order, next, read.identity, download.call.settings)
+            return try store.checkSignature(of: order, next, read.patient, download.call.settings)
                 .failure.map(Verdict.failed) ?? .ready
         } catch let error as ServiceError where error.status != 503 {
-            if let stored = try? queued.read.get().stored { store.noteRead(stored.resource) }
+            if let stored = try? queued.read.get().stored { store.cite(stored.resource) }
             return .failed(NominatedDownload.report(error, of: queued.id))
         }
     }

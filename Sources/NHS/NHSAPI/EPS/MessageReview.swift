@@ -10,7 +10,7 @@ final class MessageReview {
     private let prescription: Prescription
     private let read: PrescriptionRead
     private let store: ResourceStore
-    /// A release's are left to `disclose`, which adds them to the order.
+    /// A release's are left to `ResourceStore.released`, which adds them to the order.
     private var warnings: [EPSWarning] = []
     /// Of a release.
     private var signature: SignatureCheck?
@@ -20,22 +20,18 @@ final class MessageReview {
         _ call: PrescriptionsAPI.Call, _ prescription: Prescription, _ read: PrescriptionRead,
         _ store: ResourceStore
     ) async throws {
-        var earlier: [JSONValue] = []
+        var earlier: [StoredMessage] = []
         if case .dispense = call.message.content, !prescription.partialSupplies.isEmpty {
             earlier = try await store.read { view in
-                try prescription.partialSupplies.compactMap { step in
-                    try StoredPrescription.message(of: step, in: view).map {
-                        JSONValue.object($0.tree)
-                    }
-                }
+                try prescription.partialSupplies.compactMap { try StoredMessage(of: $0, in: view) }
             }
         }
         (self.call, self.prescription, self.read, self.store) = (call, prescription, read, store)
         switch (call.message.content, read.order) {
         case (.release, _?): break
         default:
-            warnings = prescription.warnings(
-                of: call.message, order: read.order.map { .object($0.tree) }, earlier: earlier,
+            warnings = StoredMessage.warnings(
+                of: call.message, for: prescription, order: read.order, earlier: earlier,
                 zone: store.zone)
         }
         try checkSignature()
@@ -54,12 +50,12 @@ final class MessageReview {
                 forOrder: call.message.body, receivedAt: prescription.steps[0].time)
         case (.release, let order?):
             signature = try store.checkSignature(
-                of: order, prescription, read.identity, call.settings)
+                of: order, prescription, read.patient, call.settings)
         case (.dispense, let order?):
             // A supply that has happened is recorded, even if the signature cannot be checked now.
             do throws(ServiceError) {
                 texts = try store.checkSignature(
-                    of: order, prescription, read.identity, call.settings
+                    of: order, prescription, read.patient, call.settings
                 ).warnings
             } catch {
                 texts = [
@@ -92,8 +88,8 @@ final class MessageReview {
         }
         var passed: [JSONValue] = []
         if !failsRelease {
-            let released = store.disclose(
-                order, of: prescription, read.identity, read.window(of: call))
+            let released = store.released(
+                order, of: prescription, read.patient, read.window(of: call))
             passed = [signature.marking(released)]
         }
         return FacadeResponse(

@@ -81,13 +81,13 @@ struct NominatedDownload {
 
     /// The prescription with this download's step. Nothing is stored.
     func released(
-        _ stored: StoredPrescription, _ order: Resource, _ read: PrescriptionRead,
+        _ stored: StoredPrescription, _ order: StoredMessage, _ read: PrescriptionRead,
         _ receipt: Receipt, at time: Int64
     ) throws -> (prescription: Prescription, received: Prescription.Received?) {
         var next = stored.prescription
         let received = call.received(receipt, at: time, for: next.patient, read.identity, store)
         try next.apply(received)
-        try next.enforce(call.settings.refused, order: .object(order.tree), zone: store.zone)
+        try order.enforce(call.settings, on: &next, zone: store.zone)
         return (next, received)
     }
 
@@ -107,12 +107,12 @@ struct NominatedDownload {
                 {
                     return nil
                 }
-                store.noteRead(stored.resource)
+                store.cite(stored.resource)
                 guard let order = read.order else { throw StoredPrescription.orderMissing(id) }
                 let (next, received) =
                     try done.map { ($0, nil) } ?? released(stored, order, read, receipt, at: time)
                 let signature = try store.checkSignature(
-                    of: order, next, read.identity, call.settings)
+                    of: order, next, read.patient, call.settings)
                 if let report = signature.failure { return .failed(report) }
                 if let received,
                     try await !StoredPrescription.commit(
@@ -122,7 +122,7 @@ struct NominatedDownload {
                 }
                 return .released(
                     signature.marking(
-                        store.disclose(order, of: next, read.identity, read.window(of: call))))
+                        store.released(order, of: next, read.patient, read.window(of: call))))
             }
         } catch let error as ServiceError where error.status != 503 {
             // One bad prescription must not hold up the pharmacy's others.

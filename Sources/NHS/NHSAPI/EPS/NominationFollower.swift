@@ -46,7 +46,7 @@ struct NominationFollower {
                 Prescription.search(patients: patients, validAt: store.milliseconds) + [
                     ("_count", "200")
                 ], page: page)
-            for prescription in found.resources.compactMap({ Prescription(task: .object($0.tree)) })
+            for prescription in found.resources.compactMap(StoredPrescription.prescription)
             where prescription.followsNomination && prescription.nominated != pharmacy {
                 try await follow(prescription.id)
             }

@@ -6,13 +6,15 @@ import NHSRecords
 /// All that a decision about one prescription needs, from one view.
 struct PrescriptionRead: Sendable {
     var stored: StoredPrescription?
-    var order: Resource?
-    /// Of the prescription's patient, or of the message's if there is no prescription.
-    var identity: PatientIdentity?
+    var order: StoredMessage?
+    /// Of the prescription's patient, or of the message's if there is no prescription. Not every message looks it up.
+    var patient = ResolvedPatient.unknown
     /// The refusal of the message, if the prescription is held after a recovery or its ID is spent. `stored` is then nil.
     var hold: ServiceError?
     /// In microseconds.
     fileprivate var restoreTime: Int64?
+
+    var identity: PatientIdentity? { patient.identity }
 
     func window(of call: PrescriptionsAPI.Call) -> RecoveryWindow? {
         restoreTime.map {
@@ -32,9 +34,9 @@ extension PrescriptionRead {
         self = try await store.read(hints: hints) { try PrescriptionRead(id, for: message, in: $0) }
     }
 
-    init(_ id: PrescriptionID, for message: PrescriptionMessage?, in view: SearchView) throws {
+    init(_ id: PrescriptionID, for message: PrescriptionMessage?, in view: FacadeView) throws {
         self.init()
-        identity = try message?.identifiedPatient.flatMap(view.patientRecords.identity(ofNumber:))
+        if let number = message?.identifiedPatient { patient = try view.patient(number) }
         hold = try StoredPrescription.hold(on: id, in: view)
         let isOrder: Bool = if case .order? = message?.content { true } else { false }
         if hold == nil { stored = try StoredPrescription(id, isExpected: !isOrder, in: view) }
@@ -46,12 +48,12 @@ extension PrescriptionRead {
             return
         }
         if message?.needsOrder != false {
-            order = try StoredPrescription.message(of: prescription.steps[0], in: view)
+            order = try StoredMessage(of: prescription.steps[0], in: view)
         }
         if prescription.patient != message?.patient,
-            identity?.ids.contains(prescription.patient) != true
+            patient.identity?.ids.contains(prescription.patient) != true
         {
-            identity = try view.patientRecords.identity(ofNumber: prescription.patient)
+            patient = try view.patient(prescription.patient)
         }
     }
 }

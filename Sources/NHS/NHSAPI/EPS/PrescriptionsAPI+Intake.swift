@@ -37,7 +37,7 @@ extension PrescriptionsAPI {
         _ = try await check(message, wantsWarnings: false, store)
         do { try await store.checkOrganisations(of: message, patient: nil) } catch {
             // Only a refusal depends on PDS.
-            let identity = try await store.identity(of: patient)
+            let identity = try await store.patient(patient).identity
             try await store.checkOrganisations(of: message, patient: identity)
         }
         store.warnOfSender(of: message)
@@ -74,10 +74,9 @@ extension PrescriptionsAPI {
         ) { try await process(call, id, receipt, store) }
         // The cancellation has been recorded, so a failed read only leaves out the pharmacy's details.
         if case .cancel = call.message.content, response.status == 400,
-            let release = try? await release(concernedBy: call, id, receipt, store)
+            let pharmacy = try? await pharmacy(concernedBy: call, id, receipt, store)
         {
-            response.body = PrescriptionResponses.namingDispenser(
-                from: release, in: response.body, requestID: call.requestID)
+            response.body = pharmacy.added(to: response.body, requestID: call.requestID)
         }
         return response
     }
@@ -113,27 +112,16 @@ extension PrescriptionsAPI {
             wantsWarnings: wantsWarnings)
     }
 
-    private func release(
+    private func pharmacy(
         concernedBy call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ store: ResourceStore
-    )
-        async throws -> JSONValue?
-    {
+    ) async throws -> HoldingPharmacy? {
         let now: Int64 = store.milliseconds
-        return try await store.read { view -> JSONValue? in
-            guard let present = try StoredPrescription(id, in: view)?.prescription else {
-                return nil
+        return try await store.read { view -> HoldingPharmacy? in
+            try StoredPrescription(id, in: view).flatMap {
+                try HoldingPharmacy(
+                    concernedBy: call.message, of: $0.prescription, receipt, at: now, in: view,
+                    store)
             }
-            // A pharmacy's address helps to locate a patient, and only their prescriber needs it.
-            if call.message.organisation != present.steps[0].organisation,
-                store.hidesLocation(of: try view.patientRecords.identity(ofNumber: present.patient))
-            {
-                return nil
-            }
-            let then = try present.after(request: receipt.name, digest: receipt.digest)
-            let holder = (then ?? present).holder(
-                concernedBy: call.message, at: then?.steps.last?.time ?? now)
-            return try holder.flatMap { try StoredPrescription.message(of: $0, in: view) }
-                .map { .object($0.tree) }
         }
     }
 }

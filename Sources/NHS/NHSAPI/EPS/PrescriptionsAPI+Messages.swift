@@ -23,7 +23,7 @@ extension PrescriptionsAPI {
             }
             let prescription = stored.prescription
             // Every response says something about the prescription, and only some messages name its patient.
-            if message.patient != prescription.patient { store.noteRead(stored.resource) }
+            if message.patient != prescription.patient { store.cite(stored.resource) }
             if message.needsOrder, read.order == nil { throw StoredPrescription.orderMissing(id) }
             if let earlier = try prescription.after(request: receipt.name, digest: receipt.digest) {
                 // The first attempt may have ended just after its commit.
@@ -52,16 +52,17 @@ extension PrescriptionsAPI {
             outcome = try next.apply(received)
         } catch {
             guard error.code == .withAnotherDispenser else { throw error }
-            return try await refusal(error, received, next, read.window(of: call), store)
+            return try await refusal(
+                error, received, next, read.patient, read.window(of: call), store)
         }
         if next.steps.dropFirst(stored.prescription.steps.count).dropLast().first?.kind == .release
         {
             try await checkLostRelease(of: next, call, store)
         }
-        if let order = read.order.map({ JSONValue.object($0.tree) }) {
+        if let order = read.order {
             let zone = store.zone
-            try next.enforce(call.settings.refused, order: order, zone: zone)
-            if store.clusterLevel >= .four { next = next.scheduled(by: order, zone: zone) }
+            try order.enforce(call.settings, on: &next, zone: zone)
+            if store.clusterLevel >= .four { next = order.scheduling(next, zone: zone) }
         }
         let done = try next.after(request: receipt.name, digest: receipt.digest)
         let review = try await MessageReview(call, done ?? next, read, store)
@@ -83,7 +84,7 @@ extension PrescriptionsAPI {
         let read = try await PrescriptionRead(prescription.id, store)
         guard let order = read.order else { throw StoredPrescription.orderMissing(prescription.id) }
         let signature = try store.checkSignature(
-            of: order, prescription, read.identity, call.settings)
+            of: order, prescription, read.patient, call.settings)
         guard signature.failure != nil else { return }
         throw ServiceError(
             .invalidStateTransition,
@@ -105,7 +106,7 @@ extension PrescriptionsAPI {
         var new = Prescription(order, id: id, received)
         new.followsNomination =
             NominationFollower(store: store).isEnabled && new.nominated != nil
-            && new.nominated == read.identity?.nominatedPharmacy
+            && new.hasNomination(of: read.identity)
         if store.clusterLevel >= .four {
             new = new.scheduled(by: call.message.body, zone: store.zone)
         }
@@ -123,10 +124,8 @@ extension PrescriptionsAPI {
     ) async throws {
         guard ordered.followsNomination, read.identity?.versions.isEmpty == true else { return }
         do {
-            guard
-                try await store.identity(of: ordered.patient)?.nominatedPharmacy
-                    != ordered.nominated
-            else { return }
+            let patient = try await store.patient(ordered.patient)
+            guard !ordered.hasNomination(of: patient.identity) else { return }
             try await NominationFollower(store: store).follow(ordered.id)
         } catch {
             throw ServiceError(
@@ -139,30 +138,29 @@ extension PrescriptionsAPI {
     /// Tells a pharmacy how to reach the one that has the prescription.
     private func refusal(
         _ error: ServiceError, _ received: Prescription.Received, _ prescription: Prescription,
-        _ window: RecoveryWindow?, _ store: ResourceStore
+        _ known: ResolvedPatient, _ window: RecoveryWindow?, _ store: ResourceStore
     ) async throws -> FacadeResponse {
         func explained(_ error: ServiceError) -> ServiceError {
             window?.explaining(error, of: received, for: prescription) ?? error
         }
-        var identity = received.identity
-        if !received.message.needsOrder {
-            identity = try await store.identity(of: prescription.patient)
+        let patient =
+            received.message.needsOrder ? known : try await store.patient(prescription.patient)
+        var holder: Prescription.Step?
+        if case .release = received.message.content {
+            holder = prescription.holder(of: prescription.currentIssue(at: received.time).number)
         }
-        guard !store.hidesLocation(of: identity) else {
+        var response = Self.response(for: explained(error))
+        guard
+            let body = try await HoldingPharmacy.naming(
+                holder, in: response.body, about: patient, store)
+        else {
             throw explained(
                 ServiceError(
                     error.code,
                     "Another pharmacy has the prescription. It is not named, because the patient's record is restricted"
                 ))
         }
-        var response = Self.response(for: explained(error))
-        guard case .release = received.message.content,
-            let holder = prescription.holder(
-                of: prescription.currentIssue(at: received.time).number)
-        else { return response }
-        let release = try await store.read { try StoredPrescription.message(of: holder, in: $0) }
-        response.body = PrescriptionResponses.naming(
-            holder.organisation, from: release.map { .object($0.tree) }, in: response.body)
+        response.body = body
         return response
     }
 

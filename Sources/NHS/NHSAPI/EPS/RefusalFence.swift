@@ -56,14 +56,14 @@ struct RefusalFence {
     /// - Returns: whether the request must now be decided again.
     func noteRefusal() async throws -> Bool {
         guard let arrival else { return false }
-        _ = try await store.database.notes(named: name, adding: Bytes("\(arrival.latest)".utf8))
+        _ = try await store.notes(named: name, adding: Bytes("\(arrival.latest)".utf8))
         return true
     }
 
     /// Call it between the read of the prescription and the commit.
     func check() async throws {
         guard let arrival, store.now > arrival.earliest + Self.timeoutMin else { return }
-        let refused: [UInt64] = try await store.database.notes(named: name).compactMap {
+        let refused: [UInt64] = try await store.notes(named: name).compactMap {
             UInt64(String(decoding: $0, as: UTF8.self))
         }
         guard refused.contains(where: { $0 > arrival.earliest && $0 != arrival.latest }) else {

@@ -28,27 +28,28 @@ struct SignatureCheck: Sendable {
 extension ResourceStore {
     /// - Throws: a 503 if this member cannot check revocation. That says nothing about the prescription.
     func checkSignature(
-        of order: Resource, _ prescription: Prescription, _ identity: PatientIdentity?,
+        of order: StoredMessage, _ prescription: Prescription, _ patient: ResolvedPatient,
         _ settings: EPSSettings
     ) throws(ServiceError) -> SignatureCheck {
-        let stored = JSONValue.object(order.tree)
-        switch try settings.verdict(on: stored, received: prescription.steps[0].time, milliseconds)
-        {
+        switch try order.signatureVerdict(for: prescription, settings, at: milliseconds) {
         case .success(let warnings):
             warnings.forEach(warn)
             return SignatureCheck(warnings: warnings)
         case .failure(let fault):
-            noteRead(order)
             let text =
                 "The signature of \(prescription.id.text) is invalid: \(fault.reason). Do not dispense it. Ask the prescriber for a new prescription"
-            let meta: JSONValue = ["lastUpdated": order.rendered["meta"]?["lastUpdated"] ?? .null]
-            let whole = stored.with("meta", meta)
+            func dated(_ order: ScreenedResource) -> JSONValue {
+                order.json.with(
+                    "meta", ["lastUpdated": order.rendered["meta"]?["lastUpdated"] ?? .null])
+            }
             // Derived from the order's UUID, so that a retry gets the same bytes.
-            let id = "00000000\(order.key.id.dropFirst(8))"
-            let outcome = PrescriptionResponses.invalidSignature(of: whole, id: id, text)
-            let disclosed =
-                hidesLocation(of: identity)
-                ? PrescriptionResponses.withoutNomination(shown(whole, of: identity)) : whole
+            let id = "00000000\(order.resource.id.dropFirst(8))"
+            let outcome = disclose(order.resource, about: patient) {
+                PrescriptionResponses.invalidSignature(of: dated($0), id: id, text)
+            }
+            let disclosed = disclose(
+                order.resource, about: patient, as: PrescriptionResponses.orderProfile,
+                render: dated)
             return SignatureCheck(failure: [outcome, disclosed], warnings: [text])
         }
     }

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
@@ -10,23 +11,35 @@ import RecordStore
 /// A prescription at one version of its Task.
 final class StoredPrescription: Sendable {
     let prescription: Prescription
-    let resource: Resource
+    let resource: SealedResource
 
-    var version: Revision { resource.record.modRevision }
+    var version: Revision { resource.version }
 
     /// nil if it does not exist.
     ///
     /// - Parameter isExpected: whether it probably exists. The probable outcome takes one read, and the other two.
-    init?(_ id: PrescriptionID, isExpected: Bool = true, in view: SearchView) throws {
+    init?(_ id: PrescriptionID, isExpected: Bool = true, in view: FacadeView) throws {
         let key: Bytes = Self.key(id)
-        guard try isExpected || view.record(key) != nil else { return nil }
+        guard try isExpected || view.version(of: key) != nil else { return nil }
         guard let resource = try view.resource(key),
-            let prescription = Prescription(task: .object(resource.tree))
+            let prescription = Self.prescription(in: resource)
         else {
-            guard try view.record(key) != nil else { return nil }
+            guard try view.version(of: key) != nil else { return nil }
             throw try Self.hold(on: id, in: view) ?? Self.damaged(id.taskID)
         }
         (self.prescription, self.resource) = (prescription, resource)
+    }
+
+    /// The state of the life cycle; nil if the Task is not a prescription.
+    static func prescription(in task: SealedResource) -> Prescription? {
+        Prescription(task: .object(task.unscreened.tree))
+    }
+
+    /// The end of a damaged Task's validity in milliseconds, if it still states one.
+    static func end(ofDamaged key: Bytes, in view: FacadeView) throws -> Int64? {
+        let task = try view.unscreened.record(key).flatMap { try? JSONParser.parse($0.value) }
+        return task?["executionPeriod"]?["end"]?.string.flatMap { DateInterval($0) }
+            .map { $0.upper / 1_000 }
     }
 
     static func key(_ id: PrescriptionID) -> Bytes { KeptResource.key("Task", id.taskID) }
@@ -39,10 +52,10 @@ final class StoredPrescription: Sendable {
     }
 
     /// The refusal of an order, if retention has removed a prescription with its ID.
-    static func reuse(of id: PrescriptionID, in view: SearchView) throws -> ServiceError? {
+    static func reuse(of id: PrescriptionID, in view: FacadeView) throws -> ServiceError? {
         // A partitioned base reads the first record before the Task, whose removal may fall in between.
-        let isSpent = try view.record(RetentionRecords.spentKey(id.taskID)) != nil
-        guard try isSpent || view.lastVersion(of: key(id))?.isByRetention == true else {
+        let isSpent = try view.version(of: RetentionRecords.spentKey(id.taskID)) != nil
+        guard try isSpent || view.wasRemovedByRetention(key(id)) else {
             return nil
         }
         return ServiceError(
@@ -52,7 +65,7 @@ final class StoredPrescription: Sendable {
     }
 
     /// A prescription that was ordered after the restore point may be held although it does not exist.
-    static func hold(on id: PrescriptionID, in view: SearchView) throws -> ServiceError? {
+    static func hold(on id: PrescriptionID, in view: FacadeView) throws -> ServiceError? {
         let reasons = try view.holds(on: key(id)).reasons
         return reasons.isEmpty ? nil : .held("The prescription", for: reasons)
     }
@@ -62,11 +75,6 @@ final class StoredPrescription: Sendable {
             .internalError,
             "Task/\(taskID) has been changed outside EPS, and is no longer a prescription. An administrator must revert it"
         )
-    }
-
-    /// The message of a step; nil if it has been deleted.
-    static func message(of step: Prescription.Step, in view: SearchView) throws -> Resource? {
-        try step.request.flatMap { try view.resource(KeptResource.key("Bundle", $0.bundle)) }
     }
 
     /// A revert of a forged order deletes its message, but keeps the Task if a pharmacy has changed that since.
@@ -113,19 +121,15 @@ extension ResourceStore {
     var milliseconds: Int64 { Int64(now / 1_000) }
 
     /// The order as the calling pharmacy gets it.
-    func disclose(
-        _ order: Resource, of prescription: Prescription, _ identity: PatientIdentity?,
+    func released(
+        _ order: StoredMessage, of prescription: Prescription, _ patient: ResolvedPatient,
         _ window: RecoveryWindow?
-    )
-        -> JSONValue
-    {
-        noteRead(order)
-        let whole = PrescriptionResponses.released(.object(order.tree), of: prescription)
-        let released =
-            hidesLocation(of: identity)
-            ? PrescriptionResponses.withoutNomination(shown(whole, of: identity)) : whole
-        let warnings = prescription.warnings(order: .object(order.tree), zone: zone)
-        guard let warning = window?.warning(for: prescription, order: .object(order.tree)) else {
+    ) -> JSONValue {
+        let released = disclose(
+            order.resource, about: patient, as: PrescriptionResponses.orderProfile
+        ) { PrescriptionResponses.released($0.json, of: prescription) }
+        let warnings = order.warnings(for: prescription, zone: zone)
+        guard let window, let warning = order.warning(for: prescription, in: window) else {
             return warned(released, warnings)
         }
         warn(warning)

@@ -15,9 +15,9 @@ extension TrackerAPI {
             return status.isWaiting || status.isHeld
         }
         guard !open.isEmpty else { return [] }
-        let orders: [Resource?] = try await store.read { view in
+        let orders: [StoredMessage?] = try await store.read { view in
             try open.map { each in
-                do { return try StoredPrescription.message(of: each.steps[0], in: view) } catch let
+                do { return try StoredMessage(of: each.steps[0], in: view) } catch let
                     error as SearchError where error.kind == .damaged
                 {
                     return nil
@@ -26,9 +26,7 @@ extension TrackerAPI {
         }
         return zip(open, orders).compactMap { prescription, order -> String? in
             let verdict: Result<[String], SignatureFault>? = order.flatMap {
-                try? settings.verdict(
-                    on: .object($0.tree), received: prescription.steps[0].time, now,
-                    isCounted: false)
+                try? $0.signatureVerdict(for: prescription, settings, at: now, isCounted: false)
             }
             let subject = "The signature of \(prescription.id.text)"
             return switch verdict {

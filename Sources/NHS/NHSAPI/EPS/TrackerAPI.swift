@@ -103,7 +103,7 @@ struct TrackerAPI: FHIRFacade {
         let now = store.milliseconds
         let hints = ReadHints(withBundle: StoredPrescription.key(id))
         let found = try await store.read(hints: hints) {
-            view -> (StoredPrescription, Int, [Resource], PatientIdentity?)? in
+            view -> (StoredPrescription, Int, [SealedResource], ResolvedPatient)? in
             guard let stored = try StoredPrescription(id, in: view) else {
                 if let hold = try StoredPrescription.hold(on: id, in: view) { throw hold }
                 return nil
@@ -114,85 +114,79 @@ struct TrackerAPI: FHIRFacade {
                 [prescription.steps[0]] + (isSearch ? [] : prescription.notifications(of: number))
             return (
                 stored, number,
-                try steps.compactMap { try StoredPrescription.message(of: $0, in: view) },
-                try view.patientRecords.identity(ofNumber: prescription.patient)
+                try steps.compactMap { try StoredMessage(of: $0, in: view)?.resource },
+                try view.patient(prescription.patient)
             )
         }
-        var view = TrackerView(
-            now: now, identity: found?.3, hidesOrganisations: store.hidesLocation(of: found?.3),
-            newID: randomResourceID)
-        guard let (stored, number, messages, identity) = found else {
+        guard let (stored, number, messages, patient) = found else {
             guard isSearch else {
                 throw ServiceError(.notFound, "There is no prescription \(id.text)")
             }
+            var view = TrackerView(now: now, newID: randomResourceID)
             return FacadeResponse(200, view.summaries(of: [], order: nil, next: nil))
         }
-        for resource in [stored.resource] + messages { store.noteRead(resource) }
-        let prescription = stored.prescription
-        if stored.resource.isHeld { view.warn(Self.held(id), code: "lock-error") }
-        for text in try await signatureWarnings(for: [prescription], store) {
-            view.warn(text, code: "security")
+        let body = try await store.disclose(
+            all: [stored.resource] + messages, about: patient, as: TrackerView.profile
+        ) { screened, restriction in
+            let (prescription, messages) = (stored.prescription, screened.dropFirst())
+            let signatures = try await signatureWarnings(for: [prescription], store)
+            var view = TrackerView(
+                now: now, identity: patient.identity, isRedacted: restriction != .unrestricted,
+                newID: randomResourceID)
+            if stored.resource.isHeld { view.warn(Self.held(id), code: "lock-error") }
+            for text in signatures { view.warn(text, code: "security") }
+            if isSearch {
+                return view.summaries(of: [prescription], order: messages.first?.json, next: nil)
+            }
+            guard (1...prescription.issueCount).contains(number) else {
+                throw ServiceError(
+                    .notFound, "The prescription has issues 1 to \(prescription.issueCount)")
+            }
+            let byID = Dictionary(messages.map { ($0.id, $0.json) }) { $1 }
+            return view.details(of: prescription, issue: number, messages: byID)
         }
-        if isSearch {
-            let order = messages.first.map { JSONValue.object($0.tree) }
-            return FacadeResponse(
-                200,
-                store.shown(
-                    view.summaries(of: [prescription], order: order, next: nil), of: identity))
-        }
-        guard (1...prescription.issueCount).contains(number) else {
-            throw ServiceError(
-                .notFound, "The prescription has issues 1 to \(prescription.issueCount)")
-        }
-        let byID = Dictionary(messages.map { ($0.key.id, JSONValue.object($0.tree)) }) { $1 }
-        return FacadeResponse(
-            200,
-            store.shown(view.details(of: prescription, issue: number, messages: byID), of: identity)
-        )
+        return FacadeResponse(200, body)
     }
 
     /// The patient's prescriptions, the most recently changed first.
-    private func search(_ patient: String, page: String?, url: String, _ store: ResourceStore)
+    private func search(_ number: String, page: String?, url: String, _ store: ResourceStore)
         async throws -> FacadeResponse
     {
         try store.requireLevelThree()
         let order = [("_sort", "-_lastUpdated"), ("_count", "\(Self.pageCount)")]
-        async let resolved = store.identity(of: patient)
+        async let resolved = store.patient(number)
         let found = try await store.search(
-            "Task", Prescription.search(patients: [patient]) + order, page: page)
-        let identity = try await resolved
-        var view = TrackerView(now: store.milliseconds, identity: identity, newID: randomResourceID)
-        var prescriptions: [Prescription] = []
-        for resource in found.resources {
-            store.noteRead(resource)
-            let task = JSONValue.object(resource.tree)
-            guard let prescription = Prescription(task: task) else {
-                view.warn(StoredPrescription.damaged(task["id"]?.string ?? "").diagnostics)
-                continue
+            "Task", Prescription.search(patients: [number]) + order, page: page)
+        let patient = try await resolved
+        let next = found.next.map { "\(url)/RequestGroup?nhsNumber=\(number)&page=\($0)" }
+        let body = try await store.disclose(all: found.resources, about: patient) { tasks, _ in
+            var view = TrackerView(
+                now: store.milliseconds, identity: patient.identity, newID: randomResourceID)
+            var prescriptions: [Prescription] = []
+            for (task, resource) in zip(tasks, found.resources) {
+                guard let prescription = Prescription(task: task.json) else {
+                    view.warn(StoredPrescription.damaged(task.id).diagnostics)
+                    continue
+                }
+                if (patient.identity?.ids ?? [number]).contains(prescription.patient) {
+                    prescriptions.append(prescription)
+                    if resource.isHeld { view.warn(Self.held(prescription.id), code: "lock-error") }
+                } else {
+                    view.warn(
+                        "A prescription is left out, because its NHS number is linked to this one but not merged with it in PDS"
+                    )
+                }
             }
-            if (identity?.ids ?? [patient]).contains(prescription.patient) {
-                prescriptions.append(prescription)
-                if resource.isHeld { view.warn(Self.held(prescription.id), code: "lock-error") }
-            } else {
-                view.warn(
-                    "A prescription is left out, because its NHS number is linked to this one but not merged with it in PDS"
-                )
+            for text in try await signatureWarnings(for: prescriptions, store) {
+                view.warn(text, code: "security")
+            }
+            guard let step = prescriptions.map({ $0.steps[0] }).max(by: { $0.time < $1.time }),
+                let newest = try await store.read({ try StoredMessage(of: step, in: $0) })
+            else { return view.summaries(of: prescriptions, order: nil, next: next) }
+            return store.disclose(newest.resource, about: patient) {
+                view.summaries(of: prescriptions, order: $0.json, next: next)
             }
         }
-        for text in try await signatureWarnings(for: prescriptions, store) {
-            view.warn(text, code: "security")
-        }
-        var newest: Resource?
-        if let step = prescriptions.map({ $0.steps[0] }).max(by: { $0.time < $1.time }) {
-            newest = try await store.read { try StoredPrescription.message(of: step, in: $0) }
-        }
-        if let newest { store.noteRead(newest) }
-        let next = found.next.map { "\(url)/RequestGroup?nhsNumber=\(patient)&page=\($0)" }
-        return FacadeResponse(
-            200,
-            store.shown(
-                view.summaries(
-                    of: prescriptions, order: newest.map { .object($0.tree) }, next: next),
-                of: identity))
+        return FacadeResponse(200, body)
     }
 }

@@ -15,17 +15,16 @@ extension LocatorAPI {
     func read(_ id: String, _ call: Call) throws -> FacadeOperation.Handler {
         if side == .producer { try call.requireOwn(id) }
         return { store, _ in
-            let (pointer, resource, patient) = try await store.read { view in
-                guard let (pointer, resource) = try Self.pointer(id, in: view) else {
+            let (pointer, patient) = try await store.read { view in
+                guard let pointer = try StoredPointer(id: id, in: view) else {
                     throw Self.notFound(id)
                 }
                 try call.require(type: pointer.type)
-                return (
-                    pointer, resource, try view.patientRecords.identity(ofNumber: pointer.subject)
-                )
+                return (pointer, try view.patient(pointer.subject))
             }
-            store.noteRead(resource)
-            return FacadeResponse(200, store.shown(pointer.shown, of: patient))
+            return FacadeResponse(
+                200, store.disclose(pointer.resource, about: patient) { Pointer.shown($0.rendered) }
+            )
         }
     }
 
@@ -40,17 +39,16 @@ extension LocatorAPI {
                 code: side == .consumer && !isPost ? .invalidParameter : .badRequest)
             for type in query.types ?? [] { try call.require(type: type) }
             let (found, patient) = try await store.read { view in
-                let patient = try view.patientRecords.identity(ofNumber: query.subject)
-                return (
-                    try pointers(query, of: patient?.numbers ?? [query.subject], call, in: view),
-                    patient
-                )
+                let patient = try view.patient(query.subject)
+                let numbers = patient.identity?.numbers ?? [query.subject]
+                return (try pointers(query, of: numbers, call, in: view), patient)
             }
-            for each in found { store.noteRead(each.resource) }
-            let entries = found.reversed().map { pointer, resource -> JSONValue in
+            let entries = found.reversed().map { resource -> JSONValue in
                 [
-                    "fullUrl": .string("\(request.base)/DocumentReference/\(resource.key.id)"),
-                    "resource": store.shown(pointer.shown, of: patient),
+                    "fullUrl": .string("\(request.base)/DocumentReference/\(resource.id)"),
+                    "resource": store.disclose(resource, about: patient) {
+                        Pointer.shown($0.rendered)
+                    },
                 ]
             }
             let link: JSONValue = [
@@ -68,25 +66,21 @@ extension LocatorAPI {
 
     /// In the order in which they were last written.
     private func pointers(
-        _ query: PointerQuery, of numbers: [String], _ call: Call, in view: SearchView
-    ) throws -> [(
-        pointer: Pointer, resource: Resource
-    )] {
+        _ query: PointerQuery, of numbers: [String], _ call: Call, in view: FacadeView
+    ) throws -> [SealedResource] {
         // The first also finds the numbers that are merged with this one.
-        let criteria = try [
+        let parameters: [(name: String, value: String)] = [
             ("subject:identifier", "\(NHSNumber.system)|\(query.subject)"),
             ("_tag", "\(Pointer.tag.system)|\(Pointer.tag.code)"),
-        ].compactMap { try view.criterion($0, $1, of: "DocumentReference") }
-        var (found, bytes) = ([(pointer: Pointer, resource: Resource)](), 0)
-        for hit in try view.findAll("DocumentReference", criteria) {
-            let resource = try hit.resource(in: view)
-            guard let pointer = Pointer(stored: resource.rendered),
-                query.matches(pointer, numbers: numbers),
+        ]
+        var (found, bytes) = ([SealedResource](), 0)
+        try view.forEach("DocumentReference", matching: parameters) { resource in
+            guard let pointer = StoredPointer(resource), pointer.matches(query, numbers: numbers),
                 call.types?.contains(pointer.type) != false,
                 side == .consumer || pointer.custodian == call.organisation
-            else { continue }
-            found.append((pointer, resource))
-            bytes += resource.record.value.count
+            else { return }
+            found.append(resource)
+            bytes += resource.byteCount
             guard bytes <= Self.resultBytesMax else {
                 throw ServiceError(
                     .badRequest,
@@ -96,6 +90,6 @@ extension LocatorAPI {
         }
         // Positions have an order only within a partition.
         return numbers.count == 1
-            ? found : found.sorted { $0.resource.record.timestamp < $1.resource.record.timestamp }
+            ? found : found.sorted { $0.timestamp < $1.timestamp }
     }
 }

@@ -21,7 +21,7 @@ extension LocatorAPI {
             return try await store.transact { () -> FacadeResponse? in
                 let (earlier, prepared, replaced) = try await store.read {
                     view -> (String?, ResourceStore.Changes, Supersession) in
-                    let patient = try view.patientRecords.identity(ofNumber: pointer.subject)
+                    let patient = try view.patient(pointer.subject).identity
                     if let earlier = try receipts.earlierID(of: pointer, in: view) {
                         return (
                             earlier, .init(),
@@ -59,19 +59,16 @@ extension LocatorAPI {
             return try await store.transact { () -> FacadeResponse? in
                 let (found, patient) = try await store.read { view in
                     (
-                        try Self.pointer(id, in: view),
-                        try view.patientRecords.identity(ofNumber: pointer.subject)
+                        try StoredPointer(id: id, in: view),
+                        try view.patient(pointer.subject).identity
                     )
                 }
-                guard let (previous, stored) = found else { throw Self.notFound(id) }
+                guard let previous = found else { throw Self.notFound(id) }
                 try call.require(type: previous.type)
                 try patient?.requireCurrent(pointer.subject, else: .unprocessable)
                 var changes = ResourceStore.Changes()
                 changes.require(patient)
-                changes.require(Self.key(id), at: stored.record.modRevision)
-                try changes.put(
-                    try pointer.replacing(previous), type: "DocumentReference", id: id,
-                    method: "PUT")
+                try previous.replace(with: pointer, in: &changes)
                 if try await store.commit(changes) != nil {
                     return FacadeResponse(
                         200,
@@ -89,11 +86,11 @@ extension LocatorAPI {
             let done = FacadeResponse(
                 200, Self.outcome("NRLF-SuccessCode", "RESOURCE_REMOVED", "Resource removed"))
             return try await store.transact { () -> FacadeResponse? in
-                guard let (pointer, stored) = try await store.read({ try Self.pointer(id, in: $0) })
+                guard let pointer = try await store.read({ try StoredPointer(id: id, in: $0) })
                 else { return done }
                 try call.require(type: pointer.type)
                 var changes = ResourceStore.Changes()
-                changes.require(Self.key(id), at: stored.record.modRevision)
+                changes.require(Self.key(id), at: pointer.resource.version)
                 changes.delete(Self.key(id))
                 if try await store.commit(changes) != nil { return done }
                 return nil

@@ -99,18 +99,6 @@ struct LocatorAPI: FHIRFacade {
 
     static func key(_ id: String) -> Bytes { Bytes("DocumentReference/\(id)".utf8) }
 
-    /// nil if it is missing, or is another kind of DocumentReference.
-    static func pointer(_ id: String, in view: SearchView) throws -> (
-        pointer: Pointer, resource: Resource
-    )? {
-        guard let resource = try view.resource(key(id)) else {
-            let held = try view.holds(on: key(id)).reasons
-            guard held.isEmpty else { throw ServiceError.held("The pointer", for: held) }
-            return nil
-        }
-        return Pointer(stored: resource.rendered).map { ($0, resource) }
-    }
-
     static func notFound(_ id: String) -> ServiceError {
         ServiceError(.notFound, "There is no pointer \(quoted(id))")
     }

@@ -29,9 +29,9 @@ struct PointerReceipts: Sendable {
     ///
     /// - Throws: 404 if this very request was applied and its pointer is gone. Success would be
     ///   untrue, and a new pointer would let a delayed copy of the request undo the deletion.
-    func earlierID(of sent: Pointer, in view: SearchView) throws -> String? {
+    func earlierID(of sent: Pointer, in view: FacadeView) throws -> String? {
         if let id = try request.outcome(in: view)?.id {
-            guard try LocatorAPI.pointer(id, in: view) != nil else {
+            guard try StoredPointer(id: id, in: view) != nil else {
                 throw ServiceError(
                     .notFound,
                     "This request created the pointer \(id), which has since been deleted or "
@@ -40,13 +40,13 @@ struct PointerReceipts: Sendable {
             return id
         }
         guard let (id, version) = try correlation?.outcome(in: view),
-            let (pointer, stored) = try LocatorAPI.pointer(id, in: view),
-            stored.record.modRevision == version || pointer.hasSameContent(as: sent)
+            let pointer = try StoredPointer(id: id, in: view),
+            pointer.resource.version == version || pointer.hasSameContent(as: sent)
         else { return nil }
         return id
     }
 
-    func add(to changes: inout ResourceStore.Changes, id: String, in view: SearchView) throws {
+    func add(to changes: inout ResourceStore.Changes, id: String, in view: FacadeView) throws {
         request.add(to: &changes, id: id)
         guard let correlation else { return }
         correlation.add(to: &changes, id: id, replacing: try correlation.outcome(in: view)?.version)

@@ -7,14 +7,14 @@ import RecordModel
 /// Deletes the pointers that a new one supersedes.
 struct Supersession: Sendable {
     /// Those under the new pointer's NHS number, and those under the patient's former numbers.
-    private var own: [Record] = []
-    private var former: [Record] = []
+    private var own: [SealedResource] = []
+    private var former: [SealedResource] = []
 
-    init(by pointer: Pointer, of patient: PatientIdentity?, in view: SearchView) throws {
+    init(by pointer: Pointer, of patient: PatientIdentity?, in view: FacadeView) throws {
         let numbers = patient?.numbers ?? [pointer.subject]
         try view.prefetch(pointer.superseded.map(LocatorAPI.key))
         for id in pointer.superseded {
-            guard let (old, stored) = try LocatorAPI.pointer(id, in: view) else {
+            guard let old = try StoredPointer(id: id, in: view) else {
                 throw LocatorAPI.notFound(id)
             }
             guard numbers.contains(old.subject), old.type == pointer.type else {
@@ -22,19 +22,19 @@ struct Supersession: Sendable {
                     .unprocessable, "The superseded pointer \(id) has another subject or type")
             }
             if old.subject == pointer.subject {
-                own.append(stored.record)
+                own.append(old.resource)
             } else {
-                former.append(stored.record)
+                former.append(old.resource)
             }
         }
     }
 
     /// For a repeated request, whose first copy may have stopped before `finish`.
-    init(leftBy pointer: Pointer, of patient: PatientIdentity?, in view: SearchView) throws {
+    init(leftBy pointer: Pointer, of patient: PatientIdentity?, in view: FacadeView) throws {
         let numbers = Set(patient?.numbers ?? []).subtracting([pointer.subject])
         guard !numbers.isEmpty else { return }
-        former = try pointer.superseded.compactMap { try LocatorAPI.pointer($0, in: view) }
-            .filter { numbers.contains($0.pointer.subject) }.map(\.resource.record)
+        former = try pointer.superseded.compactMap { try StoredPointer(id: $0, in: view) }
+            .filter { numbers.contains($0.subject) }.map(\.resource)
     }
 
     /// Commits the new pointer with the deletions. If the store rejects one transaction for two NHS numbers, the new
@@ -43,9 +43,9 @@ struct Supersession: Sendable {
     /// - Returns: false if a condition failed, and nothing was written.
     func commit(with creation: ResourceStore.Changes, in store: ResourceStore) async throws -> Bool
     {
-        func deleting(_ records: [Record]) -> ResourceStore.Changes {
+        func deleting(_ records: [SealedResource]) -> ResourceStore.Changes {
             records.reduce(into: creation) { changes, record in
-                changes.require(record.key, at: record.modRevision)
+                changes.require(record.key, at: record.version)
                 changes.delete(record.key)
             }
         }

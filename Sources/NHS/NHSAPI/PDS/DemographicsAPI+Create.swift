@@ -65,26 +65,23 @@ extension DemographicsAPI {
                 receipt.add(to: &changes, id: number)
                 guard let version = try await store.commit(changes) else { return nil }
                 return PatientRecord.response(
-                    201, numbered.object ?? JSONObject(), version, .unrestricted)
+                    201, written: numbered.object ?? JSONObject(), version)
             }
         }
     }
 
-    private static func checkNew(_ patient: JSONValue, in view: SearchView, _ store: ResourceStore)
+    private static func checkNew(_ patient: JSONValue, in view: FacadeView, _ store: ResourceStore)
         throws
     {
         guard let check = DuplicateCheck(patient) else { return }
         var matches: [String: PatientRecord] = [:]
         var isSecret = false
-        try view.trace(check.trace, at: Int64(clamping: store.now)) { candidate, details, _ in
+        try view.trace(check.trace, at: Int64(clamping: store.now)) { candidate, label, _ in
             guard let record = try PatientRecord.surviving(candidate, in: view) else { return true }
-            var details = details
-            if record.confidentiality != .unrestricted { details.postcodes = [] }
-            let survivor = Demographics(record.resource.tree)
-            guard check.isDuplicate(details, survivor: survivor) else { return true }
+            guard record.isDuplicate(check, foundAs: candidate) else { return true }
             matches[record.number] = record
             // Naming the match would make a create a search for a very restricted patient.
-            if [details.confidentiality, record.confidentiality].contains(.veryRestricted) {
+            if [label, record.confidentiality].contains(.veryRestricted) {
                 isSecret = true
             }
             return matches.count < 2
@@ -102,7 +99,7 @@ extension DemographicsAPI {
                     + "A patient without a given name matches, and may be a twin. Supply a given name."
             )
         }
-        store.noteRead(record.resource)
+        store.cite(record.resource)
         throw ServiceError(
             .singleMatch, prefix + "NHS number \(number) found for supplied demographic data.")
     }

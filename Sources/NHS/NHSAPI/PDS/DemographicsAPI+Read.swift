@@ -12,8 +12,7 @@ extension DemographicsAPI {
     func read(_ number: String, _ call: Call) throws -> FacadeOperation.Handler {
         { store, _ in
             let record = try await store.read { try PatientRecord(number: number, in: $0) }
-            store.noteRead(record.resource)
-            return record.response
+            return record.response(store)
         }
     }
 
@@ -21,13 +20,14 @@ extension DemographicsAPI {
         { store, _ in
             try await store.read { view in
                 let record = try PatientRecord(number: number, in: view)
-                store.noteRead(record.resource)
+                store.cite(record.resource)
                 var entries: [JSONValue] = []
                 for person in try Self.people(of: record, in: view) {
-                    guard let shown = try Self.shown(person, in: view) else { continue }
-                    store.noteRead(person)
+                    guard let shown = try Self.shown(person, of: record, in: view, store) else {
+                        continue
+                    }
                     let url =
-                        "\(call.request.base)/Patient/\(record.number)/RelatedPerson/\(person.key.id)"
+                        "\(call.request.base)/Patient/\(record.number)/RelatedPerson/\(person.id)"
                     entries.append(["fullUrl": .string(url), "resource": shown])
                 }
                 return FacadeResponse(
@@ -49,31 +49,34 @@ extension DemographicsAPI {
     }
 
     /// The search also finds those of the records that are merged into this one.
-    private static func people(of record: PatientRecord, in view: SearchView) throws -> [Resource] {
-        guard record.confidentiality == .unrestricted,
-            let criterion = try view.criterion(
-                "patient", "Patient/\(record.number)", of: "RelatedPerson")
-        else { return [] }
-        let found = try view.find("RelatedPerson", [criterion], limit: relatedPeopleMax + 1)
-        guard found.hits.count <= relatedPeopleMax, found.stoppedAt == nil else {
+    private static func people(of record: PatientRecord, in view: FacadeView) throws
+        -> [SealedResource]
+    {
+        guard record.confidentiality == .unrestricted else { return [] }
+        guard
+            let found = try view.find(
+                "RelatedPerson", "patient", "Patient/\(record.number)", countMax: relatedPeopleMax)
+        else {
             throw ServiceError(
                 .tooManyMatches, "The patient has more than \(relatedPeopleMax) related people",
                 status: 400)
         }
-        return try found.hits.map { try $0.resource(in: view) }
+        return found
     }
 
     /// A related person may be a restricted patient, whose address must not leak through a relative's record.
-    private static func shown(_ person: Resource, in view: SearchView) throws -> JSONValue? {
-        var confidentiality = Demographics.Confidentiality(person.tree)
-        guard confidentiality != .invalidated else { return nil }
-        var number = RelatedPersonView.number(of: person.tree)
-        if let own = try number.flatMap(view.patientRecords.identity(ofNumber:)) {
-            number = own.currentNumber
-            confidentiality = max(
-                confidentiality, own.restriction, number == nil ? .restricted : .unrestricted)
-        }
-        return RelatedPersonView.resource(
-            person.tree, number: number, confidentiality: confidentiality)
+    private static func shown(
+        _ person: SealedResource, of record: PatientRecord, in view: FacadeView,
+        _ store: ResourceStore
+    ) throws -> JSONValue? {
+        guard person.label != .invalidated else { return nil }
+        var number = person.ownNHSNumber
+        let own: ResolvedPatient? = try number.map(view.patient)
+        if let identity = own?.identity { number = identity.currentNumber }
+        let isInvalidated = own?.identity != nil && number == nil
+        return store.disclose(
+            person, about: own ?? record.patient, as: RelatedPersonView.profile,
+            atLeast: isInvalidated ? .restricted : .unrestricted
+        ) { RelatedPersonView.resource($0.json, number: number) }
     }
 }

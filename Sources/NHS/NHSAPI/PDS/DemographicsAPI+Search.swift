@@ -22,14 +22,11 @@ extension DemographicsAPI {
                 try Self.matches(query, most: most, at: now, in: $0)
             }
             let entries = matches.map { record, score -> JSONValue in
-                store.noteRead(record.resource)
-                return [
+                [
                     "fullUrl": .string("\(call.request.base)/Patient/\(record.number)"),
                     "search": ["score": .number(Self.text(score))],
-                    "resource": PatientView.resource(
-                        record.resource.tree, version: record.version.rawValue,
-                        confidentiality: record.confidentiality,
-                        for: .search(at: now)),
+                    "resource": record.view(
+                        of: record.resource, version: record.version, for: .search(at: now), store),
                 ]
             }
             return FacadeResponse(200, Self.bundle(entries, store))
@@ -38,14 +35,14 @@ extension DemographicsAPI {
 
     /// The surviving records of the matches, the best first.
     private static func matches(
-        _ query: PatientQuery, most: Int, at now: Int64, in view: SearchView
+        _ query: PatientQuery, most: Int, at now: Int64, in view: FacadeView
     ) throws -> [(
         record: PatientRecord, score: Double
     )] {
         var best: [String: (record: PatientRecord, score: Double)] = [:]
         do {
-            try view.trace(query.trace, at: now) { patient, details, score in
-                guard score == 1 || !query.isExact, details.confidentiality != .veryRestricted,
+            try view.trace(query.trace, at: now) { patient, label, score in
+                guard score == 1 || !query.isExact, label != .veryRestricted,
                     let record = try PatientRecord.surviving(patient, in: view),
                     // A superseded record must not give away the address of its restricted successor.
                     record.confidentiality

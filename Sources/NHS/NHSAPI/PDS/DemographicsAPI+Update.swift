@@ -31,20 +31,18 @@ extension DemographicsAPI {
                 switch found {
                 case .repeated(let response): return Self.warned(response, request)
                 case .new(let record):
-                    let patient = try Self.patched(
-                        record, expected, patch, Self.context(call, store))
+                    let patient = try record.patched(
+                        by: patch, expecting: expected, Self.context(call, store))
                     try await store.check(
-                        OrganisationUse.all(
-                            inPatient: .object(patient), replacing: .object(record.resource.tree)),
-                        else: .invalidValue)
+                        record.organisations(addedBy: patient), else: .invalidValue)
                     var changes = ResourceStore.Changes()
-                    changes.require(record.identity)
+                    changes.require(record.patient.identity)
                     try changes.put(
                         .object(patient), type: "Patient", id: record.number, method: "PATCH")
                     receipt.add(to: &changes, id: record.number)
                     guard let version = try await store.commit(changes) else { return nil }
                     return Self.warned(
-                        PatientRecord.response(200, patient, version, .unrestricted), request)
+                        PatientRecord.response(200, written: patient, version), request)
                 }
             }
         }
@@ -54,30 +52,6 @@ extension DemographicsAPI {
         UpdateContext(now: Int64(clamping: store.now), isByPatient: call.mode == .patient) {
             String(store.newID().filter { $0 != "-" }.suffix(12)).uppercased()
         }
-    }
-
-    private static func patched(
-        _ record: PatientRecord, _ expected: Revision, _ patch: PatientPatch,
-        _ context: UpdateContext
-    )
-        throws(ServiceError) -> JSONObject
-    {
-        // Before the patch is applied: the outcome of a `test` would reveal what is hidden.
-        guard record.confidentiality == .unrestricted else {
-            throw ServiceError(
-                .forbiddenUpdate,
-                "Only an administrator can update a restricted patient, \(ServiceError.administratorRight)"
-            )
-        }
-        guard record.version == expected else {
-            throw ServiceError(
-                .versionMismatch,
-                "If-Match is not the patient's current version. Read the patient again")
-        }
-        return try PatientUpdate.apply(
-            patch, to: record.resource.tree, version: record.version.rawValue, context
-        )
-        .object ?? JSONObject()
     }
 
     private static func version(_ header: String?) throws(ServiceError) -> Revision {

@@ -85,7 +85,7 @@ struct DemographicsAPI: FHIRFacade {
         _ number: String, _ request: FacadeRequest, _ store: ResourceStore
     ) async throws {
         guard let own = request.grant.patient,
-            try await store.identity(of: own)?.numbers.contains(number) == true
+            try await store.patient(own).identity?.numbers.contains(number) == true
         else {
             throw ServiceError(
                 .accessDenied,

@@ -31,13 +31,13 @@ extension EventsAPI {
         let name = id ?? store.newID()
         return try await store.transact { () -> FacadeResponse? in
             let changes = try await store.read { view in
-                let revision = try ServerRecords(in: view).revision
+                let revision = try view.serverRecords().revision
                 let stored = try id.map { try own($0, request, in: view) }
-                let others = try all(of: request, in: view).filter { $0.resource.key.id != name }
-                if let same = others.first(where: { wanted.overlaps($0.resource.tree) }) {
+                let others = try all(of: request, in: view).filter { $0.resource.id != name }
+                if let same = others.first(where: { $0.overlaps(wanted) }) {
                     throw ServiceError(
                         .badRequest,
-                        "A matching subscription already exists with id: \(same.resource.key.id)",
+                        "A matching subscription already exists with id: \(same.resource.id)",
                         status: 409)
                 }
                 guard stored != nil || others.count < ownMax else {
@@ -83,9 +83,9 @@ extension EventsAPI {
         -> FacadeResponse
     {
         try await store.transact { () -> FacadeResponse? in
-            let record = try await store.read { try own(id, request, in: $0).resource.record }
+            let record = try await store.read { try own(id, request, in: $0).resource }
             var changes = ResourceStore.Changes()
-            changes.require(record.key, at: record.modRevision)
+            changes.require(record.key, at: record.version)
             changes.delete(record.key)
             if try await store.commit(changes) != nil { return FacadeResponse(204, .null) }
             return nil
@@ -93,44 +93,34 @@ extension EventsAPI {
     }
 
     private static func shown(_ stored: FacadeSubscription, _ store: ResourceStore) -> JSONValue {
-        store.noteRead(stored.resource)
-        return EventSubscription.shown(stored.resource.tree, isDelivered: stored.isDelivered)
-    }
-
-    private static func isForEvents(_ stored: FacadeSubscription) -> Bool {
-        stored.resource.tree["criteria"]?.string?.hasPrefix(EventSubscription.criteriaPrefix)
-            == true
+        EventSubscription.shown(store.disclose(stored), isDelivered: stored.isDelivered)
     }
 
     /// - Throws: the same 404 for another subscriber's as for a missing one.
-    private static func own(_ id: String, _ request: FacadeRequest, in view: SearchView) throws
+    private static func own(_ id: String, _ request: FacadeRequest, in view: FacadeView) throws
         -> FacadeSubscription
     {
         guard let stored = try FacadeSubscription(id: id, of: request, in: view),
-            isForEvents(stored)
+            stored.isForEvents
         else { throw ServiceError(.notFound, "You have no subscription with the ID \(id)") }
         return stored
     }
 
-    private static func all(of request: FacadeRequest, in view: SearchView) throws
+    private static func all(of request: FacadeRequest, in view: FacadeView) throws
         -> [FacadeSubscription]
     {
-        let type = "Subscription"
         guard
-            let criterion = try view.criterion(
-                "criteria", EventSubscription.criteriaPrefix, of: type)
-        else { preconditionFailure("R4 defines the search parameter Subscription.criteria") }
-        let found = try view.find(type, [criterion], limit: storedMax + 1)
-        guard found.hits.count <= storedMax, found.stoppedAt == nil else {
+            let found = try view.find(
+                "Subscription", "criteria", EventSubscription.criteriaPrefix, countMax: storedMax)
+        else {
             throw ServiceError(
                 .serviceUnavailable,
                 "The base stores too many event subscriptions. An administrator must delete those that are off"
             )
         }
-        return try found.hits.compactMap {
-            try FacadeSubscription($0.resource(in: view), of: request, in: view)
-        }.filter(isForEvents).sorted {
-            $0.resource.record.createRevision < $1.resource.record.createRevision
-        }
+        return try found.compactMap { try FacadeSubscription($0, of: request, in: view) }
+            .filter(\.isForEvents).sorted {
+                $0.resource.createRevision < $1.resource.createRevision
+            }
     }
 }

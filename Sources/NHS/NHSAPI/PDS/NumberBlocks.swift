@@ -22,11 +22,11 @@ struct NumberBlocks: Sendable {
     let restoreMark: Int64
     private let revision: Revision
 
-    static func stored(in view: SearchView) throws -> ServerRecords {
-        try ServerRecords(under: prefix, limit: countMax + 1, in: view)
+    static func stored(in view: FacadeView) throws -> ServerRecords {
+        try view.serverRecords(under: prefix, limit: countMax + 1)
     }
 
-    init(in view: SearchView) throws { try self.init(Self.stored(in: view)) }
+    init(in view: FacadeView) throws { try self.init(Self.stored(in: view)) }
 
     init(_ stored: ServerRecords) throws {
         (revision, restoreMark) = (stored.revision, stored.restoreMark)
@@ -54,7 +54,7 @@ struct NumberBlocks: Sendable {
     }
 
     /// The first number of the oldest active block that no patient has ever had, deleted and erased ones included.
-    func allocate(in view: SearchView) throws -> Allocation {
+    func allocate(in view: FacadeView) throws -> Allocation {
         guard var block = all.first(where: { $0.status(restoreMark: restoreMark) == .active })
         else {
             let isRestored = all.contains { $0.status(restoreMark: restoreMark) == .restored }
@@ -76,7 +76,7 @@ struct NumberBlocks: Sendable {
             }
             guard let number = block.take() else { break }
             let key = PatientRecord.key(number)
-            guard try view.lastVersion(of: key) == nil else { continue }
+            guard try !view.hasEverExisted(key) else { continue }
             var changes = saving(block)
             changes.require(key, at: nil)
             return Allocation(number: number, changes: changes)

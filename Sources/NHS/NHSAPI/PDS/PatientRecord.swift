@@ -10,26 +10,26 @@ import RecordModel
 
 /// The record that an NHS number stands for: its own, or the one that has superseded it.
 struct PatientRecord: Sendable {
-    let resource: Resource
-    let identity: PatientIdentity
-
+    let resource: SealedResource
+    let patient: ResolvedPatient
     /// The strictest of all the patient's records.
-    var confidentiality: Demographics.Confidentiality { identity.restriction }
-    var number: String { resource.key.id }
-    var version: Revision { resource.record.modRevision }
+    let confidentiality: Demographics.Confidentiality
+
+    var number: String { resource.id }
+    var version: Revision { resource.version }
 
     static func key(_ number: String) -> Bytes { Bytes("Patient/\(number)".utf8) }
 
     /// - Throws: 404 if there is no such record, or it has been invalidated.
-    init(number: String, in view: SearchView) throws {
-        let records: PatientRecords = view.patientRecords
-        guard let identity = try records.identity(ofNumber: number),
-            let resource = try records.patient(identity.current)
+    init(number: String, in view: FacadeView) throws {
+        let patient: ResolvedPatient = try view.patient(number)
+        guard let identity = patient.identity,
+            let resource = try view.patientResource(identity.current)
         else {
             throw ServiceError(.notFound, "No patient has the NHS number \(number)")
         }
         do { try identity.requireNoHold(among: [.invalidation, .erasure]) } catch {
-            view.holdReads?.hasWithheld = true
+            view.noteWithheld()
             throw error
         }
         guard identity.currentNumber != nil else {
@@ -38,39 +38,50 @@ struct PatientRecord: Sendable {
                 "The record has been invalidated, and no valid record with an NHS number has superseded it"
             )
         }
-        (self.resource, self.identity) = (resource, identity)
+        (self.resource, self.patient, confidentiality) = (resource, patient, identity.restriction)
     }
 
     /// nil in place of the 404.
-    static func surviving(_ first: Resource, in view: SearchView) throws -> PatientRecord? {
-        do { return try PatientRecord(number: first.key.id, in: view) } catch is ServiceError {
+    static func surviving(_ first: SealedResource, in view: FacadeView) throws -> PatientRecord? {
+        do { return try PatientRecord(number: first.id, in: view) } catch is ServiceError {
             return nil
         }
     }
 
     /// The response to a read. Only an unrestricted patient's is copied from the stored text.
-    var response: FacadeResponse {
-        guard confidentiality == .unrestricted, let stored = resource.index,
+    func response(_ store: ResourceStore) -> FacadeResponse {
+        guard let stored = store.discloseText(of: resource, about: patient),
             let text = PatientView.text(ofUnrestricted: stored, version: version.rawValue)
-        else { return Self.response(200, resource.tree, version, confidentiality) }
+        else {
+            return FacadeResponse(
+                200, view(of: resource, version: version, store), headers: Self.headers(version))
+        }
         return FacadeResponse(200, text: text, headers: Self.headers(version))
+    }
+
+    /// PDS's view of a version of one of the patient's records.
+    func view(
+        of source: SealedResource, version: Revision, for detail: PatientView.Detail = .retrieval,
+        atLeast floor: Demographics.Confidentiality = .unrestricted, _ store: ResourceStore
+    ) -> JSONValue {
+        store.disclose(source, about: patient, as: PatientView.profile, atLeast: floor) {
+            PatientView.resource(
+                $0.json.object ?? JSONObject(), version: version.rawValue,
+                confidentiality: $0.restriction, for: detail)
+        }
     }
 
     private static func headers(_ version: Revision) -> [String: String] {
         ["ETag": "W/\"" + String(version.rawValue) + "\""]
     }
 
-    /// The response to a read or a write.
-    static func response(
-        _ status: Int, _ stored: JSONObject, _ version: Revision,
-        _ confidentiality: Demographics.Confidentiality
-    )
-        -> FacadeResponse
+    /// The response to a write, which is possible only for an unrestricted patient.
+    static func response(_ status: Int, written: JSONObject, _ version: Revision) -> FacadeResponse
     {
         FacadeResponse(
             status,
             PatientView.resource(
-                stored, version: version.rawValue, confidentiality: confidentiality),
+                written, version: version.rawValue, confidentiality: .unrestricted),
             headers: headers(version))
     }
 
@@ -80,16 +91,16 @@ struct PatientRecord: Sendable {
     /// - Parameter ifMatch: the version that an update names. If that is later than the one that the request wrote, the
     ///   client means to change the later version, and the old response would claim that it had.
     static func repeated(
-        _ status: Int, _ receipt: Receipt, ifMatch: Revision? = nil, in view: SearchView,
+        _ status: Int, _ receipt: Receipt, ifMatch: Revision? = nil, in view: FacadeView,
         _ store: ResourceStore
     ) throws
         -> FacadeResponse?
     {
         guard let number = try receipt.outcome(in: view)?.id else { return nil }
         let present = try PatientRecord(number: number, in: view)
-        guard let own = try view.patientRecords.patient(number),
-            let version = try view.version(of: own.record, writtenWith: receipt.key),
-            own.record.createRevision <= version
+        guard let own = try view.patientResource(number),
+            let version = try view.version(of: own, writtenWith: receipt.key),
+            own.createRevision <= version
         else {
             throw ServiceError(
                 .notFound, "The request was applied, but the patient has been deleted since")
@@ -104,9 +115,8 @@ struct PatientRecord: Sendable {
             throw ServiceError(
                 .notFound, "The request was applied, but the version that it wrote has been erased")
         }
-        store.noteRead(written)
-        let label = max(Demographics.Confidentiality(own.tree), present.confidentiality)
-        return response(
-            status, written.tree, version, min(label, .veryRestricted))
+        let body = present.view(
+            of: written, version: version, atLeast: min(own.label, .veryRestricted), store)
+        return FacadeResponse(status, body, headers: headers(version))
     }
 }

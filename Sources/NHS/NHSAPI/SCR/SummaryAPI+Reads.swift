@@ -10,22 +10,11 @@ extension SummaryAPI {
         let number = try SummaryQuery.latest(request.query)
         return { store, _ in
             let record = try await store.read { try SummaryRecord(number: number, in: $0) }
-            let (permission, latest) = (
-                try record.consents.permission(), try record.summaries().first
-            )
-            // Without a summary there is no entry to carry the permission, and an empty result would invite an upload.
-            guard latest != nil || permission == .ask else { throw SummaryPermission.denial }
-            if let document = latest.flatMap({ record.documents[$0.nhsNumber] }) {
-                store.noteRead(document)
-                for consent in record.consents.records.values { store.noteRead(consent) }
-            }
+            let entries = try record.discloseLatest(base: request.base, through: store)
             let bundle: JSONValue = [
                 "resourceType": "Bundle", "id": .string(store.newID()), "type": "searchset",
-                "total": latest == nil ? 0 : 1,
+                "total": entries.isEmpty ? 0 : 1,
             ]
-            let entries =
-                latest?.entries(for: record.number, permission: permission, base: request.base)
-                ?? []
             return FacadeResponse(
                 200, bundle.with("entry", items: entries), headers: record.headers)
         }
@@ -35,19 +24,13 @@ extension SummaryAPI {
         let (number, id) = try SummaryQuery.summary(request.query)
         return { store, _ in
             let record = try await store.read { try SummaryRecord(number: number, in: $0) }
-            guard try record.consents.permission() == .ask else { throw SummaryPermission.denial }
-            let summaries = try record.summaries().map { try $0.summary() }
-            guard summaries.contains(where: { $0.isNamed(id) }) else {
+            guard let bundle = try await record.discloseSummaries(including: id, through: store)
+            else {
                 let now = Moment.instant(microseconds: store.now)
                 return FacadeResponse(
                     200, Summary.emptySearchset(id: store.newID(), timestamp: now))
             }
-            for document in summaries.compactMap({ record.documents[$0.nhsNumber] }) {
-                store.noteRead(document)
-            }
-            let bundle = summaries[0].searchset(including: Array(summaries.dropFirst()))
-            return FacadeResponse(
-                200, store.shown(bundle, of: record.patient), headers: record.headers)
+            return FacadeResponse(200, bundle, headers: record.headers)
         }
     }
 }

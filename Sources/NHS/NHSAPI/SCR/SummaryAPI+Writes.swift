@@ -60,11 +60,14 @@ extension SummaryAPI {
     private static func spread(
         _ permission: SummaryPermission, from number: String, date: String, _ store: ResourceStore
     ) async throws {
-        guard let numbers = try await store.identity(of: number)?.numbers, numbers.count > 1 else {
+        guard let numbers = try await store.patient(number).identity?.numbers, numbers.count > 1
+        else {
             return
         }
-        let consents = try await store.read { try SummaryConsents(of: numbers, in: $0) }
-        for (other, consent) in consents.spreading(permission, from: number, date: date) {
+        let consents = try await store.read {
+            try SummaryRecord.spreading(permission, from: number, to: numbers, date: date, in: $0)
+        }
+        for (other, consent) in consents {
             _ = try await store.transact { try await store.commit(storing(consent, under: other)) }
         }
     }

@@ -8,19 +8,26 @@ import RecordModel
 
 /// The summaries and consents under all of a patient's NHS numbers, as of one read.
 struct SummaryRecord: Sendable {
-    /// nil if PDS does not hold the number.
-    let patient: PatientIdentity?
-    /// The current one.
-    let number: String
-    let consents: SummaryConsents
-    /// By NHS number.
-    private(set) var documents: [String: Resource] = [:]
+    /// The entries for the latest summary name the patient only by number, so they use no override.
+    private static let referenceProfile = Redaction.Profile(isOverridable: false)
 
-    init(number: String, in view: SearchView) throws {
-        patient = try view.patientRecords.identity(ofNumber: number)
+    private let subject: ResolvedPatient
+    /// The current one.
+    private let number: String
+    private let consents: SummaryConsents
+    /// By NHS number.
+    private var documents: [String: SealedResource] = [:]
+
+    /// nil if PDS does not hold the number.
+    private var patient: PatientIdentity? { subject.identity }
+
+    init(number: String, in view: FacadeView) throws {
+        subject = try view.patient(number)
+        let patient: PatientIdentity? = subject.identity
         self.number = patient?.currentNumber ?? number
         let numbers = patient?.numbers ?? [number]
-        consents = try SummaryConsents(of: numbers, heldLinks: patient?.heldLinks ?? [], in: view)
+        consents = try SummaryConsents(
+            of: numbers, heldLinks: patient?.heldLinks ?? [], in: view.unscreened)
         for each in numbers {
             let key = SummarySubject.key("DocumentReference", each)
             documents[each] = try view.resource(key)
@@ -39,8 +46,37 @@ struct SummaryRecord: Sendable {
         ]
     }
 
+    /// The entries that give the latest summary's UUID with the permission; none if there is no summary.
+    ///
+    /// - Parameter base: the API's URL.
+    func discloseLatest(base: String, through store: ResourceStore) throws -> [JSONValue] {
+        let (permission, latest) = (try consents.permission(), try summaries().first)
+        guard let latest, let document = documents[latest.nhsNumber] else {
+            // Without a summary there is no entry to carry the permission, and an empty result would invite an upload.
+            guard permission == .ask else { throw SummaryPermission.denial }
+            return []
+        }
+        for consent in consents.records.values { store.cite(consent) }
+        return store.disclose(document, about: subject, as: Self.referenceProfile) { _ in
+            .array(latest.entries(for: number, permission: permission, base: base))
+        }.array ?? []
+    }
+
+    /// The searchset with all current summaries; nil if none of them has the UUID.
+    ///
+    /// - Throws: 403 if the patient has opted out.
+    func discloseSummaries(including id: String, through store: ResourceStore) async throws
+        -> JSONValue?
+    {
+        guard try consents.permission() == .ask else { throw SummaryPermission.denial }
+        let all = try summaries().map { try $0.summary() }
+        guard all.contains(where: { $0.isNamed(id) }) else { return nil }
+        return await store.disclose(all: all.compactMap { documents[$0.nhsNumber] }, about: subject)
+        { _, _ in all[0].searchset(including: Array(all.dropFirst())) }
+    }
+
     /// The summaries that no upload has replaced. The first counts as the latest: the current number's, or else the newest.
-    func summaries() throws -> [SummaryDocument] {
+    private func summaries() throws -> [SummaryDocument] {
         let all = try stored()
         return all.filter { summary in !all.contains { $0.replaces(summary) } }
     }
@@ -61,7 +97,7 @@ struct SummaryRecord: Sendable {
         changes.require(patient)
         changes.require(
             SummarySubject.key("DocumentReference", number),
-            at: documents[number]?.record.modRevision)
+            at: documents[number]?.version)
         changes.require(
             SummarySubject.key("Consent", number), at: consents.records[number]?.modRevision)
         try changes.put(
@@ -75,12 +111,21 @@ struct SummaryRecord: Sendable {
         return changes
     }
 
+    /// The Consents to store under the patient's other numbers, when the permission is set under one.
+    static func spreading(
+        _ permission: SummaryPermission, from number: String, to numbers: [String], date: String,
+        in view: FacadeView
+    ) throws -> [(number: String, consent: JSONValue)] {
+        try SummaryConsents(of: numbers, in: view.unscreened)
+            .spreading(permission, from: number, date: date)
+    }
+
     private func stored() throws -> [SummaryDocument] {
-        func rank(_ each: (key: String, value: Resource)) -> (Int, HybridTimestamp, String) {
-            (each.key == number ? 1 : 0, each.value.record.timestamp, each.key)
+        func rank(_ each: (key: String, value: SealedResource)) -> (Int, HybridTimestamp, String) {
+            (each.key == number ? 1 : 0, each.value.timestamp, each.key)
         }
         return try documents.sorted { rank($0) > rank($1) }.map {
-            try SummaryDocument(stored: .object($1.tree), of: $0)
+            try SummaryDocument(stored: .object($1.unscreened.tree), of: $0)
         }
     }
 }

@@ -39,6 +39,11 @@ extension Prescription {
         }
     }
 
+    /// Whether PDS has the prescription's nomination, or neither has one.
+    package func hasNomination(of identity: PatientIdentity?) -> Bool {
+        nominated == identity?.nominatedPharmacy
+    }
+
     /// The prescription with the patient's present nomination; nil if it needs no change.
     package func renominated(for identity: PatientIdentity?, at now: Int64) -> Prescription? {
         guard followsNomination, let identity, !identity.isInvalidated,

@@ -1,3 +1,4 @@
+import FHIRSearch
 import JSON
 
 /// The bodies of the responses to messages. They depend only on what is stored, so a retry gets the same bytes.
@@ -112,18 +113,16 @@ package enum PrescriptionResponses {
         return .object(bundle)
     }
 
-    /// A restricted patient's order without the nominated pharmacy, and with a label that says that it is redacted.
-    package static func withoutNomination(_ order: JSONValue) -> JSONValue {
-        let label: JSONValue = [
+    /// A restricted patient's order lacks the nominated pharmacy, and has a label that says that it is redacted.
+    package static let orderProfile = Redaction.Profile(
+        hiddenInEntries: [
+            (type: "MessageHeader", path: ["destination"]),
+            (type: nil, path: ["dispenseRequest", "performer"]),
+        ],
+        label: [
             "system": "http://terminology.hl7.org/CodeSystem/v3-ObservationValue",
             "code": "REDACTED",
-        ]
-        return mapResources(of: order.with("meta", ["security": [label]])) {
-            $0["resourceType"] == "MessageHeader"
-                ? $0.with("destination", nil)
-                : $0.with("dispenseRequest", $0["dispenseRequest"]?.with("performer", nil))
-        }
-    }
+        ])
 
     /// - Parameter failed: an OperationOutcome for each prescription that could not be released.
     package static func release(

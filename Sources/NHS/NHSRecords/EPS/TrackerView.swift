@@ -4,22 +4,28 @@ import JSON
 
 /// The responses of the clinical prescription tracker.
 package struct TrackerView {
+    /// For one prescription. It hides organisations, as PDS hides a restricted patient's practice and pharmacy.
+    package static let profile = Redaction.Profile(hiddenElements: [
+        "author", "authorReference", "authorString", "assigner", "organization", "participant",
+        "performer",
+    ])
+
     private let now: Int64
     /// Makes a UUID.
     private let newID: () -> String
     private let identity: PatientIdentity?
-    private let hidesOrganisations: Bool
+    private let isRedacted: Bool
     private var entries: [JSONValue] = []
 
     /// - Parameters:
     ///   - identity: nil if PDS does not hold the patient.
-    ///   - hidesOrganisations: as PDS hides a restricted patient's practice and pharmacy.
+    ///   - isRedacted: `profile` will be applied to the response, which then says so.
     package init(
-        now: Int64, identity: PatientIdentity? = nil, hidesOrganisations: Bool = false,
+        now: Int64, identity: PatientIdentity? = nil, isRedacted: Bool = false,
         newID: @escaping () -> String
     ) {
         (self.now, self.newID) = (now, newID)
-        (self.identity, self.hidesOrganisations) = (identity, hidesOrganisations)
+        (self.identity, self.isRedacted) = (identity, isRedacted)
     }
 
     /// One RequestGroup for each issue of each prescription.
@@ -115,7 +121,7 @@ package struct TrackerView {
         }
         add(group.with("extension", items: extensions), mode: "match")
         warnOfSuspension()
-        if hidesOrganisations {
+        if isRedacted {
             warn(
                 "The patient's record is restricted, so addresses and organisations are left out",
                 code: "suppressed")
@@ -136,24 +142,6 @@ package struct TrackerView {
         warn("\(suspension.cause), so no prescription can be released", code: "business-rule")
     }
 
-    private static func withoutOrganisations(_ json: JSONValue) -> JSONValue {
-        guard let object = json.object else { return json }
-        let hidden = [
-            "author", "authorReference", "authorString", "assigner", "organization", "participant",
-            "performer",
-        ]
-        return object.members.reduce(json) { result, member in
-            if hidden.contains(member.name) { return result.with(member.name, nil) }
-            guard let items = member.value.array else {
-                return result.with(member.name, withoutOrganisations(member.value))
-            }
-            // An extension may refer to the responsible practitioner.
-            return result.with(
-                member.name,
-                items: items.filter { $0["valueReference"] == nil }.map(withoutOrganisations))
-        }
-    }
-
     private var bundle: JSONValue {
         let bundle: JSONValue = [
             "resourceType": "Bundle", "type": "searchset",
@@ -166,7 +154,6 @@ package struct TrackerView {
     /// - Returns: a Reference to it.
     @discardableResult
     private mutating func add(_ resource: JSONValue, mode: JSONValue = "include") -> JSONValue {
-        let resource = hidesOrganisations ? Self.withoutOrganisations(resource) : resource
         let id = newID()
         let url = JSONValue.string("urn:uuid:\(id)")
         entries.append(["fullUrl": url, "search": ["mode": mode], "resource": resource.withID(id)])

@@ -90,11 +90,11 @@ package struct Pointer: Sendable {
         return content(self).isEquivalent(to: content(other))
     }
 
-    /// The pointer as the APIs return it.
-    package var shown: JSONValue {
+    /// A stored pointer as the APIs return it.
+    package static func shown(_ resource: JSONValue) -> JSONValue {
         let meta = resource["meta"] ?? [:]
         return resource.with(
-            "meta", meta.with("tag", items: meta.items("tag").filter { !Self.isTag($0) }))
+            "meta", meta.with("tag", items: meta.items("tag").filter { !isTag($0) }))
     }
 
     private static func tagged(_ resource: JSONValue) -> JSONValue {

@@ -11,20 +11,23 @@ package enum PatientView {
         case search(at: Int64)
     }
 
-    /// The extensions that say nothing about where a patient is.
-    package static let unlocated = [
-        PatientShapes.deathNotification, PatientShapes.communication,
-        PatientShapes.contactPreference,
-    ]
+    /// PDS's view of a restricted patient, which no right overrides.
+    package static let profile = Redaction.Profile(
+        always: ["resourceType", "id", "identifier", "meta"],
+        ifRestricted: [
+            "name", "gender", "birthDate", "multipleBirthInteger", "deceasedDateTime",
+            "deceasedBoolean",
+        ], placeholders: JSONObject(["gender": "unknown"]), isOverridable: false)
 
     /// The members that a view can have.
     private static let membersMax: Int = 15
 
-    /// - Parameter confidentiality: the record's present one, even if `stored` is an earlier version.
+    /// - Parameter confidentiality: the record's present one, even if `patient` is an earlier version.
     package static func resource(
-        _ stored: JSONObject, version: Int64, confidentiality: Demographics.Confidentiality,
+        _ patient: JSONObject, version: Int64, confidentiality: Demographics.Confidentiality,
         for detail: Detail = .retrieval
     ) -> JSONValue {
+        let stored: JSONObject = Redaction.person(patient, confidentiality, as: profile)
         var members: [JSONObject.Member] = []
         members.reserveCapacity(membersMax)
         func add(_ name: String, _ value: JSONValue?) {
@@ -55,11 +58,6 @@ package enum PatientView {
                     JSONObject.Member("versionId", .string(String(version))),
                     JSONObject.Member("security", security(confidentiality)),
                 ])))
-        guard confidentiality <= .restricted else {
-            add("gender", .string("unknown"))
-            return .object(JSONObject(members))
-        }
-        let isOpen = confidentiality == .unrestricted
         add(.name) {
             detail == .retrieval || $0.has("use", equalTo: "usual")
                 || ["nickname", "temp"].contains($0["use"]) && isCurrent($0)
@@ -74,21 +72,17 @@ package enum PatientView {
         } else if PatientIdentity.isDead(stored) {
             add("deceasedBoolean", .bool(true))
         }
-        if isOpen {
-            add(.address) { detail == .retrieval || $0.has("use", equalTo: "home") }
-            add(.telecom, where: isCurrent)
-            add(.contact)
-            add(.generalPractitioner)
-        }
-        if isOpen, detail == .retrieval {
+        add(.address) { detail == .retrieval || $0.has("use", equalTo: "home") }
+        add(.telecom, where: isCurrent)
+        add(.contact)
+        add(.generalPractitioner)
+        if detail == .retrieval {
             add(
                 "managingOrganization",
                 stored["managingOrganization"].flatMap(PatientShapes.organisation.pruned))
         }
         add(.extension) {
-            let url = $0["url"]?.string ?? ""
-            return detail != .retrieval
-                ? url == PatientShapes.deathNotification : isOpen || unlocated.contains(url)
+            detail == .retrieval || $0["url"]?.string == PatientShapes.deathNotification
         }
         return .object(JSONObject(members))
     }

@@ -14,6 +14,11 @@ package enum RelatedPersonView {
         "http://terminology.hl7.org/CodeSystem/v2-0131",
     ]
 
+    /// PDS's view of a restricted relative. `resource` shows only extensions that give no location.
+    package static let profile = Redaction.Profile(
+        always: ["resourceType", "id", "patient", "relationship", "active", "period", "extension"],
+        ifRestricted: ["name"], isOverridable: false)
+
     /// The related person's own NHS number.
     package static func number(of stored: JSONObject) -> String? {
         (stored["identifier"]?.array ?? []).lazy
@@ -21,17 +26,12 @@ package enum RelatedPersonView {
             .compactMap { $0["value"]?.string }.first(where: NHSNumber.isValid)
     }
 
-    /// - Parameters:
-    ///   - number: the NHS number to show.
-    ///   - confidentiality: the stricter of the resource's and that of the person's own record.
-    package static func resource(
-        _ stored: JSONObject, number: String?, confidentiality: Demographics.Confidentiality
-    ) -> JSONValue {
-        var person = JSONValue.object(stored)
+    /// - Parameter number: the NHS number to show.
+    package static func resource(_ stored: JSONValue, number: String?) -> JSONValue {
+        var person = stored
         for list in [PatientList.name, .address, .telecom] {
-            let isShown = confidentiality <= (list == .name ? .restricted : .unrestricted)
-            let items = isShown ? list.adapted(person.items(list.rawValue)).map(\.item) : []
-            person = person.with(list.rawValue, items: items)
+            person = person.with(
+                list.rawValue, items: list.adapted(person.items(list.rawValue)).map(\.item))
         }
         var patient: JSONValue = ["type": "Patient"]
         if let number {

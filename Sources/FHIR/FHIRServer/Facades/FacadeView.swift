@@ -1,0 +1,116 @@
+import FHIRDatabase
+import FHIRSearch
+import Primitives
+import RecordModel
+
+/// One state of the base, as a facade reads it. Resources come out of it sealed, and its reads are not audited.
+package struct FacadeView {
+    /// The same rule applies as to `SealedResource.unscreened`.
+    package let unscreened: SearchView
+
+    init(_ view: SearchView) { unscreened = view }
+
+    // MARK: Patients
+
+    package func patient(_ number: String) throws -> ResolvedPatient {
+        ResolvedPatient(try unscreened.patientRecords.identity(ofNumber: number))
+    }
+
+    /// The Patient with this id, even if it has been merged into another.
+    package func patientResource(_ id: String) throws -> SealedResource? {
+        try unscreened.patientRecords.patient(id).map(SealedResource.init)
+    }
+
+    /// Calls `body` with each Patient that matches, its own label and its score, until it returns false.
+    package func trace(
+        _ trace: Trace, at now: Int64,
+        _ body: (SealedResource, Demographics.Confidentiality, Double) throws -> Bool
+    ) throws {
+        try unscreened.trace(trace, at: now) {
+            try body(SealedResource($0), $1.confidentiality, $2)
+        }
+    }
+
+    // MARK: Resources
+
+    package func resource(_ key: Bytes) throws -> SealedResource? {
+        try unscreened.resource(key).map(SealedResource.init)
+    }
+
+    /// - Parameter version: from `version(of:writtenWith:)`.
+    package func resource(_ key: Bytes, writtenAt version: Revision) throws -> SealedResource? {
+        try unscreened.resource(key, writtenAt: version).map(SealedResource.init)
+    }
+
+    /// The matches of one search parameter; nil if there are more than `countMax`, or finding them takes too long.
+    package func find(_ type: String, _ name: String, _ value: String, countMax: Int) throws
+        -> [SealedResource]?
+    {
+        guard let criterion = try unscreened.criterion(name, value, of: type) else { return [] }
+        let found = try unscreened.find(type, [criterion], limit: countMax + 1)
+        guard found.hits.count <= countMax, found.stoppedAt == nil else { return nil }
+        return try found.hits.map { SealedResource(try $0.resource(in: unscreened)) }
+    }
+
+    /// Reads the matches one at a time, so that `body` can limit their size.
+    package func forEach(
+        _ type: String, matching parameters: [(name: String, value: String)],
+        _ body: (SealedResource) throws -> Void
+    ) throws {
+        let criteria = try parameters.compactMap { try unscreened.criterion($0, $1, of: type) }
+        for hit in try unscreened.findAll(type, criteria) {
+            try body(SealedResource(hit.resource(in: unscreened)))
+        }
+    }
+
+    // MARK: Versions and holds
+
+    /// nil if the key has no value. A damaged or held resource has a version too.
+    package func version(of key: Bytes) throws -> Revision? {
+        try unscreened.record(key)?.modRevision
+    }
+
+    /// The version of a resource that was written with another record; nil if it has been erased.
+    package func version(of resource: SealedResource, writtenWith key: Bytes) throws -> Revision? {
+        try unscreened.version(of: resource.unscreened.record, writtenWith: key)
+    }
+
+    package func hasEverExisted(_ key: Bytes) throws -> Bool {
+        try unscreened.lastVersion(of: key) != nil
+    }
+
+    package func wasRemovedByRetention(_ key: Bytes) throws -> Bool {
+        try unscreened.lastVersion(of: key)?.isByRetention == true
+    }
+
+    package func holds(on key: Bytes) throws -> [RecoveryHold] { try unscreened.holds(on: key) }
+
+    /// Makes the response warn that a hold has withheld a record.
+    package func noteWithheld() { unscreened.holdReads?.hasWithheld = true }
+
+    /// In microseconds; nil if the base has not been restored.
+    package var restoreTime: Int64? { unscreened.restoreTime }
+
+    package var probesMax: Int { unscreened.probesMax }
+
+    package func prefetch(_ keys: @autoclosure () -> [Bytes], withLastVersions: Bool = false) throws
+    {
+        try unscreened.prefetch(keys(), withLastVersions: withLastVersions)
+    }
+
+    // MARK: Records that are not resources
+
+    /// Its key must start with `$`.
+    package func record(_ key: Bytes) throws -> Record? {
+        precondition(key.first == UInt8(ascii: "$"), "a facade's record has a resource's key")
+        return try unscreened.record(key)
+    }
+
+    /// - Parameter prefix: it must start with `$`; nil for only the state of the base.
+    package func serverRecords(under prefix: Bytes? = nil, limit: Int = 1) throws -> ServerRecords {
+        precondition(
+            prefix == nil || prefix?.first == UInt8(ascii: "$"),
+            "a facade's record has a resource's key")
+        return try ServerRecords(under: prefix, limit: limit, in: unscreened)
+    }
+}
