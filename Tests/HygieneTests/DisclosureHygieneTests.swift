@@ -41,13 +41,17 @@ import Testing
     @Test func thoseFilesMakeNoResponsesAndPassOnNoResources() throws {
         #expect(try paths(using: #"\bFacadeResponse\b"#).isDisjoint(with: Self.deciders))
         let raw = try paths(using: #"\b(Resource|SearchView|Database|RequestAudit)\b"#)
-        #expect(raw.filter { !$0.hasPrefix("ODS/") } == [], "use FacadeView and SealedResource")
+        // The FHIR layer calls these rules itself, outside any handler.
+        let rules: Set<String> = raw.filter {
+            $0.hasPrefix("Rules/") || $0 == "SCR/SummaryConsents.swift"
+        }
+        #expect(raw == rules, "use FacadeView and SealedResource")
     }
 
     /// An identity holds the patient's pharmacy. The directory's check of an order leaves out a restricted patient's.
     @Test func noHandlerReadsANominationOrRedactsByItself() throws {
         let readers = try paths(using: #"\bnominatedPharmacy\b"#)
-        #expect(readers.filter { !$0.hasPrefix("ODS/") } == [], "ask the Prescription")
+        #expect(readers == ["ODS/ResourceStore+Organisations.swift"], "ask the Prescription")
         #expect(
             try paths(using: #"\bRedaction\.(?!Profile\b)"#) == [], "pass a profile to disclose")
     }

@@ -1,9 +1,11 @@
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
+import HTTPTypes
 import JSON
 import NHSAPI
 import NHSRecords
+import Synchronization
 import Testing
 
 /// Returns a Patient in the way that its path names. It knows nothing of restrictions or of the audit log.
