@@ -34,6 +34,8 @@ KINDS = PLAIN | SECURED
 KEY_VALUE = {"get", "put"}
 # How far each count may exceed the recorded one. The last two depend on the scheduler, and need an idle machine.
 TOLERANCES = {"instructions": 0.1, "allocations": 0.1, "system calls": 0.3, "wakeups": 0.3}
+# A task that runs only in the idle period would be subtracted too, and make a request look cheap.
+IDLE_SHARE_MAX = 0.1
 PATIENTS, REQUESTS, WARM_UP = 200, 100, 10
 ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc", "operator new(unsigned long)")
 # Only bounds a hang.
@@ -41,6 +43,7 @@ SECONDS_MAX = 600
 SHIM = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -53,7 +56,7 @@ SHIM = r"""
 int sigsuspend(const sigset_t *mask) { return pause(); }
 
 static struct timespec stopped_at;
-static _Atomic int is_stopped;
+static _Atomic int is_stopping, is_stopped;
 
 #ifdef STOPS_AGES
 // The server measures ages and leases by CLOCK_BOOTTIME. Raft's ticks and all timestamps use other clocks.
@@ -66,23 +69,39 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 }
 #endif
 
-// One thread of libdispatch ends every Task.sleep. It waits here while the file TIMERS is locked. The other callers are
-// NIO's event loops.
-int epoll_wait(int poll, struct epoll_event *events, int count, int timeout) {
-    static __thread char thread[16];
-    if (!thread[0]) prctl(PR_GET_NAME, thread);
-    if (strncmp(thread, "NIO-", 4) != 0) {
-        int file = open(TIMERS, O_RDONLY);
-        if (file >= 0 && flock(file, LOCK_SH | LOCK_NB) != 0) {
+static int thread_is(const char *prefix) {
+    static __thread char name[16];
+    if (!name[0]) prctl(PR_GET_NAME, name);
+    return strncmp(name, prefix, strlen(prefix)) == 0;
+}
+
+static void wait_while_timers_are_locked(void) {
+    int error = errno, file = open(TIMERS, O_RDONLY);
+    if (file >= 0 && flock(file, LOCK_SH | LOCK_NB) != 0) {
+        if (!is_stopping++) {
             clock_gettime(CLOCK_BOOTTIME, &stopped_at);
             // Another thread may read the clock before it stops, and must not see it go back.
             stopped_at.tv_sec += 1;
             is_stopped = 1;
-            flock(file, LOCK_SH);
         }
-        close(file);
+        flock(file, LOCK_SH);
     }
-    return epoll_pwait(poll, events, count, timeout, NULL);
+    close(file);
+    errno = error;
+}
+
+// One thread of libdispatch ends every Task.sleep. The other callers are NIO's event loops.
+int epoll_wait(int poll, struct epoll_event *events, int count, int timeout) {
+    int result = epoll_pwait(poll, events, count, timeout, NULL);
+    if (!thread_is("NIO-")) wait_while_timers_are_locked();
+    return result;
+}
+
+// The Ticker's thread wakes the periodic tasks.
+int usleep(useconds_t time) {
+    int result = nanosleep(&(struct timespec){time / 1000000, time % 1000000 * 1000}, NULL);
+    if (thread_is("spine-ticker")) wait_while_timers_are_locked();
+    return result;
 }
 """
 
@@ -216,7 +235,10 @@ class Server:
         share, later = (ended - began) / (time.monotonic() - ended), self.totals()
         if self.root and (added := secured_member.audit_entries(self.root) - entries) < REQUESTS:
             raise ClusterError(f"the audit log has {added} new entries for {REQUESTS} requests")
-        return {name: round((after[name] - before[name] - (later[name] - after[name]) * share) / REQUESTS, 1) for name in after}
+        busy, idle = ({name: after[name] - before[name] for name in after}, {name: (later[name] - after[name]) * share for name in after})
+        if idle.get("instructions", 0) > busy.get("instructions", 0) * IDLE_SHARE_MAX:
+            raise ClusterError(f"background work is not held: it explains {idle['instructions']:,.0f} of {busy['instructions']:,.0f} instructions")
+        return {name: round((busy[name] - idle[name]) / REQUESTS, 1) for name in after}
 
 
 class TracedServer(Server):
