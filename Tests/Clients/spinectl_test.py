@@ -327,7 +327,8 @@ def test_watch_follows_a_shard_split(ctl):
         ctl.ok("shard", "split", "split", "--at", "m")
         write(ctl, "z", "after", *split)
         assert next_line(watch.stdout).split()[-1] == "after"
-    assert "several shards" in ctl.run("watch", "", "--prefix", *split, code=1).stderr
+    refusal = ctl.run("watch", "", "--prefix", *split, code=1).stderr
+    assert "several shards" in refusal and "use a feed by position" in refusal, refusal
     assert "shards" in ctl.run("lease", "grant", 60, *split, code=1).stderr
 
 

@@ -103,7 +103,8 @@ extension ShardedCall {
             let (keys, start) = (
                 KeyInterval(create.key, create.rangeEnd), Revision(create.startRevision)
             )
-            let shard = try onlyShard(of: keys, in: map, for: "a watch")
+            let shard = try onlyShard(
+                of: keys, in: map, for: "a watch", alternative: "a feed by position")
             guard start <= .none || start > shard.ordered(keys) else {
                 throw .acrossShards("a watch from before the shards of its keys were merged")
             }

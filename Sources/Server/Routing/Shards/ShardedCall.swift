@@ -199,16 +199,17 @@ struct ShardedCall: Sendable {
     }
 
     /// The shard of an operation that needs one sequence of revisions for its keys.
-    func onlyShard(of keys: KeyInterval, in map: ShardMap, for what: String) throws(EtcdError)
-        -> ShardMap.Shard
-    {
+    ///
+    /// - Parameter alternative: what works across shards instead.
+    func onlyShard(
+        of keys: KeyInterval, in map: ShardMap, for what: String,
+        alternative: String = "spine.v1.Records/Write (SpineSession), which is atomic across shards"
+    ) throws(EtcdError) -> ShardMap.Shard {
         let shards = map.shards(of: keys)
         guard shards.count == 1 else {
             throw .acrossShards(
                 "\(what) of keys in several shards",
-                advice:
-                    "send one for each partition, or use spine.v1.Records/Write (SpineSession), which is atomic across shards"
-            )
+                advice: "send one for each partition, or use \(alternative)")
         }
         return shards[0]
     }
