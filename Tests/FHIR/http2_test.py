@@ -17,6 +17,14 @@ JSON = "Content-Type: application/fhir+json"
 FORWARDED = "fhir-far"
 PATIENT = json.dumps({"resourceType": "Patient", "id": "p", "name": [{"family": "Brontë"}]}).encode()
 CONTENT = random.Random(1).randbytes(3 << 20)
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+DATA, HEADERS, RESET, SETTINGS, GOAWAY, CONTINUATION = 0, 1, 3, 4, 7, 9
+
+
+def read_frame(stream):
+    """Its type, flags, stream and payload; empty at the end of the connection."""
+    head = stream.read(9)
+    return head and (*struct.unpack(">BBI", head[3:]), stream.read(int.from_bytes(head[:3], "big")))
 
 
 @dataclass
@@ -79,6 +87,41 @@ def test_requests_share_a_connection(base):
     assert "Application protocol: h2c" in output and "status codes: 400 2xx" in output, output
 
 
+def test_an_oversized_head_fails_only_its_own_request(cluster):
+    def field(name, value):
+        """A literal of RFC 7541, section 6.2.2."""
+        size, length = len(value) - 127, [min(len(value), 127)]
+        while size >= 0:
+            length.append(size & 127 | (128 if size > 127 else 0))
+            size = size >> 7 or -1
+        return bytes([0, len(name), *name, *length, *value])
+
+    requests = {1: (b"/fhir/Patient?name=" + b"a" * 85_000, [], b"The URL is too long"),
+                3: (b"/fhir/Patient", [(b"x-%d" % number, b"1") for number in range(1_100)], b"The headers are too large"),
+                5: (b"/fhir/Patient", [(b"x-large", b"a" * 300_000)], b"The headers are too large"),
+                7: (b"/fhir/Patient?name=nobody", [(b"x-large", b"a" * 80_000)], b"searchset")}
+    with socket.create_connection((HOST, cluster.nodes[0].fhir_port), SECONDS) as connection, connection.makefile("rb") as stream:
+        def send(kind, flags, number, payload=b""):
+            connection.sendall(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, number) + payload)
+
+        connection.sendall(PREFACE)
+        send(SETTINGS, 0, 0)
+        assert read_frame(stream)[0] == SETTINGS
+        send(SETTINGS, 1, 0)
+        for number, (path, fields, _) in requests.items():
+            block = b"".join(field(*each) for each in [(b":method", b"GET"), (b":scheme", b"http"), (b":authority", HOST.encode()), (b":path", path), *fields])
+            for at in range(0, len(block), 16_384):
+                send(CONTINUATION if at else HEADERS, (at == 0) | 4 * (at + 16_384 >= len(block)), number, block[at:at + 16_384])
+        bodies, unfinished = dict.fromkeys(requests, b""), set(requests)
+        while unfinished:
+            kind, flags, number, payload = read_frame(stream)
+            assert kind not in (RESET, GOAWAY), payload
+            if kind == DATA:
+                bodies[number] += payload
+                unfinished -= {number} if flags & 1 else set()
+    assert all(text in bodies[number] for number, (_, _, text) in requests.items()), bodies
+
+
 def test_tls_offers_both_versions_and_a_stop_sends_goaway(clusters):
     secure = clusters.serving(nodes=1, secure=True)
     files = secure.certificates
@@ -89,11 +132,7 @@ def test_tls_offers_both_versions_and_a_stop_sends_goaway(clusters):
 
     plain = clusters.serving(nodes=1)
     with socket.create_connection((HOST, plain.nodes[0].fhir_port), SECONDS) as connection, connection.makefile("rb") as stream:
-        def frame():
-            head = stream.read(9)
-            return head and (head[3], stream.read(int.from_bytes(head[:3], "big")))
-
-        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0]))
-        assert frame()[0] == 4
+        connection.sendall(PREFACE + bytes([0, 0, 0, SETTINGS, 0, 0, 0, 0, 0]))
+        assert read_frame(stream)[0] == SETTINGS
         assert not plain.stop()
-        assert list(iter(frame, b""))[-1] == (7, struct.pack(">II", 0, 0))
+        assert list(iter(lambda: read_frame(stream), b""))[-1] == (GOAWAY, 0, 0, struct.pack(">II", 0, 0))

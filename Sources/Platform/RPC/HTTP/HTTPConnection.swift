@@ -163,6 +163,10 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
             if head.method == .CONNECT || exchange.request.headers.contains(.upgrade) {
                 exchange.keepsAlive = false
             }
+            if isStream, port.exceedsLimits(head) {
+                let line: Int = head.uri.utf8.count
+                return refuse(exchange, .malformed(.headerOverflow, requestLineBytes: line))
+            }
             guard let refusal else { return port.service.serve(exchange) }
             refuse(exchange, .connectionLimit(refusal))
         case (.part(.body(let bytes)), let exchange?):

@@ -7,6 +7,11 @@ import ResourceLimits
 final class HTTPPort: Sendable {
     /// Requests in flight on one HTTP/2 connection. RFC 9113 §6.5.2 recommends at least 100.
     static let streamsMax: Int = 128
+    /// NIO ends the connection, with all its requests, for a header list above the announced size. So that size is this
+    /// multiple of the service's limit, and a request between the two is refused by itself.
+    private static let headTolerance: Int = 4
+    /// The default of RFC 9113 §4.2, which the server keeps.
+    private static let frameBytesMax: Int = 16 << 10
 
     let service: any HTTPService
     let memory: MemoryBudget
@@ -48,12 +53,23 @@ final class HTTPPort: Sendable {
         try channel.pipeline.syncOperations.addHandlers(connection.meter, decoding, connection)
     }
 
+    /// For an HTTP/2 request. The decoder of HTTP/1.x applies the limits itself.
+    func exceedsLimits(_ head: HTTPRequestHead) -> Bool {
+        guard let (bytes, fields) = headLimits else { return false }
+        let total: Int = head.headers.reduce(head.uri.utf8.count) {
+            $0 + $1.name.utf8.count + $1.value.utf8.count
+        }
+        return total > bytes || head.headers.count > fields
+    }
+
     /// Each stream is a channel of NIO's, with an `HTTPConnection` for its one request.
     func configureHTTP2(_ channel: any Channel, certificateName: String?) throws {
         var configuration = NIOHTTP2Handler.ConnectionConfiguration()
+        let listBytes: Int = headLimits.map { $0.bytes * Self.headTolerance } ?? 64 << 10
+        configuration.maximumSequentialContinuationFrames = listBytes / Self.frameBytesMax + 1
         configuration.initialSettings = [
             HTTP2Setting(parameter: .maxConcurrentStreams, value: Self.streamsMax),
-            HTTP2Setting(parameter: .maxHeaderListSize, value: headLimits?.bytes ?? 64 << 10),
+            HTTP2Setting(parameter: .maxHeaderListSize, value: listBytes),
         ]
         let streams = HTTP2Streams(idleTimeout: idleTimeout)
         try channel.pipeline.syncOperations.addHandler(streams.gate)
