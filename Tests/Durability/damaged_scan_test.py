@@ -132,8 +132,27 @@ def check_deletes(client, keys):
         assert client.get(key(0), serializable=1, timeout=SECONDS)["header"]["revision"] == revision
 
 
-def damage_the_only_table(cluster, node):
+def stop_with_settled_tables(cluster, node):
+    """RocksDB compacts tables with deletions when it starts, and would find the damage before any scan does. An orderly
+    stop writes such a table, so the node is killed until a start has nothing to compact."""
+    events = node.data / "state" / "LOG"
+
+    def compactions(event):
+        return events.read_text().count(f'"compaction_{event}"')
+
     cluster.stop()
+    for _ in range(5):
+        events.unlink()
+        cluster.serve()
+        processes.wait_until("the end of compaction", lambda: compactions("started") == compactions("finished"), SECONDS)
+        cluster.kill()
+        if not compactions("started"):
+            return
+    raise AssertionError("every start compacts a table")
+
+
+def damage_the_only_table(cluster, node):
+    stop_with_settled_tables(cluster, node)
     table = max((node.data / "state").glob("*.sst"), key=lambda path: path.stat().st_size)
     flip_bit(table, table.stat().st_size // 2)
 
