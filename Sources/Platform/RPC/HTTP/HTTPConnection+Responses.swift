@@ -129,7 +129,8 @@ extension HTTPConnection {
         if isChunked { head.writeStaticString("transfer-encoding: chunked\r\n") }
         if connection == nil, !exchange.keepsAlive {
             head.writeStaticString("connection: close\r\n")
-        } else if connection == nil, isOld {
+        } else if connection == nil, isOld || !port.isOnlyService {
+            // It is the default in HTTP/1.1, but clients of the client port may rely on the field.
             head.writeStaticString("connection: keep-alive\r\n")
         }
         head.writeStaticString("\r\n")
