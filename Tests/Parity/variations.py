@@ -1,6 +1,7 @@
 """Changes that apply to any HTTP request: other valid forms of it, and faults."""
 
 import random
+import re
 
 from Parity.wire import AUTHORITY, Request
 
@@ -114,3 +115,9 @@ def vary(request: Request, chance: random.Random) -> None:
     weights = VARIATIONS | (OF_BODIES if request.body else {})
     for variation in chance.choices(list(weights), list(weights.values()), k=chance.choice((1, 1, 2, 3))):
         variation(request, chance)
+
+
+def avoid_faults_of_the_client_port(request: Request) -> None:
+    """There 0.4.0 keeps the space after a header's value, against RFC 9110 §5.5, and knows no whole URL as a target."""
+    request.headers = [(name, value.rstrip(" \t")) for name, value in request.headers]
+    request.target = re.sub(r"^http://[^/]*", "", request.target)
