@@ -12,6 +12,7 @@ import shlex
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import fuzz_documents
 import fuzz_fhir
@@ -23,11 +24,19 @@ INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288, "documents": 8192}
 SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
 
 
+def commands(debug: Path) -> dict[str, Any]:
+    """SwiftPM's command for each Swift module."""
+    return {c["moduleName"]: c for c in json.loads((debug / "description.json").read_text())["swiftCommands"].values()}
+
+
+def dependencies(module: str, known: dict[str, Any]) -> set[str]:
+    direct = {Path(each["name"]).stem for each in known[module]["inputs"] if each["name"].endswith(".swiftmodule")}
+    return direct.union(*(dependencies(each, known) for each in direct))
+
+
 def import_flags(debug: Path) -> list[str]:
     """The flags with which SwiftPM lets the RPC module find its C dependencies."""
-    commands = json.loads((debug / "description.json").read_text())["swiftCommands"].values()
-    words = next(c["otherArguments"] for c in commands if c["moduleName"] == "RPC")
-    return [word for flag, value in itertools.pairwise(words)
+    return [word for flag, value in itertools.pairwise(commands(debug)["RPC"]["otherArguments"])
             if flag in ("-Xcc", "-package-name", "-module-cache-path") for word in (flag, value)]
 
 
@@ -38,17 +47,20 @@ def build(debug: Path, fuzzer: Path) -> None:
             p.stat().st_mtime < fuzzer.stat().st_mtime for p in [*sources, link_list]):
         return
     print("Building the fuzzer", flush=True)
-    objects = [path for path in shlex.split(link_list.read_text())
-               if "/RPC.build/" not in path and "/spinectl.build/" not in path]
-    # From an archive the linker takes only the objects that RPC needs.
+    linked = shlex.split(link_list.read_text())
+    needed = dependencies("RPC", commands(debug))
+    # These are linked whole: an archive would leave out the conformances that are only looked up at run time.
+    swift = [path for path in linked if path.endswith(".swift.o") and Path(path).parent.stem in needed]
+    # From an archive the linker takes only the C objects that RPC needs.
+    objects = [path for path in linked if not path.endswith(".swift.o")]
     archive = fuzzer.with_name("dependencies.a")
     archive.unlink(missing_ok=True)
     subprocess.run(["ar", "qcsT", str(archive), *objects], check=True)
     subprocess.run(
         ["swiftc", "-sanitize=fuzzer", "-parse-as-library", "-wmo", "-Onone", "-gline-tables-only",
          "-swift-version", "6", "-D", "LIBFUZZER", "-module-name", "RPCFuzzer",
-         "-I", str(debug / "Modules"), *import_flags(debug), *map(str, sources),
-         "-Xlinker", str(archive), "-lstdc++", "-o", str(fuzzer)], check=True)
+         "-I", str(debug / "Modules"), *import_flags(debug), *map(str, sources), *swift,
+         "-Xlinker", str(archive), "-lz", "-lstdc++", "-o", str(fuzzer)], check=True)
 
 
 def main() -> int:
