@@ -134,4 +134,4 @@ def build(debug: Path, fuzzer: Path, modules: Sequence[str] = INSTRUMENTED, harn
     archive.unlink(missing_ok=True)
     subprocess.run(["ar", "qcsT", str(archive), *map(str, objects)], check=True)
     subprocess.run([*compiler, "-module-name", "FHIRFuzzer", *map(str, sources + instrumented),
-                    "-Xlinker", str(archive), "-lrocksdb", "-lstdc++", "-o", str(fuzzer)], check=True)
+                    "-Xlinker", str(archive), "-lrocksdb", "-lz", "-lzstd", "-lstdc++", "-o", str(fuzzer)], check=True)
