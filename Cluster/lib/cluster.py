@@ -11,6 +11,7 @@ import threading
 import time
 import urllib.request
 from collections import deque
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -242,7 +243,19 @@ def signal_node(node, number):
     try:
         os.kill(node.pid, number)
     except ProcessLookupError:
-        pass
+        return
+    if number == signal.SIGSTOP:
+        # The other threads go on responding until one has taken the signal. A thread that waits for a disk may not stop.
+        with suppress(TimeoutError):
+            processes.wait_until("the pause", lambda: _is_paused(node.pid), 2, pause=0.001)
+
+
+def _is_paused(pid: int) -> bool:
+    for path in Path(f"/proc/{pid}/task").glob("*/stat"):
+        with suppress(OSError):
+            if path.read_text().rpartition(") ")[2][:1] not in "TtZ":
+                return False
+    return True
 
 
 def forget(node):
