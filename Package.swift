@@ -171,7 +171,7 @@ let package = Package(
             name: "ObjectStorage",
             dependencies: [
                 "Cryptography", "JSON", "Primitives", "Threading", "TransportSecurity",
-                "XMLReading", "OutgoingHTTP", nioHTTP1,
+                "XMLReading", "OutgoingHTTP", "RecordModel", nioHTTP1,
             ],
             swiftSettings: strict),
         .target(
@@ -356,13 +356,13 @@ let package = Package(
                 "AccessModel", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "RPC", "Telemetry", "Threading",
-                "WireProtocol", nioCore, log, protobuf,
+                "WireProtocol", "ObjectStorage", nioCore, log, protobuf,
             ],
             swiftSettings: strict),
         .target(
             name: "FHIRServer",
             dependencies: [
-                "AccessModel", "FHIRDatabase",
+                "AccessModel", "FHIRDatabase", "ObjectStorage",
                 "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
@@ -418,7 +418,7 @@ let package = Package(
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
                 "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", nioHTTP1,
-                "Cryptography", "TimeZones", "NHSRecords",
+                "Cryptography", "TimeZones", "NHSRecords", "ObjectStorage",
             ],
             swiftSettings: strict),
         .executableTarget(

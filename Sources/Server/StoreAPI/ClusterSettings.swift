@@ -25,6 +25,11 @@ package struct ClusterSettings: Hashable, Sendable {
         case epsSignatureAlgorithm = "eps-signature-algorithm"
         case epsReinstated = "eps-reinstated"
         case scrRefuse = "scr-refuse"
+        case documentBucket = "document-bucket"
+        /// The server chooses it when a bucket is first named.
+        case documentFolder = "document-folder"
+        case documentThreshold = "document-threshold"
+        case documentSizeMax = "document-size-max"
 
         package static let bases: [Name] = [.pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase]
 
@@ -33,7 +38,9 @@ package struct ClusterSettings: Hashable, Sendable {
             case .pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase: KeyspaceID.fhir.name
             case .timeZone: "UTC"
             case .baseURL, .epsRefuse, .epsAuthorities, .epsRevocationLists, .epsSignaturesFrom: ""
-            case .epsReinstated, .scrRefuse: ""
+            case .epsReinstated, .scrRefuse, .documentBucket, .documentFolder: ""
+            case .documentThreshold: "256KiB"
+            case .documentSizeMax: "4GiB"
             case .epsRetention, .receiptRetention: "forever"
             case .epsSignatureAlgorithm: "RS256"
             case .epsUncollected: "7d"
@@ -49,6 +56,7 @@ package struct ClusterSettings: Hashable, Sendable {
         /// Release 0.4.0 refuses a backup that has a name which it does not know.
         package var needsLevelFive: Bool {
             [.epsReinstated, .epsUncollected, .epsUncollectedUrgent, .scrRefuse].contains(self)
+                || rawValue.hasPrefix("document-")
         }
         /// The setting's name, with the part of the value that needs cluster level 5; nil if neither does.
         package func partNeedingLevelFive(in value: String) -> String? {
@@ -117,6 +125,16 @@ package struct ClusterSettings: Hashable, Sendable {
             count <= 36_525 * 86_400 / unit
         else { return nil }
         return count * unit
+    }
+
+    /// Of a size such as `256KiB`; nil for other text, and above 1 TiB.
+    package static func bytes(_ text: String) -> Int? {
+        let shifts: [Substring: Int] = ["": 0, "KiB": 10, "MiB": 20, "GiB": 30]
+        let digits: Substring = text.prefix { $0.isASCII && $0.isNumber }
+        guard let shift = shifts[text.dropFirst(digits.count)], let count = Int(digits),
+            count <= DocumentObject.clearBytesMax >> shift
+        else { return nil }
+        return count << shift
     }
 
     package static func isValue(_ text: String, of name: Name? = nil) -> Bool {

@@ -5,6 +5,8 @@ import FHIRCore
 import FHIRDatabase
 import FHIRServer
 import NHSAPI
+import ObjectStorage
+import Primitives
 import RPC
 import RecordModel
 import StoreAPI
@@ -73,6 +75,18 @@ extension FHIROptions {
         case .epsSignatureAlgorithm:
             if ["RS256", "RS1"].contains(text) { return text }
             throw ValidationError("expected RS256 or RS1")
+        case .documentBucket:
+            if !text.isEmpty { _ = try DocumentBucket.location(text) }
+            return text
+        case .documentFolder:
+            if text.isEmpty || Hex.decode(text)?.count == 16 { return text }
+            throw ValidationError("expected 32 hexadecimal digits")
+        case .documentThreshold:
+            if (1 << 10...8 << 20).contains(ClusterSettings.bytes(text) ?? 0) { return text }
+            throw ValidationError("expected a size from 1KiB to 8MiB, such as 256KiB")
+        case .documentSizeMax:
+            if ClusterSettings.bytes(text) ?? 0 >= 16 << 20 { return text }
+            throw ValidationError("expected a size from 16MiB to 1024GiB, such as 4GiB")
         }
     }
 

@@ -1,5 +1,6 @@
 import AccessControl
 import AccessModel
+import Cryptography
 import struct Foundation.Data
 import Primitives
 import RPC
@@ -126,6 +127,10 @@ package struct SettingsService: StoreService {
                 "the settings are \(ClusterSettings.Name.allCases.map(\.rawValue).joined(separator: ", "))"
             )
         }
+        guard name != .documentFolder else {
+            throw EtcdError.malformed(
+                "\(name.rawValue): the server chooses it when document-bucket is first set")
+        }
         let value = try checked(name, request.value)
         try await access.requireLevelFour(for: "changing a setting", context)
         try await requireLevel(for: name, value, context)
@@ -152,6 +157,10 @@ package struct SettingsService: StoreService {
         // Waiting prescriptions may have signatures that were never meant to verify here.
         if let start = name.firstSetAt, !value.isEmpty {
             operations.append(start.putIfAbsent("\(store.now)"))
+        }
+        if name == .documentBucket, !value.isEmpty {
+            let folder: String = Hex.encode(try Crypto.randomBytes(16))
+            operations.append(ClusterSettings.Name.documentFolder.putIfAbsent(folder))
         }
         _ = try await store.write(TxnRequest(success: operations), context)
         try await awaitMembers()
