@@ -111,7 +111,8 @@ extension Command {
             case (BodyTag.restore, RestoreCommand.Tag.stage...RestoreCommand.Tag.adopt):
                 return ClusterLevel.four.semantics
             case (BodyTag.retention, RetentionCommand.Tag.openSnapshot),
-                (BodyTag.retention, RetentionCommand.Tag.closeSnapshot):
+                (BodyTag.retention, RetentionCommand.Tag.closeSnapshot),
+                (BodyTag.derived, DerivedCommand.Tag.pack):
                 return ClusterLevel.five.semantics
             default: break
             }

@@ -2,10 +2,11 @@ import Primitives
 
 /// docs/formats/derived-index.md, "Commands".
 extension DerivedCommand {
-    private enum Tag {
+    enum Tag {
         static let txn: UInt8 = 1
         static let begin: UInt8 = 2
         static let step: UInt8 = 3
+        static let pack: UInt8 = 4
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -30,6 +31,10 @@ extension DerivedCommand {
             }
             writer.writeOptional(advance?.from)
             if let advance { writer.writeOptional(advance.to) }
+        case .pack(let epoch, let rows):
+            writer.write(Tag.pack)
+            writer.writeVarint(epoch)
+            writer.writeVarint(UInt64(rows))
         }
     }
 
@@ -61,6 +66,10 @@ extension DerivedCommand {
                 advance = Advance(from: from, to: try reader.readOptional("to"))
             }
             self = .step(pass: pass, entries: entries, advance: advance)
+        case Tag.pack:
+            let (epoch, rows) = (try reader.readVarint("epoch"), try reader.readVarint("rows"))
+            guard rows <= Self.packedRowsMax else { throw .invalid(field: "rows", offset: at) }
+            self = .pack(epoch: epoch, rows: Int(rows))
         default: throw .invalid(field: "derived", offset: at)
         }
     }

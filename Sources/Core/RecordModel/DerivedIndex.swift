@@ -70,8 +70,36 @@ package struct DerivedIndexState: Hashable, Sendable {
     package var cursor: Bytes?
     /// Records that the pass has visited.
     package var visited: UInt64
+    /// nil while every posting is a row of epoch 0. It needs cluster level 5.
+    package var packing: Packing?
 
-    package init(generation: UInt64, pass: UInt64, cursor: Bytes?, visited: UInt64) {
+    /// Which tiers hold the postings.
+    package struct Packing: Hashable, Sendable {
+        /// New postings are loose rows of this epoch, from 1.
+        package var epoch: UInt64
+        /// The shard's revision when the epoch began. No older tier has a posting of a later one.
+        package var boundary: Revision
+        /// The index pass at that time.
+        package var pass: UInt64
+        /// The first posting of the previous epoch that is not in the blocks yet; nil once all are.
+        package var cursor: Bytes?
+
+        package init(epoch: UInt64, boundary: Revision, pass: UInt64, cursor: Bytes?) {
+            (self.epoch, self.boundary, self.pass, self.cursor) = (epoch, boundary, pass, cursor)
+        }
+
+        /// All postings are in blocks.
+        ///
+        /// - Parameter revision: at least that of every posting.
+        package static func restored(through revision: Revision, pass: UInt64) -> Packing {
+            Packing(epoch: 1, boundary: revision, pass: pass, cursor: nil)
+        }
+    }
+
+    package init(
+        generation: UInt64, pass: UInt64, cursor: Bytes?, visited: UInt64, packing: Packing? = nil
+    ) {
+        self.packing = packing
         self.generation = generation
         self.pass = pass
         self.cursor = cursor
@@ -88,6 +116,12 @@ package enum DerivedCommand: Hashable, Sendable {
     case begin(generation: UInt64, definition: Bytes, replacing: UInt64)
     /// Stores terms that were computed from stored records. Ignored unless `pass` is the current one.
     case step(pass: UInt64, entries: [Entry], advance: Advance?)
+    /// Starts this epoch if it is the next, and the current one's predecessor is packed. If it is the current one, moves
+    /// so many rows of its predecessor into the blocks. Otherwise it is ignored. Needs cluster level 5.
+    case pack(epoch: UInt64, rows: Int)
+
+    /// Of one `pack`.
+    package static let packedRowsMax = 8_192
 
     /// Ignored if the version is no longer the record's newest.
     package struct Entry: Hashable, Sendable {

@@ -121,6 +121,7 @@ package final class SearchView {
         let memo = try earlier.flatMap { $0.describes(reader) ? $0 : nil } ?? StateMemo(reader)
         self.memo = memo
         let state = memo.indexState
+        reader.remember(packing: state?.packing)
         let current = try state.flatMap(
             definition ?? { _ in
                 try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))

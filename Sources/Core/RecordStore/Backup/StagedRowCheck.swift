@@ -25,7 +25,7 @@ struct StagedRowCheck {
     private var indexed: (keys: UInt64, positions: UInt64?) = (0, 0)
     private var postings: UInt64 = 0
     /// A bit for each `KeyLayout.DerivedRow` that has come.
-    private var derivedKinds: UInt8 = 0
+    private var derivedKinds: UInt16 = 0
 
     init(_ layout: KeyLayout, _ restore: RestoreState, skipped: SkippedRevisions) {
         (self.layout, self.restore, self.skipped) = (layout, restore, skipped)
@@ -159,12 +159,15 @@ struct StagedRowCheck {
                 end += 2
             }
             postings &-= Self.hash([], try KeyLayout.position(in: row.span, from: end + 2))
+        case .block:
+            try KeyLayout.forEachPosting(inBlock: row, value) { postings &-= Self.hash([], $2) }
+        case .loose, .retired: try require(false, "the search index has an unknown row")
         case .pending, .oversized:
             indexed = (indexed.keys &- Self.hash(Bytes(row[start...])), nil)
         }
     }
 
-    private static func bit(_ kind: KeyLayout.DerivedRow) -> UInt8 { 1 << kind.rawValue }
+    private static func bit(_ kind: KeyLayout.DerivedRow) -> UInt16 { 1 << kind.rawValue }
 
     private static func hash(_ bytes: Bytes, _ position: VersionPosition? = nil) -> UInt64 {
         var hash = EffectDigest(value: 1)

@@ -52,12 +52,40 @@ extension KeyLayout {
 }
 
 extension DerivedIndexState {
+    /// Format 2 has the packing, so that a release that would miss the blocks refuses the row.
     func encode(under row: Bytes) -> Bytes {
-        DerivedValue.encode(under: row) { writer in
-            writer.write(generation)
-            writer.writeVarint(pass)
-            writer.writeOptional(cursor)
-            writer.writeVarint(visited)
+        var writer = ByteWriter(reserving: 64)
+        writer.write(UInt8(packing == nil ? 1 : 2))
+        writer.write(generation)
+        writer.writeVarint(pass)
+        writer.writeOptional(cursor)
+        writer.writeVarint(visited)
+        if let packing {
+            writer.writeVarint(packing.epoch)
+            writer.writeVarint(UInt64(bitPattern: packing.boundary.rawValue))
+            writer.writeVarint(packing.pass)
+            writer.writeOptional(packing.cursor)
+        }
+        return writer.seal(under: row)
+    }
+
+    init(decoding value: Bytes, under row: Bytes) throws(RecordStoreError) {
+        let version: UInt8 = value.first == 2 ? 2 : 1
+        self = try SealedRow.decode(value, version: version, under: row, table: "derived") {
+            reader throws(DecodingFailure) in
+            var state = DerivedIndexState(
+                generation: try reader.read(UInt64.self, "generation"),
+                pass: try reader.readVarint("pass"), cursor: try reader.readOptional("cursor"),
+                visited: try reader.readVarint("visited"))
+            guard version == 2 else { return state }
+            let (at, epoch) = (reader.offset, try reader.readVarint("epoch"))
+            guard epoch > 0, epoch < .max else { throw .invalid(field: "epoch", offset: at) }
+            state.packing = Packing(
+                epoch: epoch,
+                boundary: Revision(Int64(bitPattern: try reader.readVarint("boundary"))),
+                pass: try reader.readVarint("packing.pass"),
+                cursor: try reader.readOptional("packing.cursor"))
+            return state
         }
     }
 }
@@ -87,12 +115,7 @@ extension ShardView {
         guard layout.keyspace.isFHIR else { return nil }
         let row = layout.derived(.state)
         guard let value = try tables.value(for: row) else { return nil }
-        return try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in
-            DerivedIndexState(
-                generation: try reader.read(UInt64.self, "generation"),
-                pass: try reader.readVarint("pass"), cursor: try reader.readOptional("cursor"),
-                visited: try reader.readVarint("visited"))
-        }
+        return try DerivedIndexState(decoding: value, under: row)
     }
 
     func derivedDefinition() throws(RecordStoreError) -> Bytes? {

@@ -10,19 +10,28 @@ extension KeyLayout {
         case definition = 2
         /// By position: a live version's key, timestamp and terms.
         case entry = 3
-        /// By term and position.
+        /// By term and position: the loose postings of epoch 0.
         case term = 4
         /// By key: a record that was written without terms of the current generation.
         case pending = 5
         /// By key: a record with too many terms.
         case oversized = 6
+        /// By its last posting.
+        case block = 7
+        /// By epoch, term and position: the loose postings of later epochs.
+        case loose = 8
+        /// By epoch, key and position: the terms that cancelling rows remove.
+        case retired = 9
     }
 
     static let derivedPrefixBytes = prefixBytes + 1
 
     /// The other rows say everything in their keys.
     static func isSealed(derived row: Bytes) -> Bool {
-        row.count > prefixBytes && row[prefixBytes] <= DerivedRow.entry.rawValue
+        row.count > prefixBytes
+            && (row[prefixBytes] <= DerivedRow.entry.rawValue
+                || row[prefixBytes] == DerivedRow.block.rawValue
+                || row[prefixBytes] == DerivedRow.retired.rawValue)
     }
 
     func derived(_ kind: DerivedRow, reserving extra: Int = 0) -> Bytes {
@@ -44,10 +53,61 @@ extension KeyLayout {
     }
 
     func derived(term: Bytes, _ position: VersionPosition? = nil) -> Bytes {
-        var row = derived(.term, reserving: term.count + 24)
+        Self.posting(term, position, after: derived(.term))
+    }
+
+    func derivedRange(_ kind: DerivedRow) -> RawRange { Self.rows(under: derived(kind)) }
+
+    /// Without a position, the lower bound of the term's postings.
+    static func posting(_ term: Bytes, _ position: VersionPosition? = nil, after prefix: Bytes = [])
+        -> Bytes
+    {
+        var row = Bytes()
+        row.reserveCapacity(prefix.count + term.count + 24)
+        row.append(contentsOf: prefix)
         OrderedBytes.append(term, to: &row)
-        if let position { Self.append(position, to: &row) }
+        if let position { append(position, to: &row) }
         return row
+    }
+
+    /// A term starts with a type's number or `FE`, so every posting is below its end.
+    static let allPostings = RawRange(lower: [], upper: Bytes(repeating: 0xFF, count: 1_024))
+
+    func loosePrefix(epoch: UInt64) -> Bytes {
+        guard epoch > 0 else { return derived(.term) }
+        var row = derived(.loose, reserving: 9)
+        Self.append(epoch, to: &row)
+        return row
+    }
+
+    func looseRange(epoch: UInt64) -> RawRange { Self.rows(under: loosePrefix(epoch: epoch)) }
+
+    func retiredRange(epoch: UInt64) -> RawRange {
+        var row = derived(.retired, reserving: 9)
+        Self.append(epoch, to: &row)
+        return Self.rows(under: row)
+    }
+
+    /// The retired rows of one record.
+    func retired(_ key: Bytes, epoch: UInt64) -> RawRange {
+        Self.rows(under: Self.posting(key, after: retiredRange(epoch: epoch).lower))
+    }
+
+    func retired(_ key: Bytes, epoch: UInt64, _ position: VersionPosition, hash: UInt64) -> Bytes {
+        let row = Self.posting(key, position, after: retiredRange(epoch: epoch).lower)
+        return row + (0..<8).map { UInt8(truncatingIfNeeded: hash >> (8 * $0)) }
+    }
+
+    static func position(ofRetired row: Bytes, from start: Int) throws(RecordStoreError)
+        -> VersionPosition
+    {
+        let withoutHash = Bytes(row.dropLast(8))
+        return try position(in: withoutHash.span, from: start)
+    }
+
+    private static func rows(under prefix: Bytes) -> RawRange {
+        let range = TermRange.prefix(prefix)
+        return RawRange(lower: range.lower, upper: range.upper)
     }
 
     /// Each number is its count of significant bytes, then those bytes in big-endian order: short, and ordered.
@@ -84,13 +144,5 @@ extension KeyLayout {
         else { throw .corruptRow(table: "derived", nil) }
         return VersionPosition(
             revision: Revision(Int64(bitPattern: revision)), subRevision: UInt32(sub))
-    }
-
-    static func parse(derivedTerm row: Bytes) throws(RecordStoreError) -> DerivedPosting {
-        var offset = derivedPrefixBytes
-        guard let term = OrderedBytes.read(row, at: &offset) else {
-            throw .corruptRow(table: "derived", nil)
-        }
-        return DerivedPosting(term: term, position: try position(in: row.span, from: offset))
     }
 }

@@ -6,7 +6,16 @@ import StorageEngine
 extension RecordReader {
     /// nil if no pass has begun.
     package func derivedState() throws(RecordReadFailure) -> DerivedIndexState? {
-        try read { shard throws(RecordStoreError) in try shard.derivedState() }
+        let state = try read { shard throws(RecordStoreError) in try shard.derivedState() }
+        remember(packing: state?.packing)
+        return state
+    }
+
+    func packing() throws(RecordStoreError) -> DerivedIndexState.Packing? {
+        if let known = rememberedPacking { return known }
+        let packing = try uncheckedShard.derivedState()?.packing
+        remember(packing: packing)
+        return packing
     }
 
     /// The definition that the current pass began with.
@@ -48,14 +57,14 @@ extension RecordReader {
 
     /// The postings of a range of terms, ordered by term and then by position.
     package func postings(in range: TermRange) throws(RecordReadFailure) -> PostingCursor {
-        PostingCursor(rows: try rows(of: range, descending: false))
+        PostingCursor(scan: try scan(range, descending: false))
     }
 
     package func terms(in range: TermRange, descending: Bool) throws(RecordReadFailure)
         -> DistinctTermCursor
     {
         DistinctTermCursor(
-            rows: try rows(of: range, descending: descending), layout: layout,
+            postings: PostingCursor(scan: try scan(range, descending: descending)),
             descending: descending)
     }
 
@@ -64,25 +73,25 @@ extension RecordReader {
         of term: Bytes, in positions: Range<VersionPosition>, descending: Bool
     ) throws(RecordReadFailure) -> TermCursor {
         let range = RawRange(
-            lower: layout.derived(term: term, positions.lowerBound),
-            upper: layout.derived(term: term, positions.upperBound))
+            lower: KeyLayout.posting(term, positions.lowerBound),
+            upper: KeyLayout.posting(term, positions.upperBound))
         return try TermCursor(
-            rowCursor(range, descending: descending), term: term, layout: layout,
+            scan(range, descending: descending), term: term, descending: descending)
+    }
+
+    private func scan(_ terms: TermRange, descending: Bool) throws(RecordReadFailure) -> PostingScan
+    {
+        try scan(
+            RawRange(lower: KeyLayout.posting(terms.lower), upper: KeyLayout.posting(terms.upper)),
             descending: descending)
     }
 
-    private func rows(of terms: TermRange, descending: Bool) throws(RecordReadFailure) -> RowCursor
+    private func scan(_ postings: RawRange, descending: Bool) throws(RecordReadFailure)
+        -> PostingScan
     {
-        try rowCursor(
-            RawRange(
-                lower: layout.derived(term: terms.lower), upper: layout.derived(term: terms.upper)),
-            descending: descending)
-    }
-
-    private func rowCursor(_ rows: RawRange, descending: Bool) throws(RecordReadFailure)
-        -> RowCursor
-    {
-        try read { _ throws(RecordStoreError) in try RowCursor(view, rows, descending: descending) }
+        try read { _ throws(RecordStoreError) in
+            try PostingScan(tables, layout, try packing(), postings, descending: descending)
+        }
     }
 
     func read<Value>(
@@ -93,61 +102,47 @@ extension RecordReader {
     }
 }
 
-package struct PostingCursor {
-    let rows: RowCursor
-
-    package func next() throws(RecordReadFailure) -> DerivedPosting? {
-        try reading { () throws(RecordStoreError) in
-            guard let row = try rows.next() else { return nil }
-            return try KeyLayout.parse(derivedTerm: row)
-        }
+extension ShardView {
+    /// As `RecordReader.postings(in:)`, with the rows that the batch has pending.
+    func postings(in terms: TermRange, _ packing: DerivedIndexState.Packing?)
+        throws(RecordStoreError) -> PostingCursor
+    {
+        let range = RawRange(
+            lower: KeyLayout.posting(terms.lower), upper: KeyLayout.posting(terms.upper))
+        return PostingCursor(
+            scan: try PostingScan(tables, layout, packing, range, descending: false))
     }
 }
 
-/// Iterates over a range of an engine view in either direction.
-final class RowCursor {
-    /// nil once the range has ended.
-    private var iterator: (any EngineIterator)?
-    private let descending: Bool
-    private var hasBegun = false
+/// Consecutive postings of one term share its storage.
+package final class PostingCursor {
+    let scan: PostingScan
+    private var term: Bytes = []
+    private var encodedTerm: Bytes = []
 
-    init(_ view: any ReadView, _ rows: RawRange, descending: Bool) throws(RecordStoreError) {
-        self.descending = descending
-        guard !rows.isEmpty else { return }
-        iterator = try storage { () throws(StorageError) in
-            try view.makeIterator(lower: rows.lower, upper: rows.upper)
+    init(scan: PostingScan) { self.scan = scan }
+
+    package func next() throws(RecordReadFailure) -> DerivedPosting? {
+        do { return try nextInStore() } catch { throw .store(error) }
+    }
+
+    func nextInStore() throws(RecordStoreError) -> DerivedPosting? {
+        guard try scan.next() else { return nil }
+        let posting = scan.head
+        var end = encodedTerm.count
+        let shared = posting.withUnsafeBytes { posting in
+            encodedTerm.withUnsafeBytes { PostingBlock.commonPrefix($0, posting) }
         }
-        seek(to: descending ? rows.upper : rows.lower)
-    }
-
-    /// The next row is then the first at or beyond the key, in the cursor's direction.
-    func seek(to key: Bytes) {
-        if descending { iterator?.seekBackwards(to: key) } else { iterator?.seek(to: key) }
-        hasBegun = false
-    }
-
-    /// The key of the next row.
-    func next() throws(RecordStoreError) -> Bytes? { try step()?.key }
-
-    /// The position at the end of the next row's key.
-    func nextPosition(from start: Int) throws(RecordStoreError) -> VersionPosition? {
-        guard let iterator = try step() else { return nil }
-        return try iterator.withKey {
-            (row: Span<UInt8>) throws(RecordStoreError) -> VersionPosition in
-            try KeyLayout.position(in: row, from: start)
+        if end == 0 || shared < end {
+            end = 0
+            guard let next = OrderedBytes.read(posting, at: &end) else {
+                throw PostingBlock.malformed
+            }
+            term = next
+            encodedTerm.removeAll(keepingCapacity: true)
+            encodedTerm.append(contentsOf: posting[..<end])
         }
+        return DerivedPosting(
+            term: term, position: try KeyLayout.position(in: posting.span, from: end))
     }
-
-    private func step() throws(RecordStoreError) -> (any EngineIterator)? {
-        guard let iterator else { return nil }
-        if hasBegun { if descending { iterator.previous() } else { iterator.next() } }
-        hasBegun = true
-        if iterator.isValid { return iterator }
-        try storage { () throws(StorageError) in try iterator.checkStatus() }
-        self.iterator = nil
-        return nil
-    }
-
-    /// The value of the row that `next` returned.
-    var value: Bytes { iterator?.value ?? [] }
 }

@@ -19,7 +19,7 @@ extension ShardWriter {
         guard layout.keyspace.isFHIR else {
             throw .refused(.malformed("only keyspace fhir has a derived index"))
         }
-        let index = try reading { () throws(RecordStoreError) in try shard.derivedState() }
+        let index = try reading { () throws(RecordStoreError) in try indexState() }
         switch command {
         case .txn(let txn, let generation, let terms, let guards):
             if let refusal = Operation.txn(txn).validate() { throw .refused(refusal) }
@@ -44,12 +44,24 @@ extension ShardWriter {
             store(
                 DerivedIndexState(
                     generation: generation, pass: state.appliedIndex.rawValue, cursor: [],
-                    visited: 0))
+                    visited: 0, packing: index?.packing))
         case .step(let pass, let entries, let advance):
             guard let index, index.pass == pass else { break }
             try reading { () throws(RecordStoreError) in try step(index, entries, advance) }
+        case .pack(let epoch, let rows):
+            // A shard that is being filled may have versions above its revision.
+            guard let index, state.refusal == nil, state.transfer.phase == .serving else { break }
+            try reading { () throws(RecordStoreError) in try pack(index, epoch: epoch, rows: rows) }
         }
         return .indexed
+    }
+
+    /// Reads it once for each entry: it is an old row, so a lookup visits every level.
+    func indexState() throws(RecordStoreError) -> DerivedIndexState? {
+        if let known = knownIndexState, known.entry == state.appliedIndex { return known.state }
+        let index = try shard.derivedState()
+        knownIndexState = (state.appliedIndex, index)
+        return index
     }
 
     private func step(
@@ -62,11 +74,13 @@ extension ShardWriter {
                 continue
             }
             let old = try shard.derivedEntry(at: row.position)?.terms
+            let kept: Set<Bytes> = Set(old ?? []).intersection(entry.terms.terms ?? [])
+            try removeDerived(
+                key, at: row.position, terms: old?.filter { !kept.contains($0) }, index)
             // An unchanged entry is sent to repair its rows, so all of them are written.
-            let kept: Set<Bytes> =
-                old == entry.terms.terms ? [] : Set(old ?? []).intersection(entry.terms.terms ?? [])
-            try removeDerived(key, at: row.position, terms: old?.filter { !kept.contains($0) })
-            addDerived(entry.terms, at: row.position, row.record.timestamp, except: kept)
+            addDerived(
+                entry.terms, at: row.position, row.record.timestamp, index,
+                except: old == entry.terms.terms ? [] : kept)
         }
         guard let advance, advance.from == index.cursor else { return }
         var index = index
@@ -82,15 +96,14 @@ extension ShardWriter {
         _ key: Bytes, new: VersionPosition?, at timestamp: HybridTimestamp,
         over previous: StoredRow?
     ) throws(RecordStoreError) {
-        guard layout.keyspace.isFHIR else { return }
-        // Terms are supplied only for an existing index. Its state is an old row, so a lookup visits every level.
-        if suppliedTerms.isEmpty, try tables.value(for: layout.derived(.state)) == nil { return }
+        guard layout.keyspace.isFHIR, let index = try indexState() else { return }
         if let position = previous?.position {
-            try removeDerived(key, at: position, terms: shard.derivedEntry(at: position)?.terms)
+            try removeDerived(
+                key, at: position, terms: shard.derivedEntry(at: position)?.terms, index)
         }
         guard let new else { return }
         if let terms = suppliedTerms[key] {
-            addDerived(terms, at: new, timestamp)
+            addDerived(terms, at: new, timestamp, index)
         } else {
             putDerived(layout.derived(.pending, key: key), StoredIndexEntry.value)
         }
@@ -98,23 +111,25 @@ extension ShardWriter {
 
     private func addDerived(
         _ record: DerivedTerms, at position: VersionPosition, _ timestamp: HybridTimestamp,
-        except stored: Set<Bytes> = []
+        _ index: DerivedIndexState, except stored: Set<Bytes> = []
     ) {
         let row = layout.derivedRow(of: record, at: position, timestamp)
         putDerived(row.key, row.value)
-        for term in record.terms ?? [] where !stored.contains(term) {
-            pending.put(layout.derived(term: term, position), StoredIndexEntry.value)
-        }
+        let terms: [Bytes] = record.terms ?? []
+        addPostings(
+            stored.isEmpty ? terms : terms.filter { !stored.contains($0) }, at: position,
+            index.packing)
     }
 
     /// - Parameter terms: nil if the version has no entry.
-    private func removeDerived(_ key: Bytes, at position: VersionPosition, terms: [Bytes]?)
+    private func removeDerived(
+        _ key: Bytes, at position: VersionPosition, terms: [Bytes]?, _ index: DerivedIndexState
+    )
         throws(RecordStoreError)
     {
         if let terms {
             pending.delete(layout.derived(entry: position))
-            for term in terms { pending.delete(layout.derived(term: term, position)) }
-            return
+            return removePostings(terms, of: key, at: position, index.packing)
         }
         for kind in [KeyLayout.DerivedRow.pending, .oversized] {
             let row = layout.derived(kind, key: key)
@@ -122,7 +137,8 @@ extension ShardWriter {
         }
     }
 
-    private func store(_ index: DerivedIndexState) {
+    func store(_ index: DerivedIndexState) {
+        knownIndexState = (state.appliedIndex, index)
         let row = layout.derived(.state)
         putDerived(row, index.encode(under: row))
     }

@@ -7,28 +7,28 @@ package final class TermCursor {
     /// A seek costs about as much as this many steps.
     private static let stepsPerSeek = 16
 
-    private let rows: RowCursor
-    private let layout: KeyLayout
+    private let scan: PostingScan
     private let term: Bytes
     private let termEnd: Int
     private let descending: Bool
     /// nil after the last position.
     package private(set) var head: VersionPosition?
 
-    init(_ rows: RowCursor, term: Bytes, layout: KeyLayout, descending: Bool)
+    init(_ scan: PostingScan, term: Bytes, descending: Bool)
         throws(RecordReadFailure)
     {
-        self.rows = rows
-        self.layout = layout
+        self.scan = scan
         self.term = term
         self.descending = descending
-        termEnd = layout.derived(term: term).count
+        termEnd = KeyLayout.posting(term).count
         try advance()
     }
 
     package func advance() throws(RecordReadFailure) {
-        do {
-            head = try rows.nextPosition(from: termEnd)
+        do throws(RecordStoreError) {
+            guard try scan.next() else { return head = nil }
+            let posting = scan.head
+            head = try KeyLayout.position(in: posting.span, from: termEnd)
         } catch {
             throw .store(error)
         }
@@ -47,7 +47,7 @@ package final class TermCursor {
         var steps = 0
         while let position = head, descending ? position > target : position < target {
             if steps == Self.stepsPerSeek {
-                rows.seek(to: layout.derived(term: term, target))
+                scan.seek(to: KeyLayout.posting(term, target))
                 steps += Self.stepsPerSeek
             }
             try advance()
@@ -59,17 +59,15 @@ package final class TermCursor {
 
 /// The distinct terms of a range, in either direction.
 package struct DistinctTermCursor {
-    let rows: RowCursor
-    let layout: KeyLayout
+    let postings: PostingCursor
     let descending: Bool
     var last: Bytes?
 
     package mutating func next() throws(RecordReadFailure) -> Bytes? {
-        let postings = PostingCursor(rows: rows)
         var found = try postings.next()?.term
         // A step is cheaper than a seek, and is enough for a term with one posting.
         if let term = found, term == last {
-            rows.seek(to: layout.derived(term: descending ? term : term + [0]))
+            postings.scan.seek(to: KeyLayout.posting(descending ? term : term + [0]))
             found = try postings.next()?.term
         }
         last = found
@@ -80,7 +78,7 @@ package struct DistinctTermCursor {
     /// it has returned nil.
     package mutating func next(from term: Bytes) throws(RecordReadFailure) -> Bytes? {
         precondition(!descending, "a descending cursor was moved upwards")
-        rows.seek(to: layout.derived(term: term))
+        postings.scan.seek(to: KeyLayout.posting(term))
         last = nil
         return try next()
     }

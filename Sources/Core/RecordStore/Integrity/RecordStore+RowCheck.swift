@@ -30,6 +30,11 @@ extension RecordStore {
             _ = try PreparedCache().part(of: prepared, tables, layout)
         }
         var check = RowCheck()
+        let stateRow = layout.derived(.state)
+        let index = try tables.value(for: stateRow).map { value throws(RecordStoreError) in
+            try DerivedIndexState(decoding: value, under: stateRow)
+        }
+        let postings = PostingProbe(tables, layout, index?.packing)
         for span in layout.replacedSpans where place.lexicographicallyPrecedes(span.upper) {
             let cursor = try tables.cursor(RawRange(lower: span.lower, upper: span.upper))
             try cursor.seek(to: place)
@@ -60,7 +65,7 @@ extension RecordStore {
                     }
                 case .derived:
                     try layout.check(key, value)
-                    try checkDerived(key, value, tables)
+                    try checkDerived(key, value, postings)
                 default: try layout.check(key, value)
                 }
                 check.bytes += key.count + value.count
@@ -85,12 +90,15 @@ extension RecordStore {
     }
 
     private func checkDerived(
-        _ row: Bytes, _ value: Bytes, _ tables: TableView
+        _ row: Bytes, _ value: Bytes, _ postings: PostingProbe
     ) throws(RecordStoreError) {
+        if row.starts(with: layout.derived(.block)) {
+            return try KeyLayout.forEachPosting(inBlock: row, value)
+        }
         guard row.starts(with: layout.derived(.entry)) else { return }
         let position = try KeyLayout.position(in: row.span, from: KeyLayout.derivedPrefixBytes)
         for term in try DerivedEntry(decoding: value, under: row).terms
-        where try tables.value(for: layout.derived(term: term, position)) == nil {
+        where try !postings.contains(term, position) {
             throw .inconsistent("a term of an entry is missing from table derived")
         }
     }
@@ -132,6 +140,11 @@ extension KeyLayout {
         case .index, .leaseKeys:
             guard value == StoredIndexEntry.value else { throw .corruptRow(table: "\(table)", nil) }
         case .derived where !Self.isSealed(derived: row):
+            if row.count > Self.prefixBytes, row[Self.prefixBytes] == DerivedRow.loose.rawValue,
+                value == LoosePosting.cancelling
+            {
+                return
+            }
             guard value == StoredIndexEntry.value else { throw .corruptRow(table: "\(table)", nil) }
         case .revisions, .leases, .sessions, .applied, .removal, .installation, .policy, .holds,
             .derived, .transactions:

@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import StorageEngine
+import Synchronization
 
 /// Reads one shard as it was when the reader was made. Safe to use from several threads at once;
 /// work is done on the caller's thread. While a restore has begun and not been activated, every
@@ -18,6 +19,7 @@ package struct RecordReader: Sendable {
     /// A request copies its reader many times, and the source holds many references that all threads count.
     private final class SharedSource: Sendable {
         let source: Source
+        let packing = Mutex<DerivedIndexState.Packing??>(.none)
 
         init(_ source: Source) { self.source = source }
     }
@@ -64,6 +66,15 @@ package struct RecordReader: Sendable {
     var counter: KeyCounter { shared.source.counter }
     var preparedCache: PreparedCache { shared.source.preparedCache }
     private var state: AppliedState { _read { yield shared.source.state } }
+
+    var rememberedPacking: DerivedIndexState.Packing?? { shared.packing.withLock { $0 } }
+
+    /// Saves reading the index's state for each scan of postings.
+    ///
+    /// - Parameter packing: as `derivedState` returns it for this reader's state.
+    package func remember(packing: DerivedIndexState.Packing?) {
+        shared.packing.withLock { $0 = .some(packing) }
+    }
 
     package var group: GroupID { layout.group }
     package var keyspace: KeyspaceID { layout.keyspace }

@@ -64,6 +64,7 @@ extension ShardWriter {
                     position: live.position, isDeletion: false,
                     lateRow: layout.late(live.version)?.row))
         }
+        try reading { () throws(RecordStoreError) in try erasePostings(of: key) }
         for version in versions {
             pending.delete(
                 layout.revisions(version.position.revision, version.position.subRevision))

@@ -225,7 +225,7 @@ extension ShardWriter {
         let (planned, index) = try reading { () throws(RecordStoreError) in
             (
                 try plan(RecordBatch(part.writes.map(\.write)), at: committed),
-                try shard.derivedState()
+                try indexState()
             )
         }
         guard planned.changes.count == part.writes.count else {

@@ -31,6 +31,9 @@ final class PendingWrites {
     /// Ranges that the batch empties before anything else.
     private(set) var wiped: [RawRange] = []
 
+    /// Ranges that the batch empties last.
+    private var dropped: [RawRange] = []
+
     /// True when the engine's rows are to be overlooked.
     private(set) var hidesEngine = false
 
@@ -47,6 +50,9 @@ final class PendingWrites {
         bytesWritten += key.count
         set(key, .deleted)
     }
+
+    /// For a range that nothing reads any more: reads still see its rows. It is not taken back.
+    func drop(_ range: RawRange) { dropped.append(range) }
 
     func note(_ change: KeyChange) { keyChanges.append(change) }
 
@@ -83,6 +89,7 @@ final class PendingWrites {
             undo.isEmpty && rows.count == countBefore, "wipe after writes of the same command")
         rows = PendingRows()
         sorted.removeAll()
+        dropped.removeAll()
         keyChanges.removeAll()
         beginCommand()
         (wiped, hidesEngine) = (ranges, true)
@@ -129,6 +136,7 @@ final class PendingWrites {
             case .value(let value): batch.put(entries[place].key, value)
             }
         }
+        for range in dropped { batch.deleteRange(from: range.lower, to: range.upper) }
     }
 }
 

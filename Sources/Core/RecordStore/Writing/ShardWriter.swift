@@ -35,6 +35,8 @@ final class ShardWriter {
     /// The derived terms that the command in hand supplies, by key.
     var suppliedTerms: [Bytes: DerivedTerms] = [:]
     var suppliedGeneration: UInt64 = 0
+    /// The derived index's state, as the entry with this index has read or written it.
+    var knownIndexState: (entry: LogIndex, state: DerivedIndexState?)?
     var writeMode = WriteMode.direct
     var rehearsed: [PreparedWrite] = []
     let preparedCache: PreparedCache

@@ -18,10 +18,12 @@ package struct FHIRIndexer: Sendable {
     private let logger: Logger
     private let faults = Faults()
     private let marks = Marks()
+    package var packingPolicy = PackingPolicy()
 
     /// What this replica had at the last step.
     private final class Marks: Sendable {
         let found = Mutex((ofRecovery: false, ofReview: false, arePending: false))
+        let isPacking = Atomic(false)
     }
 
     /// This replica's share of `faultyParameters`, and the index generation for which it was counted.
@@ -127,7 +129,7 @@ package struct FHIRIndexer: Sendable {
                 }
                 try await partition.tidyHoldMarker()
             }
-            return false
+            return try await status.isLeader && status.clusterLevel >= .five ? pack() : false
         }
         _ = try await partition.submit(command)
         switch command {
@@ -137,8 +139,23 @@ package struct FHIRIndexer: Sendable {
                 "FHIR indexing started", metadata: ["types": .string(types.joined(separator: ","))])
         case .step(_, _, let advance?) where advance.to == nil:
             logger.info("FHIR indexing finished")
-        case .step, .txn: break
+        case .step, .txn, .pack: break
         }
+        return true
+    }
+
+    /// Proposes one step that moves loose postings into blocks.
+    private func pack() async throws(FHIRFailure) -> Bool {
+        let (command, packing) = try await partition.withView(linearizable: false) {
+            (try $0.reader.nextPackingCommand(packingPolicy), $0.indexState?.packing)
+        }
+        let wasPacking: Bool = marks.isPacking.exchange(command != nil, ordering: .relaxed)
+        guard let command else {
+            if wasPacking { logger.info("FHIR index packing finished") }
+            return false
+        }
+        if packing?.cursor == nil { logger.info("FHIR index packing started") }
+        _ = try await partition.submit(command)
         return true
     }
 }
