@@ -443,7 +443,8 @@ let package = Package(
 
         // Measurements that decisions rest on; outside the tests.
         .executableTarget(
-            name: "layoutbench", dependencies: ["Primitives", "StorageEngine", "RocksDBEngine"],
+            name: "layoutbench",
+            dependencies: ["Primitives", "StorageEngine", "RocksDBEngine", "RecordStore"],
             path: "Benchmarks/Layout", swiftSettings: strict),
         .executableTarget(
             name: "lostnode", dependencies: ["MultiRaft", "Consensus", "Primitives"],

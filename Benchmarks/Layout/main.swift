@@ -7,8 +7,16 @@ import StorageEngine
 // the whole process, RocksDB's background threads included, so that a busy machine does not show.
 //
 //     swift run -c release layoutbench [RECORDS] [VALUE_BYTES] [DIRECTORY]
+//
+// Or compares three layouts of postings, on the search index in a stopped member's data directory:
+//
+//     swift run -c release layoutbench postings DATA/state
 
 let arguments = CommandLine.arguments.dropFirst().map { $0 }
+if arguments.first == "postings", arguments.count == 2 {
+    try comparePostingLayouts(state: arguments[1], in: NSTemporaryDirectory() + "layoutbench")
+    exit(0)
+}
 let records = arguments.first.flatMap { Int($0) } ?? 800_000
 let valueBytes = arguments.dropFirst().first.flatMap { Int($0) } ?? 1_000
 let folder = arguments.dropFirst(2).first ?? NSTemporaryDirectory() + "layoutbench"

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-INSTRUMENTED = ("Primitives", "RecordModel", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository", "RecoveryTools")
+INSTRUMENTED = ("Primitives", "RecordModel", "RecordStore", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository", "RecoveryTools")
 HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift")
 
 TIME = "2024-02-29T23:30:00.25+01:00"
@@ -45,6 +45,7 @@ def write_seeds(corpus: Path) -> None:
         bytes.fromhex("0101000000000000008080808001000000"), bytes.fromhex("01050100000001000001080000000001020304"),
         b"1_9_2:3:" + b"ab" * 32 + b":1:7:2"]
     (corpus / "seed-exclusion").write_bytes(f"\3ann@{TIME}..{TIME}".encode())
+    (corpus / "seed-postings").write_bytes(bytes.fromhex("00" "01" "0006770001010400" "0402" "0500" "00067a0001010400"))
     (corpus / "seed-columns").write_bytes(b"\2" + json.dumps(COLUMNS).encode())
     for selector, seed in enumerate(seeds):
         (corpus / f"seed-{selector}").write_bytes(bytes([selector]) + seed)

@@ -24,6 +24,7 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
     switch (input.first ?? 0) % 11 {
     case 0:
         try? stageRows(bytes)
+        guard postingsRoundTrip(bytes) else { return false }
         guard let identity = try? AgeIdentity(secret: Bytes(repeating: 1, count: 32)) else {
             return false
         }
@@ -177,4 +178,19 @@ private func stageRows(_ bytes: Bytes) throws {
         semantics: ClusterLevel.latest.semantics, payload: .command(stage.encode()))
     _ = try store.apply([entry])
     try StagedRestore(into: store, attempt: entry.index)?.check(PackedRows(bytes)).write()
+}
+
+/// A block that is accepted gives the same postings after it has been written again.
+private func postingsRoundTrip(_ body: Bytes) -> Bool {
+    func postings(in body: Bytes) -> [Bytes]? {
+        var all: [Bytes] = []
+        let outcome: Void? = try? body.withUnsafeBytes {
+            try PostingBlock.forEach(in: $0) { posting, _, _ in all.append(Bytes(posting)) }
+        }
+        return outcome.map { all }
+    }
+    guard let accepted = postings(in: body) else { return true }
+    var writer = PostingBlock.Writer(bytesTarget: 2 * body.count + 16)
+    for posting in accepted { _ = writer.add(posting) }
+    return writer.finish().flatMap { postings(in: $0.body) } == accepted
 }
