@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RecoveryTools
+import BackupRepository
 
 @Suite struct BloomFilterTests {
     @Test(arguments: [0, 10, 5_000])

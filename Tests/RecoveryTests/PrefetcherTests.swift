@@ -2,8 +2,6 @@ import BackupRepository
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
-
 @Suite struct PrefetcherTests {
     private struct Failure: Error {}
 

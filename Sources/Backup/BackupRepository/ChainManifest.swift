@@ -66,6 +66,8 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         package var packs: [Pack] = []
         /// The derived index of a FHIR group, in a point that has all its rows. A restore can do without them.
         package var indexPacks: [Pack]?
+        /// nil unless the rows need any.
+        package var documents: ArchivedDocuments?
         /// nil for a built-in keyspace.
         package var created: KeyspaceCreation?
         /// A shard's `ShardMap.identity`. Release 0.2.0 does not write it.
@@ -82,7 +84,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         var needsVersion3: Bool {
             ancestors != nil || covered != nil || isStalled != nil || isRestored != nil
         }
-        package var allPacks: [Pack] { packs + (indexPacks ?? []) }
+        package var allPacks: [Pack] { packs + (indexPacks ?? []) + (documents?.allPacks ?? []) }
         package var identity: String { KeyspaceCreation.identity(of: name, created) }
         package var isAgreed: Bool { agreeing > voters / 2 }
 
@@ -171,7 +173,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
 extension ChainManifest {
     package init(decoding content: Bytes, named object: String) throws(BackupProblem) {
         self = try SignedDocument.decode(
-            content, format: Manifest.format, versions: 2...4, named: object)
+            content, format: Manifest.format, versions: 2...5, named: object)
         if let packed = unchanged.take() {
             guard kind == .segment, formatVersion >= 4, let all = packed.merged(with: keyspaces)
             else {
@@ -222,6 +224,10 @@ extension ChainManifest {
                 keyspace.allPacks.allSatisfy(\.isValid),
                 keyspace.packs.reduce(0, { $0 + UInt64($1.rowCount) }) == keyspace.rowCount
             else { return "the packs of keyspace \(keyspace.name) are invalid" }
+            guard let documents = keyspace.documents else { continue }
+            guard formatVersion >= 5, keyspace.rowCount > 0, documents.isValid else {
+                return "the documents of keyspace \(keyspace.name) are invalid"
+            }
         }
         return nil
     }

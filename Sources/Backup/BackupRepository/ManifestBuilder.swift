@@ -93,6 +93,12 @@ package struct ManifestBuilder: Sendable {
                 head, rowCount: rowCount, digest: digest, agreeing: agreeing, voters: voters))
     }
 
+    /// For a part that `begin` has added.
+    package mutating func add(_ documents: ArchivedDocuments?, to name: String) {
+        guard let index = parts.firstIndex(where: { $0.keyspace.name == name }) else { return }
+        parts[index].keyspace.documents = documents
+    }
+
     /// Adds a group to a point. Its replica may know a later shard map than the point's.
     package mutating func add(_ part: ManifestPart, of group: ArchiveGroup) {
         var part = part
@@ -167,6 +173,8 @@ package struct ManifestBuilder: Sendable {
             // It is only an upper bound, and each distinct time would need a template.
             for index in unchanged { keyspaces[index].lastWrite = latest }
         }
+        // An older `prune` would take the packs of documents for orphans.
+        if keyspaces.contains(where: { $0.documents != nil }) { version = 5 }
         return ChainManifest(
             formatVersion: version,
             kind: kind, origin: origin, base: base, clusterId: "\(cluster)", created: now,

@@ -82,14 +82,14 @@ extension ChainManifest.Keyspace {
     /// Such a group has no lists, which a hostile template could make a reader check thousands of times.
     var isUnchanged: Bool {
         afterRevision == revision && packs.isEmpty && skippedRevisions == nil
-            && ancestors?.isEmpty != false
+            && ancestors?.isEmpty != false && documents == nil
     }
 }
 
 extension ChainManifest {
     /// As it is signed and stored. `init(decoding:named:)` reverses this.
     func storedForm() throws -> ChainManifest {
-        guard formatVersion >= 4 else { return self }
+        guard formatVersion >= 4, kind == .segment else { return self }
         var stored = self
         stored.unchanged = try UnchangedGroups(among: keyspaces)
         stored.keyspaces.removeAll(where: \.isUnchanged)

@@ -1,4 +1,5 @@
 import struct Foundation.Data
+import SwiftProtobuf
 import WireProtocol
 
 /// `spine.v1.Backup`. Every call may be repeated without harm.
@@ -29,6 +30,19 @@ extension SpineClient {
                 MethodPath.Backup.reinstate, request, Spine_V1_ReinstateResponse.self)
         else { throw Self.lacksBackupService }
         return response.written
+    }
+
+    /// - Parameter path: one of the methods about documents.
+    package func askOfDocuments<Response: SwiftProtobuf.Message>(
+        _ path: String, _ request: some SwiftProtobuf.Message
+    ) async throws(SpineError) -> Response {
+        guard let response = try await callWhereImplemented(path, request, Response.self) else {
+            throw SpineError(
+                code: .refused,
+                message: "no reachable endpoint knows documents: upgrade the cluster"
+            )
+        }
+        return response
     }
 
     private static let lacksBackupService = SpineError(

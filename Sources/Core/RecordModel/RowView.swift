@@ -17,6 +17,8 @@ package struct RowView {
     package private(set) var actor: ArraySlice<UInt8>?
     package private(set) var lease = LeaseID.none
     package private(set) var transaction: TransactionMark?
+    /// Of a put: the length of the end of `fields` that begins with the number of terms.
+    private(set) var bytesFromTerms = 0
 
     package var isExpunge: Bool { RecordVersion.isExpunge(fields: fields) }
 
@@ -48,6 +50,7 @@ package struct RowView {
         _ = try reader.readVarint("createRevision")
         _ = try reader.readVarint("version")
         lease = LeaseID(Int64(bitPattern: try reader.readVarint("lease")))
+        bytesFromTerms = reader.remaining
     }
 
     package func decoded() throws(DecodingFailure) -> RecordVersion {

@@ -155,6 +155,7 @@ package enum MethodPath {
         package static let upload = "/spine.v1.Archive/Upload"
         package static let wake = "/spine.v1.Archive/Wake"
         package static let stage = "/spine.v1.Archive/Stage"
+        package static let documents = "/spine.v1.Archive/Documents"
     }
 
     package enum Keyspaces {
@@ -202,6 +203,9 @@ package enum MethodPath {
         package static let sign = "/spine.v1.Backup/Sign"
         package static let release = "/spine.v1.Backup/Release"
         package static let reinstate = "/spine.v1.Backup/Reinstate"
+        package static let checkDocuments = "/spine.v1.Backup/CheckDocuments"
+        package static let getDocumentReport = "/spine.v1.Backup/GetDocumentReport"
+        package static let adoptDocuments = "/spine.v1.Backup/AdoptDocuments"
     }
 
     package enum Reconcile {

@@ -238,6 +238,13 @@ extension EntryPoint {
             MethodPath.Reconcile.listHolds,
             EntryPoint(recover, Spine_V1_ListHoldsRequest.self, .queued) { $0.after = Data() }
         ),
+        (
+            MethodPath.Backup.checkDocuments,
+            EntryPoint(recover, Spine_V1_CheckDocumentsRequest.self)
+        ),
+        // The key of a resource may identify a patient.
+        (MethodPath.Backup.getDocumentReport, EntryPoint(recover, Spine_V1_BackupRequest.self)),
+        (MethodPath.Backup.adoptDocuments, EntryPoint(recover, Spine_V1_BackupRequest.self)),
         (MethodPath.Backup.release, EntryPoint(recover, Spine_V1_BackupRequest.self)),
         (
             MethodPath.Backup.sign,

@@ -48,6 +48,9 @@ extension RecoveryService {
             MethodPath.Archive.upload: streaming { upload($0, $1, $2, with: scheduler.uploader) },
             MethodPath.Archive.stage: unary(
                 Spine_V1_IngestRestoreRowsRequest.self, limits: .command(), stage),
+            MethodPath.Archive.documents: unary(Spine_V1_ArchiveDocumentsRequest.self) {
+                request, call throws(EtcdError) in try listDocuments(request, call)
+            },
             MethodPath.Archive.wake: unary(Spine_V1_ArchivePositionRequest.self) { _, call in
                 scheduler.wokenAt.withLock { $0 = .now }
                 call.succeed(Spine_V1_ArchiveHoldResponse())
@@ -66,6 +69,34 @@ extension RecoveryService {
             case .success(let receipt):
                 call.succeed(Spine_V1_TransferMessage(receipt?.encoded ?? []))
             case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    private func listDocuments(_ request: Spine_V1_ArchiveDocumentsRequest, _ call: ServiceCall)
+        throws(EtcdError)
+    {
+        var context = try served(call.context(try call.metadata.keyspaceOrShard()))
+        context.readsWhileClosed = true
+        Task { [context] in
+            do {
+                let reader: RecordReader =
+                    context.keyspace.isPlaced
+                    ? try await store.reader(of: request.incarnation, linearizable: true, context).0
+                    : try await store.value(.linearizable, context) { $0 }.get()
+                store.scan(
+                    .success(reader), context,
+                    { reader throws(RecordReadFailure) in
+                        try reader.documents(from: Bytes(request.firstKey))
+                    }
+                ) { (result: Result<DocumentPage, NodeError>) in
+                    switch result {
+                    case .success(let page): call.succeed(Spine_V1_TransferMessage(page.encoded))
+                    case .failure(let error): call.fail(error)
+                    }
+                }
+            } catch {
+                call.fail(error as? NodeError ?? .storage("\(error)"))
             }
         }
     }

@@ -35,7 +35,7 @@ struct ClientListeners {
         security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
         recorder: TrafficRecorder, readiness: Readiness, monitor: RequestMonitor?,
         fhir: FHIRServerSettings, follower: SettingsFollower,
-        eventLoops: MultiThreadedEventLoopGroup,
+        documents: DocumentKeeper.Schedule, eventLoops: MultiThreadedEventLoopGroup,
         logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
@@ -48,7 +48,8 @@ struct ClientListeners {
         let exports = RecoveryService(store: direct, streamsMax: .max, logger: logger)
         let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger)
         let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
-        node.addMetrics { scheduler.metrics() + auditArchiver.metrics() }
+        let keeper = DocumentKeeper(archive: archive, schedule: documents, logger: logger)
+        node.addMetrics { scheduler.metrics() + auditArchiver.metrics() + keeper.metrics() }
         node.addMetrics { access.baseMetrics(created: node.createdKeyspaces) }
         let balancing = BalancingService(store: direct, usage: node.usage) {
             node.forwarding.client(of: $0, isLasting: false)
@@ -170,8 +171,9 @@ struct ClientListeners {
                 async let splits: Void = resharder.run()
                 async let recording: Void = recorder.run()
                 async let settling: Void = settler.run()
+                async let keeping: Void = keeper.run()
                 await scheduler.run()
-                _ = await (audit, polls, splits, recording, settling)
+                _ = await (audit, polls, splits, recording, settling, keeping)
             }, node: node)
     }
 

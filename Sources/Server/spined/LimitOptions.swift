@@ -1,4 +1,6 @@
+import AdminAPI
 import ArgumentParser
+import Logging
 import NodeRuntime
 import RecordModel
 import ResourceLimits
@@ -63,12 +65,32 @@ struct LimitOptions: ParsableArguments {
             "Average read rate limit of the corruption check, in bytes per second. 0 disables the check."
     )
     var scrubBytesPerSecond = 16 << 20
+    @Option(
+        help:
+            "How long an object of the document bucket must be unused before it is deleted. Under 7h, a slow upload can lose its content."
+    )
+    var documentGrace = "24h"
 
     @Option(
         help:
             "The highest cluster level to allow, so that a rollback stays possible (see spinectl upgrade)."
     )
     var maxClusterLevel = Int(ClusterLevel.latest.rawValue)
+
+    func documentSchedule(_ configuration: NodeConfiguration, logger: Logger)
+        throws(ConfigurationError) -> DocumentKeeper.Schedule
+    {
+        guard let grace = GoDuration.parse(documentGrace), grace >= .seconds(1) else {
+            throw ConfigurationError(
+                "--document-grace: \"\(documentGrace)\" must be a duration of at least 1s, such as 24h"
+            )
+        }
+        if grace < .seconds(7 * 3_600) {
+            logger.warning("--document-grace is under 7h, so a slow upload can lose its content")
+        }
+        return DocumentKeeper.Schedule(
+            every: configuration.scrubInterval, bytesPerSecond: scrubBytesPerSecond, grace: grace)
+    }
 
     func apply(to configuration: inout NodeConfiguration) throws(ConfigurationError) {
         try check("--max-cluster-level", maxClusterLevel, in: 1...Int(ClusterLevel.latest.rawValue))

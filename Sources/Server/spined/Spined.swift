@@ -201,6 +201,7 @@ struct Spined: AsyncParsableCommand {
         configuration.logBytesKept = logBytesKept
         let readiness = try Readiness(shutdownDelay: shutdownDelay)
         try limits.apply(to: &configuration)
+        let documents = try limits.documentSchedule(configuration, logger: logger)
         try machine.applyMemory(to: &configuration, logger: logger)
         configuration.pools = pools
         let keyReloads = try await encryption.apply(to: &configuration)
@@ -323,7 +324,7 @@ struct Spined: AsyncParsableCommand {
             security: clientPort, origins: fhirSettings.origins,
             console: console.settings(fhir: fhirSettings, verifier: verifier),
             recorder: recorder, readiness: readiness, monitor: monitor,
-            fhir: fhirSettings, follower: follower, eventLoops: eventLoops,
+            fhir: fhirSettings, follower: follower, documents: documents, eventLoops: eventLoops,
             logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,

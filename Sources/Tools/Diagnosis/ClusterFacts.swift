@@ -102,6 +102,8 @@ package struct ClusterFacts: Sendable {
     package var reportedBuiltInGroups: [GroupFacts] = []
     package var keyspaces: Fact<[KeyspaceFacts]> = .failure(Unavailable("no member responded"))
     package var backup: Fact<BackupFacts> = .failure(Unavailable("no member responded"))
+    /// nil without a bucket.
+    package var documents: DocumentFacts?
     package var isUpgradeHeld: Fact<Bool> = .failure(Unavailable("no member responded"))
     /// The least amount by which the cluster's time is ahead of this machine's; negative if behind.
     package var clockAheadSeconds: Double?

@@ -5,7 +5,7 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
     case diskSpace = "disk-space"
     case clocks, certificates, tls, authentication, backups, versions, keyspaces, cache
     case writeStalls = "write-stalls"
-    case pools
+    case pools, documents
 }
 
 /// A page of the operations manual.
@@ -18,6 +18,7 @@ package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case loseQuorum = "lose-quorum"
     case exceptions = "eps-exceptions"
     case patientRecord = "patient-record"
+    case documents = "document-care"
 
     package var path: String {
         let isReference: Bool = [.ods, .exceptions, .patientRecord].contains(self)

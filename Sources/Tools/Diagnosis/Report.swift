@@ -113,6 +113,7 @@ extension Examination {
         case .tls: checkTLS()
         case .authentication: checkAuthentication()
         case .backups: checkBackups()
+        case .documents: checkDocuments()
         case .versions: checkVersions()
         case .cache: checkCache()
         case .writeStalls: checkWriteStalls()

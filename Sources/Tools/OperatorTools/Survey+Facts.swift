@@ -22,6 +22,9 @@ extension Survey {
         (facts.memberListFailure, facts.strayEndpoints) = (memberListFailure, strayEndpoints)
         facts.isUpgradeHeld = upgrade.map(\.held)
         facts.backup = first(\.backup).map(BackupFacts.init)
+        if let status = first(\.backup).value, status.hasDocuments {
+            facts.documents = DocumentFacts(status.documents)
+        }
         let reported = Dictionary((states?.groupFacts ?? []).map { ($0.name, $0) }) { first, _ in
             first
         }
@@ -107,6 +110,14 @@ extension KeyspaceFacts {
         awaitingRebuild = wire.replicas.filter { $0.rebuild == .expected }.map(\.voter.name)
         withoutSpare = wire.replicas.filter { $0.rebuild == .noMemberInZone }.map(\.voter.name)
         isRestoring = wire.restoring
+    }
+}
+
+extension DocumentFacts {
+    fileprivate init(_ wire: Spine_V1_DocumentReport) {
+        self.init()
+        (damaged, otherClusters) = (wire.damagedCount, Int(wire.otherClusters))
+        failure = [wire.failure, wire.collectionFailure].first { !$0.isEmpty }
     }
 }
 

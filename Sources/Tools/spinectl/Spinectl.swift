@@ -50,7 +50,7 @@ struct Spinectl: AsyncParsableCommand {
                 name: "Backup and recovery",
                 subcommands: [
                     RecoverCommand.self, BackupCommand.self, SnapshotCommand.self,
-                    DrillCommand.self,
+                    DrillCommand.self, DocumentsCommand.self,
                 ]),
             CommandGroup(
                 name: "Security",

@@ -41,6 +41,7 @@ package final class DirectorySink: PointSink {
     private let productVersion: String
     private let workspace: Workspace
     private var writer: ArchiveWriter?
+    private var isInFHIRBase = false
 
     package init(path: String, productVersion: String, workspace: Workspace) {
         self.path = path
@@ -61,6 +62,7 @@ package final class DirectorySink: PointSink {
     package func restart() throws { try writer?.restart() }
 
     package func begin(_ head: KeyspaceHead) throws {
+        isInFHIRBase = KeyspaceID(nameOrShard: head.name)?.isFHIR == true
         try opened().beginKeyspace(
             head.name, revision: head.point.revision, compactRevision: head.point.compactRevision,
             historyFloor: head.point.historyFloor, skippedRevisions: head.point.skippedRevisions,
@@ -69,6 +71,12 @@ package final class DirectorySink: PointSink {
     }
 
     package func append(_ rows: Bytes, count: UInt64) throws {
+        if isInFHIRBase, let use = try DocumentUse.all(inRows: rows[...]).first {
+            throw BackupProblem(
+                .refused,
+                "\(use.resource) has a document in the bucket, which a clear-text point cannot hold; give --recipient, and a new directory"
+            )
+        }
         try opened().append(rows: rows, count: count)
     }
 
@@ -96,6 +104,9 @@ package final class RepositorySink: PointSink {
     private let signing: SignedDocument.Signing
     private let workspace: Workspace
     private var open: (chain: ChainWriter, builder: ManifestBuilder, head: KeyspaceHead)?
+    /// Of each FHIR group. They are copied at the end, once the settings have named the bucket.
+    private var documents: [(group: String, packer: DocumentPacker)] = []
+    private var isInFHIRBase = false
     /// Set by `finish`.
     package private(set) var stored: StoredManifest?
 
@@ -112,7 +123,7 @@ package final class RepositorySink: PointSink {
 
     package func restart() {
         open?.builder.abandon()
-        open = nil
+        (open, documents) = (nil, [])
     }
 
     package func begin(_ head: KeyspaceHead) async throws {
@@ -131,10 +142,15 @@ package final class RepositorySink: PointSink {
         open?.builder.begin(
             head.name, head.point, newest: head.newest, metadata: head.metadata,
             created: head.created)
+        isInFHIRBase = KeyspaceID(nameOrShard: head.name)?.isFHIR == true
+        guard isInFHIRBase, let store = open?.chain.store else { return }
+        documents.append(
+            (head.name, DocumentPacker(.point, store: store, policy: policy, now: .now)))
     }
 
     package func append(_ rows: Bytes, count: UInt64) async throws {
         try await open?.builder.append(rows)
+        if isInFHIRBase { try documents[documents.count - 1].packer.note(rows) }
     }
 
     package func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int)
@@ -154,6 +170,14 @@ package final class RepositorySink: PointSink {
         }
         if let users {
             builder.add(ArchivedPolicy(revision: users.revision, encoded: users.encoded))
+        }
+        for case (let group, var packer) in documents where packer.hasPending {
+            let bucket: DocumentBucket? = try settings.documentLocation?.open(workspace)
+            builder.add(try await packer.finish(from: bucket), to: group)
+            guard !packer.lost.isEmpty else { continue }
+            workspace.warn(
+                "the point lacks the documents of \(packer.lost.resources) in \(group), which are missing or altered in the bucket"
+            )
         }
         builder.settings = settings.text
         let draft = try builder.finish(

@@ -90,6 +90,9 @@ package final class Drill {
             _ = try await attempt("Chain", principle: 3) { try await checkChain(chain) }
             _ = try await attempt("Locks", principle: 1) { try await checkLocks(chain) }
             if let plan {
+                _ = try await attempt("Documents", principle: 3) {
+                    try await checkDocuments(plan, chain)
+                }
                 _ = try await attempt("Damaged copy", principle: 3) {
                     try await checkDamagedCopy(plan, chain)
                 }

@@ -1,3 +1,4 @@
+import BackupRepository
 import FHIRCore
 import FHIRSearch
 import FHIRValidation

@@ -22,6 +22,8 @@ package struct RestoreOperation {
         package let time: UTCTime?
         /// One for each keyspace of `source`; none offline, or for a member's share.
         package let states: [RestoreState]
+        /// Those that restored versions need, and that neither the bucket nor any backup has.
+        package let lostDocuments: [DocumentUse]
     }
 
     private let target: RestoreTarget
@@ -58,6 +60,8 @@ package struct RestoreOperation {
     /// Unless this is empty, the restore is offline and does not use the cluster.
     package var dataDirectories: [String] = []
     package var encryption: EncryptionSettings?
+    /// The URL of the bucket to fill, in place of the backup's.
+    package var documentBucket: String?
 
     /// - Parameter name: of the backup, for messages.
     package init(to target: RestoreTarget, named name: String) {
@@ -68,15 +72,28 @@ package struct RestoreOperation {
         async throws -> Result
     {
         if member != nil, let administrator { connection.logIn(with: administrator.credentials) }
-        let (read, time, shared, subjects) = try await open(backup, connection)
-        let source = try await renaming(read, connection)
-        guard dataDirectories.isEmpty else {
+        let documents = RestoredDocuments(workspace)
+        let (read, time, shared, subjects) = try await open(backup, connection, documents)
+        let located = try await documents.prepare(
+            read, for: self, on: dataDirectories.isEmpty ? connection : nil)
+        let source = try await renaming(located, connection)
+        var (states, lost) = ([RestoreState](), [DocumentUse]())
+        if documents.comeFirst { lost = try await documents.restore() }
+        if dataDirectories.isEmpty {
+            // An earlier run may have been interrupted between the records and the documents.
+            var records = self
+            if documents.exist, !documents.comeFirst { records.acceptsFinished = true }
+            states = try await records.online(
+                source, connection, shared, locking: subjects, workspace)
+        } else {
             try await OfflineRestore(source, administrator: administrator, workspace: workspace)
                 .run(into: dataDirectories, encryption: encryption)
-            return Result(source: source, time: time, states: [])
         }
-        let states = try await online(source, connection, shared, locking: subjects, workspace)
-        return Result(source: source, time: time, states: states)
+        if !documents.comeFirst {
+            lost = try await documents.restore()
+            if dataDirectories.isEmpty { try await documents.startCheck(on: connection) }
+        }
+        return Result(source: source, time: time, states: states, lostDocuments: lost)
     }
 
     // Swift 6.3.1's optimiser crashes on `run` with the next functions inside it.
@@ -116,16 +133,20 @@ package struct RestoreOperation {
         return states
     }
 
-    @inline(never) private func open(_ backup: Backup, _ connection: any ClusterAccess) async throws
+    @inline(never) private func open(
+        _ backup: Backup, _ connection: any ClusterAccess, _ documents: RestoredDocuments
+    ) async throws
         -> (any RestoreSource, UTCTime?, SharedRestore?, [String])
     {
         switch backup {
         case .opened(let source): (source, nil, nil, [])
-        case .repository(let backups): try await read(backups, connection)
+        case .repository(let backups): try await read(backups, connection, documents)
         }
     }
 
-    @inline(never) private func read(_ backups: BackupReader, _ connection: any ClusterAccess)
+    @inline(never) private func read(
+        _ backups: BackupReader, _ connection: any ClusterAccess, _ documents: RestoredDocuments
+    )
         async throws -> (any RestoreSource, UTCTime?, SharedRestore?, [String])
     {
         let (identities, workspace) = (backups.identities, backups.workspace)
@@ -145,6 +166,7 @@ package struct RestoreOperation {
                 identities: identities)
         }
         plan.allowsPartialTransactions = allowsPartialTransactions
+        documents.origin = (plan, chain, identities)
         for entry in ([plan.point] + plan.segments).filter({ !$0.isAgreed }).prefix(3) {
             workspace.warn(
                 "\(entry.key): no majority of replicas confirmed its state digest, and later writes may be missing"

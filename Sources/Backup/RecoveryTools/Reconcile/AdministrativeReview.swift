@@ -79,7 +79,9 @@ struct AdministrativeReview {
             }
             recovered[clean[original] == nil ? created : original] = ""
         }
-        for case .setting(let name) in recovered.keys {
+        // A restore may put the documents into another bucket.
+        let chosen: [ClusterSettings.Name] = isRevert ? [] : [.documentBucket, .documentFolder]
+        for case .setting(let name) in recovered.keys where !chosen.contains(name) {
             if let value = survey.settings?[name.rawValue] { recovered[.setting(name)] = value }
         }
     }

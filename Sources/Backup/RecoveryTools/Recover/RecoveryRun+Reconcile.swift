@@ -84,6 +84,7 @@ extension RecoveryRun {
         // The account misses an excluded user's later write that another has replaced, or that it may not read.
         tasks += try await uncoveredWrites()
         tasks += try await exclusionTasks()
+        tasks += try await documentTasks()
         if plan.method == .restore {
             tasks += try await accessTasks()
             tasks += try await numberBlockTasks()

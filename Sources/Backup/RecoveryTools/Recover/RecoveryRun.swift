@@ -257,6 +257,7 @@ package struct RecoveryRun {
                 )
             }
         }
+        let documents: String = try await repairDocuments()
         var tasks: [String] = notices
         if !plan.steps.contains(.reconcile) {
             tasks += try await uncoveredWrites() + connection.healthTasks()
@@ -273,7 +274,8 @@ package struct RecoveryRun {
             ? (plan.method == .revert ? "nothing more to revert, " : "")
             : "\(findings.counting("finding")), "
         return Outcome(
-            .verify, "\(found)\(holds.counting("hold")) left" + detail(of: notices), tasks: tasks)
+            .verify, "\(found)\(holds.counting("hold")) left\(documents)" + detail(of: notices),
+            tasks: tasks)
     }
 
     /// A restored cluster delivers nothing before its release. A revert holds them itself.

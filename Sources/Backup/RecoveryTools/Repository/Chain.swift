@@ -58,6 +58,8 @@ package struct Chain: Sendable {
         package var followsPruning = false
         /// A segment after a break of one manifest, which held no change that the segments lack: a point, or an idle segment.
         var bridgesBreak = false
+        /// The documents that its rows need, and those of them that it lacks.
+        var documents = 0, lostDocuments = 0
 
         package var sequence: UInt64 { listed.sequence }
         package var key: String { ChainManifest.key(sequence) }
@@ -259,6 +261,10 @@ package struct Chain: Sendable {
             isAgreed: manifest.keyspaces.allSatisfy {
                 $0.isAgreed || $0.afterRevision > 0 && $0.rowCount == 0
             }, policy: manifest.policy, moments: manifest.moments)
+        for archived in manifest.keyspaces.compactMap(\.documents) {
+            entry.documents += archived.count
+            entry.lostDocuments += archived.lost
+        }
         entry.followsBreak = !checkLink(manifest, key: key, all)
         if entry.followsBreak, entry.kind == .segment,
             entries.last?.sequence == entry.sequence &- 2,

@@ -188,6 +188,10 @@ package struct ChainVerifier {
                     in: ArchivedIndex(packs: packs, store: chain.store, identities: keys),
                     of: entry, workspace)
             }
+            if let archived = keyspace.documents {
+                var packed = PackedDocuments(archived, in: chain.store, identities: keys)
+                outcome.problems += try await packed.problems(of: entry)
+            }
             // A differential point has changes, in the order of a segment.
             let kind: ChainManifest.Kind =
                 keyspace.afterRevision > 0

@@ -15,12 +15,17 @@ package struct MissingPacks: Sendable {
                 stored.insert(Self.fingerprint(key: version.key, bytes: version.bytes))
             }
         }
+        for entry in chain.entries where entry.lostDocuments > 0 {
+            manifests.insert(entry.sequence)
+            problems.append(entry.lacking(entry.lostDocuments))
+        }
         for entry in chain.entries where !entry.packs.allSatisfy(stored.contains) {
             let manifest = try await chain.manifest(of: entry)
             func isLost(_ pack: Pack) -> Bool {
                 !stored.contains(Self.fingerprint(key: pack.key, bytes: pack.bytes))
             }
-            let needed = manifest.rowPacks.first(where: isLost)
+            let documents: [Pack] = manifest.keyspaces.flatMap { $0.documents?.allPacks ?? [] }
+            let needed = (manifest.rowPacks + documents).first(where: isLost)
             if needed != nil { manifests.insert(entry.sequence) }
             problems.append(
                 BackupProblem(

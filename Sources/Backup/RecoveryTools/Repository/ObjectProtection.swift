@@ -1,3 +1,4 @@
+import BackupRepository
 import ObjectStorage
 import Primitives
 import Synchronization

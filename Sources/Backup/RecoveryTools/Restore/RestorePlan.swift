@@ -37,6 +37,9 @@ package struct RestorePlan: Sendable {
     /// Its last manifest, if some groups are archived beyond `time` there, because another group's archive has stalled.
     package var stalledManifest: Chain.Entry? { segments.last.flatMap { $0.lag == nil ? nil : $0 } }
 
+    /// All whose rows it may restore.
+    var manifestsToRestore: [Chain.Entry] { (fullPoint.map { [$0] } ?? []) + [point] + segments }
+
     /// The whole span.
     init(_ span: Chain.Span, _ chain: Chain) {
         (point, segments, time) = (span.point, chain.segments(of: span), span.end)

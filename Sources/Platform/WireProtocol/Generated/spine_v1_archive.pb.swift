@@ -8,6 +8,11 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 import SwiftProtobuf
 
 // If the compiler emits an error on this type, it is because this file
@@ -100,6 +105,21 @@ package nonisolated struct Spine_V1_ArchivePointRequest: Sendable {
   package init() {}
 
   fileprivate var _options: Spine_V1_CreateSnapshotRequest? = nil
+}
+
+package nonisolated struct Spine_V1_ArchiveDocumentsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var incarnation: UInt64 = 0
+
+  /// Empty for the first page.
+  package var firstKey: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 package nonisolated struct Spine_V1_ArchiveChangesRequest: Sendable {
@@ -326,6 +346,41 @@ nonisolated extension Spine_V1_ArchivePointRequest: SwiftProtobuf.Message, Swift
     if lhs.incarnation != rhs.incarnation {return false}
     if lhs._options != rhs._options {return false}
     if lhs.momentUs != rhs.momentUs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_ArchiveDocumentsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ArchiveDocumentsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}incarnation\0\u{3}first_key\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.firstKey) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.incarnation != 0 {
+      try visitor.visitSingularUInt64Field(value: self.incarnation, fieldNumber: 1)
+    }
+    if !self.firstKey.isEmpty {
+      try visitor.visitSingularBytesField(value: self.firstKey, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_ArchiveDocumentsRequest, rhs: Spine_V1_ArchiveDocumentsRequest) -> Bool {
+    if lhs.incarnation != rhs.incarnation {return false}
+    if lhs.firstKey != rhs.firstKey {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -139,11 +139,120 @@ package nonisolated struct Spine_V1_BackupStatus: @unchecked Sendable {
     set {_uniqueStorage()._lastDifferentialUs = newValue}
   }
 
+  /// Without its list. Not set unless the cluster has a document bucket.
+  package var documents: Spine_V1_DocumentReport {
+    get {_storage._documents ?? Spine_V1_DocumentReport()}
+    set {_uniqueStorage()._documents = newValue}
+  }
+  /// Returns true if `documents` has been explicitly set.
+  package var hasDocuments: Bool {_storage._documents != nil}
+  /// Clears the value of `documents`. Subsequent reads from it will return its default value.
+  package mutating func clearDocuments() {_uniqueStorage()._documents = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+package nonisolated struct Spine_V1_CheckDocumentsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Otherwise only sizes are compared, except for objects that are known to be damaged.
+  package var readsContent: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_CheckDocumentsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The check has ended once a report's request is at least this.
+  package var request: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_DocumentReport: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// When the last complete check ended; 0 for never.
+  package var checkedUs: UInt64 = 0
+
+  /// The objects that versions need, and their size.
+  package var documents: UInt64 = 0
+
+  package var bytes: UInt64 = 0
+
+  /// Of the objects whose digests were found right.
+  package var readBytes: UInt64 = 0
+
+  package var missing: UInt64 = 0
+
+  package var altered: UInt64 = 0
+
+  /// Up to 1,000 of those.
+  package var damaged: [Spine_V1_DocumentReport.Damaged] = []
+
+  /// The objects that no version needs: those that wait, and those that this check deleted.
+  package var orphans: UInt64 = 0
+
+  package var deleted: UInt64 = 0
+
+  /// The other clusters that have used the folder. While there is one, nothing is deleted.
+  package var otherClusters: UInt32 = 0
+
+  /// Why orphans could not be deleted.
+  package var collectionFailure: String = String()
+
+  /// Why and when a later check failed.
+  package var failure: String = String()
+
+  package var failedUs: UInt64 = 0
+
+  /// The last request that a check has answered or failed to.
+  package var request: Int64 = 0
+
+  /// The value of the setting document-bucket at that check.
+  package var bucket: String = String()
+
+  /// The number of scheduled checks, which chooses the objects that the next one reads.
+  package var turn: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated struct Damaged: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var base: String = String()
+
+    /// Type/id. The version that needs the object may be an earlier one.
+    package var resource: String = String()
+
+    /// The value of the version's term _document.
+    package var object: Data = Data()
+
+    package var problem: String = String()
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
+
+  package init() {}
 }
 
 package nonisolated struct Spine_V1_SignManifestRequest: Sendable {
@@ -294,7 +403,7 @@ nonisolated extension Spine_V1_BackupSettings: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}signer\0\u{3}now_us\0\u{3}last_point_sequence\0\u{3}last_point_us\0\u{3}archived_through_us\0\u{1}alarm\0\u{1}paused\0\u{3}awaits_release\0\u{1}archiver\0\u{3}last_differential_us\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}signer\0\u{3}now_us\0\u{3}last_point_sequence\0\u{3}last_point_us\0\u{3}archived_through_us\0\u{1}alarm\0\u{1}paused\0\u{3}awaits_release\0\u{1}archiver\0\u{3}last_differential_us\0\u{1}documents\0")
 
   fileprivate class _StorageClass {
     var _settings: Spine_V1_BackupSettings? = nil
@@ -308,6 +417,7 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
     var _awaitsRelease: Bool = false
     var _archiver: UInt64 = 0
     var _lastDifferentialUs: UInt64 = 0
+    var _documents: Spine_V1_DocumentReport? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -329,6 +439,7 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
       _awaitsRelease = source._awaitsRelease
       _archiver = source._archiver
       _lastDifferentialUs = source._lastDifferentialUs
+      _documents = source._documents
     }
   }
 
@@ -358,6 +469,7 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
         case 9: try { try decoder.decodeSingularBoolField(value: &_storage._awaitsRelease) }()
         case 10: try { try decoder.decodeSingularUInt64Field(value: &_storage._archiver) }()
         case 11: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastDifferentialUs) }()
+        case 12: try { try decoder.decodeSingularMessageField(value: &_storage._documents) }()
         default: break
         }
       }
@@ -403,6 +515,9 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
       if _storage._lastDifferentialUs != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._lastDifferentialUs, fieldNumber: 11)
       }
+      try { if let v = _storage._documents {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -423,10 +538,221 @@ nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobu
         if _storage._awaitsRelease != rhs_storage._awaitsRelease {return false}
         if _storage._archiver != rhs_storage._archiver {return false}
         if _storage._lastDifferentialUs != rhs_storage._lastDifferentialUs {return false}
+        if _storage._documents != rhs_storage._documents {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_CheckDocumentsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".CheckDocumentsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}reads_content\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.readsContent) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.readsContent != false {
+      try visitor.visitSingularBoolField(value: self.readsContent, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_CheckDocumentsRequest, rhs: Spine_V1_CheckDocumentsRequest) -> Bool {
+    if lhs.readsContent != rhs.readsContent {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_CheckDocumentsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".CheckDocumentsResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}request\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.request) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.request != 0 {
+      try visitor.visitSingularInt64Field(value: self.request, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_CheckDocumentsResponse, rhs: Spine_V1_CheckDocumentsResponse) -> Bool {
+    if lhs.request != rhs.request {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_DocumentReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DocumentReport"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}checked_us\0\u{1}documents\0\u{1}bytes\0\u{3}read_bytes\0\u{1}missing\0\u{1}altered\0\u{1}damaged\0\u{1}orphans\0\u{1}deleted\0\u{3}other_clusters\0\u{3}collection_failure\0\u{1}failure\0\u{3}failed_us\0\u{1}request\0\u{1}bucket\0\u{1}turn\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.checkedUs) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.documents) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.bytes) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.readBytes) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.missing) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.altered) }()
+      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.damaged) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.orphans) }()
+      case 9: try { try decoder.decodeSingularUInt64Field(value: &self.deleted) }()
+      case 10: try { try decoder.decodeSingularUInt32Field(value: &self.otherClusters) }()
+      case 11: try { try decoder.decodeSingularStringField(value: &self.collectionFailure) }()
+      case 12: try { try decoder.decodeSingularStringField(value: &self.failure) }()
+      case 13: try { try decoder.decodeSingularUInt64Field(value: &self.failedUs) }()
+      case 14: try { try decoder.decodeSingularInt64Field(value: &self.request) }()
+      case 15: try { try decoder.decodeSingularStringField(value: &self.bucket) }()
+      case 16: try { try decoder.decodeSingularUInt64Field(value: &self.turn) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.checkedUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.checkedUs, fieldNumber: 1)
+    }
+    if self.documents != 0 {
+      try visitor.visitSingularUInt64Field(value: self.documents, fieldNumber: 2)
+    }
+    if self.bytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.bytes, fieldNumber: 3)
+    }
+    if self.readBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.readBytes, fieldNumber: 4)
+    }
+    if self.missing != 0 {
+      try visitor.visitSingularUInt64Field(value: self.missing, fieldNumber: 5)
+    }
+    if self.altered != 0 {
+      try visitor.visitSingularUInt64Field(value: self.altered, fieldNumber: 6)
+    }
+    if !self.damaged.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.damaged, fieldNumber: 7)
+    }
+    if self.orphans != 0 {
+      try visitor.visitSingularUInt64Field(value: self.orphans, fieldNumber: 8)
+    }
+    if self.deleted != 0 {
+      try visitor.visitSingularUInt64Field(value: self.deleted, fieldNumber: 9)
+    }
+    if self.otherClusters != 0 {
+      try visitor.visitSingularUInt32Field(value: self.otherClusters, fieldNumber: 10)
+    }
+    if !self.collectionFailure.isEmpty {
+      try visitor.visitSingularStringField(value: self.collectionFailure, fieldNumber: 11)
+    }
+    if !self.failure.isEmpty {
+      try visitor.visitSingularStringField(value: self.failure, fieldNumber: 12)
+    }
+    if self.failedUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.failedUs, fieldNumber: 13)
+    }
+    if self.request != 0 {
+      try visitor.visitSingularInt64Field(value: self.request, fieldNumber: 14)
+    }
+    if !self.bucket.isEmpty {
+      try visitor.visitSingularStringField(value: self.bucket, fieldNumber: 15)
+    }
+    if self.turn != 0 {
+      try visitor.visitSingularUInt64Field(value: self.turn, fieldNumber: 16)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_DocumentReport, rhs: Spine_V1_DocumentReport) -> Bool {
+    if lhs.checkedUs != rhs.checkedUs {return false}
+    if lhs.documents != rhs.documents {return false}
+    if lhs.bytes != rhs.bytes {return false}
+    if lhs.readBytes != rhs.readBytes {return false}
+    if lhs.missing != rhs.missing {return false}
+    if lhs.altered != rhs.altered {return false}
+    if lhs.damaged != rhs.damaged {return false}
+    if lhs.orphans != rhs.orphans {return false}
+    if lhs.deleted != rhs.deleted {return false}
+    if lhs.otherClusters != rhs.otherClusters {return false}
+    if lhs.collectionFailure != rhs.collectionFailure {return false}
+    if lhs.failure != rhs.failure {return false}
+    if lhs.failedUs != rhs.failedUs {return false}
+    if lhs.request != rhs.request {return false}
+    if lhs.bucket != rhs.bucket {return false}
+    if lhs.turn != rhs.turn {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_DocumentReport.Damaged: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Spine_V1_DocumentReport.protoMessageName + ".Damaged"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}base\0\u{1}resource\0\u{1}object\0\u{1}problem\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.base) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.resource) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.object) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.problem) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.base.isEmpty {
+      try visitor.visitSingularStringField(value: self.base, fieldNumber: 1)
+    }
+    if !self.resource.isEmpty {
+      try visitor.visitSingularStringField(value: self.resource, fieldNumber: 2)
+    }
+    if !self.object.isEmpty {
+      try visitor.visitSingularBytesField(value: self.object, fieldNumber: 3)
+    }
+    if !self.problem.isEmpty {
+      try visitor.visitSingularStringField(value: self.problem, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_DocumentReport.Damaged, rhs: Spine_V1_DocumentReport.Damaged) -> Bool {
+    if lhs.base != rhs.base {return false}
+    if lhs.resource != rhs.resource {return false}
+    if lhs.object != rhs.object {return false}
+    if lhs.problem != rhs.problem {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -5,6 +5,7 @@ import NIOCore
 import Primitives
 import RPC
 import RecordModel
+import RecordStore
 import StoreAPI
 import SwiftProtobuf
 import Transfers
@@ -122,6 +123,14 @@ package struct ArchiveClient: Sendable {
             throw Failure(keyspace: group.id, reason: "its replica sent no response")
         }
         return try GroupUpload.Result(decoding: Bytes(response.encoded))
+    }
+
+    func documents(of group: ArchiveGroup, from key: Bytes) async throws -> DocumentPage {
+        var request = Spine_V1_ArchiveDocumentsRequest()
+        (request.incarnation, request.firstKey) = (group.created?.incarnation ?? 0, Data(key))
+        let response: Spine_V1_TransferMessage = try await call(
+            MethodPath.Archive.documents, request, group)
+        return try DocumentPage(decoding: Bytes(response.encoded))
     }
 
     func wake(_ coordinator: NodeID) async throws(Failure) {

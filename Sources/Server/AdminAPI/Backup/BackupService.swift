@@ -67,8 +67,19 @@ package struct BackupService: StoreService {
             ) {
                 try await sign(Bytes($0.manifest), $1)
             },
+            MethodPath.Backup.checkDocuments: method(Spine_V1_CheckDocumentsRequest.self) {
+                request, _ in try await documents.requestCheck(inFull: request.readsContent)
+            },
+            MethodPath.Backup.getDocumentReport: method(Spine_V1_BackupRequest.self) { _, _ in
+                try await documents.report()
+            },
+            MethodPath.Backup.adoptDocuments: method(
+                Spine_V1_BackupRequest.self, audited: "adoption of the documents' folder"
+            ) { _, _ in try await documents.adopt() },
         ]
     }
+
+    private var documents: DocumentAdministration { DocumentAdministration(store: scheduler.store) }
 
     private func method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
         _ type: Request.Type, audited operation: String? = nil,
@@ -97,6 +108,7 @@ package struct BackupService: StoreService {
     private func status(_ context: RequestContext) async throws -> Spine_V1_BackupStatus {
         var (_, status) = try await scheduler.status(.linearizable, context)
         status.awaitsRelease = await !store.isReleased(.fhir, context)
+        if let summary = try await documents.summary() { status.documents = summary }
         return status
     }
 

@@ -64,6 +64,14 @@ final class GroupUploader: Sendable {
             policy: try settings.policy(), now: store.now)
     }
 
+    private func documents(
+        _ request: GroupUpload.Request, isWhole: Bool, _ hold: PointHold?, _ context: RequestContext
+    ) throws -> GroupDocuments {
+        try GroupDocuments(
+            request, isWhole: isWhole, in: try repository(at: request.settings.repository), hold,
+            store, context)
+    }
+
     func counting(_ part: ManifestPart, nextWrite: UTCTime? = nil) -> GroupUpload.Result {
         bytes.add(part.bytes, ordering: .relaxed)
         return .uploaded(part, nextWrite: nextWrite)
@@ -171,6 +179,7 @@ final class GroupUploader: Sendable {
     ) async throws -> GroupUpload.Result {
         var writer = try writer(
             request.isPoint ? .point : .segment, request.settings, isWhole: true)
+        var documents = try documents(request, isWhole: true, hold, context)
         let (export, metadata) = try await work(on: reader) { [store] in
             (
                 try ConfirmedExport(
@@ -180,6 +189,7 @@ final class GroupUploader: Sendable {
         }
         while let rows = try await work(on: reader, { try export.next() }) {
             try await writer.append(rows)
+            try await documents.add(rows)
         }
         while request.isPoint, let rows = try await work(on: reader, { export.nextIndexRows() }) {
             try await writer.appendIndex(rows)
@@ -187,10 +197,10 @@ final class GroupUploader: Sendable {
         let head = ManifestPart(
             reader.keyspace.name, reader.restorePoint,
             newest: UTCTime(microseconds: reader.newestTimestamp.microseconds), metadata: metadata)
-        return counting(
-            try await writer.finish(
-                head, rowCount: export.count, digest: export.digest,
-                agreeing: export.agreement?.agreeing ?? 0, voters: export.agreement?.voters ?? 0))
+        let part = try await writer.finish(
+            head, rowCount: export.count, digest: export.digest,
+            agreeing: export.agreement?.agreeing ?? 0, voters: export.agreement?.voters ?? 0)
+        return counting(try await documents.completing(part))
     }
 
     /// - Returns: nil if an expunge has kept the other replicas from confirming the changes. They must be read again.
@@ -207,6 +217,7 @@ final class GroupUploader: Sendable {
             return .compacted
         }
         var writer = try writer(request.isPoint ? .point : .segment, request.settings)
+        var documents = try documents(request, isWhole: false, hold, context)
         var changes = ConfirmedChanges(export, store, context)
         do {
             while let next = try await work(
@@ -218,7 +229,10 @@ final class GroupUploader: Sendable {
             {
                 changes = next
                 hold?.renew()
-                for rows in changes.chunks { try await writer.append(rows) }
+                for rows in changes.chunks {
+                    try await writer.append(rows)
+                    try await documents.add(rows)
+                }
             }
         } catch let error as UnconfirmedRows {
             if await hasExpunge(since: reader, context) { return nil }
@@ -230,10 +244,11 @@ final class GroupUploader: Sendable {
             reader.keyspace.name, done.point, after: after,
             newest: UTCTime(microseconds: reader.newestTimestamp.microseconds), metadata: metadata,
             hasAllLeases: hasAllLeases)
+        let part = try await writer.finish(
+            head, rowCount: done.count, digest: done.digest,
+            agreeing: changes.agreement?.agreeing ?? 0, voters: changes.agreement?.voters ?? 0)
         return counting(
-            try await writer.finish(
-                head, rowCount: done.count, digest: done.digest,
-                agreeing: changes.agreement?.agreeing ?? 0, voters: changes.agreement?.voters ?? 0),
+            try await documents.completing(part),
             nextWrite: done.nextTimestamp.map { UTCTime(microseconds: $0.microseconds) })
     }
 

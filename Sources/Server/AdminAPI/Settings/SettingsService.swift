@@ -147,6 +147,9 @@ package struct SettingsService: StoreService {
         do { try await offload { [result] in try follower.admit(name, result) } } catch {
             throw EtcdError.precondition("\(name.rawValue): \(error)")
         }
+        if name == .documentBucket {
+            try await DocumentAdministration(store: follower.store).admit(bucket: value)
+        }
         store.auditRequest("change of the setting \(name.rawValue)", context)
         // Without a record, encryption is noted again once the members have keys.
         let operation: Operation =

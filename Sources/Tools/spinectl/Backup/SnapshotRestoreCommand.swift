@@ -82,6 +82,12 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
     @Flag(help: "After the loss of a shard: keep transactions that the backup has only in part.")
     var allowPartialTransactions = false
 
+    @Option(
+        help: ArgumentHelp(
+            "Put the documents into this s3://BUCKET/PREFIX. (default: the cluster's, or else the backup's)",
+            valueName: "url"))
+    var documentBucket: String?
+
     @OptionGroup var holding: HoldOptions
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
@@ -168,6 +174,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             restore.allowsPartialTransactions = allowPartialTransactions
             restore.discardsInterrupted = discardInterrupted
             (restore.dataDirectories, restore.encryption) = (dataDir, keys)
+            restore.documentBucket = documentBucket
             let workspace = point.trust.workspace
             let backup = try await backup(workspace)
             if case .repository = backup { restore.selection = try selection() }
@@ -177,6 +184,12 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             let done = try await restore.run(from: backup, on: connection, workspace)
             try report(
                 done.source, at: done.time, done.states, as: restore.newKeyspace, administrator)
+            guard done.lostDocuments.isEmpty else {
+                throw BackupProblem(
+                    .missing,
+                    "the records are restored, but neither the bucket nor a backup has the documents of \(done.lostDocuments.resources)"
+                )
+            }
         }
     }
 

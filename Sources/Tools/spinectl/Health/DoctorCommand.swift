@@ -1,6 +1,8 @@
 import ArgumentParser
 import Diagnosis
 import OperatorTools
+import SpineClient
+import WireProtocol
 
 /// docs/operations/doctor.md. It only reads: status RPCs, `/metrics` and `/readyz` of every member.
 struct DoctorCommand: AsyncParsableCommand {
@@ -40,9 +42,22 @@ struct DoctorCommand: AsyncParsableCommand {
         }
     }
 
+    /// Empty unless the caller may see them. They are no part of a survey, which goes into debug bundles.
+    private func damagedResources() async -> [String] {
+        let report: Spine_V1_DocumentReport? = try? await connection.run {
+            try? await $0.askOfDocuments(
+                MethodPath.Backup.getDocumentReport, Spine_V1_BackupRequest())
+        }
+        return report?.damaged.map { "\($0.base)/\($0.resource)" } ?? []
+    }
+
     func run() async throws {
         try await reportingFailures {
-            let report = Report(try await connection.survey().facts, skipping: try skipped())
+            var facts = try await connection.survey().facts
+            if facts.documents?.damaged ?? 0 > 0 {
+                facts.documents?.resources = await damagedResources()
+            }
+            let report = Report(facts, skipping: try skipped())
             try output.print(columns: [], rows: report.lines.map { [escaped($0)] }, json: report)
             if !report.healthy { throw ExitCode(report.findings.isEmpty ? 2 : 1) }
         }

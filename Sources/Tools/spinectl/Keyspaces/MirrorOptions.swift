@@ -3,6 +3,7 @@ import Foundation
 import OperatorTools
 import RecordModel
 import RecordStore
+import RecoveryTools
 import SpineClient
 import Threading
 import Transfers
@@ -35,9 +36,12 @@ struct MirrorOptions: ParsableArguments {
         var target: SpineParty
         var origin: String
         var isEtcd: Bool
+        /// Stands in for the target of a FHIR base.
+        var documents: MirroredDocuments?
 
         var mirror: Mirror {
-            Mirror(source: source, target: target, origin: origin, isEtcd: isEtcd)
+            let receiver: any TransferParty = if let documents { documents } else { target }
+            return Mirror(source: source, target: receiver, origin: origin, isEtcd: isEtcd)
         }
     }
 
@@ -131,7 +135,10 @@ struct MirrorOptions: ParsableArguments {
                 origin: fromEtcd
                     ? "etcd \(hexadecimal(sourceID))"
                     : "keyspace \(sourceKeyspace) of cluster \(hexadecimal(sourceID))",
-                isEtcd: fromEtcd)
+                isEtcd: fromEtcd,
+                documents: isFHIR[0]
+                    ? MirroredDocuments(
+                        from: source, to: target, workspace: Workspace(say: complain)) : nil)
             try await offload { try body(sides) }
         }
     }

@@ -1,8 +1,6 @@
-import BackupRepository
-
 /// Runs jobs ahead of their consumer, and returns their results in order. If the consumer stops early, the enclosing
 /// `TaskScope` ends the jobs in flight.
-struct Prefetcher<Job: Sendable, Output: Sendable> {
+package struct Prefetcher<Job: Sendable, Output: Sendable> {
     private var jobs: ArraySlice<Job>
     private let countMax: Int
     private let bytesMax: Int
@@ -11,7 +9,7 @@ struct Prefetcher<Job: Sendable, Output: Sendable> {
     private var running: [(task: Task<Output, any Error>, bytes: Int)] = []
 
     /// - Parameter bytesMax: of the jobs in flight together. One job runs whatever its size.
-    init(
+    package init(
         _ jobs: [Job], countMax: Int = 16, bytesMax: Int = 40 << 20,
         bytes: @escaping (Job) -> Int = { _ in 0 },
         work: @escaping @Sendable (Job) async throws -> Output
@@ -24,7 +22,7 @@ struct Prefetcher<Job: Sendable, Output: Sendable> {
     }
 
     /// When it throws, no job is running any more.
-    mutating func next() async throws -> Output? {
+    package mutating func next() async throws -> Output? {
         do {
             try Task.checkCancellation()
             fill()

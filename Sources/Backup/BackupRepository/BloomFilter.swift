@@ -1,5 +1,5 @@
 /// A set in at most 16 MiB. With 10 million members, about 1 in 200 of the other values seems to be one.
-struct BloomFilter {
+package struct BloomFilter: Sendable {
     private static let bits = 1 << 27
     private static let hashes = 4
     /// Most sets stay below this, and never need the array of bits.
@@ -9,9 +9,11 @@ struct BloomFilter {
     private var few: Set<Int> = []
     private var words: [UInt64] = []
 
-    var isEmpty: Bool { few.isEmpty }
+    package init() {}
 
-    mutating func insert(_ value: some Hashable) {
+    package var isEmpty: Bool { few.isEmpty }
+
+    package mutating func insert(_ value: some Hashable) {
         guard few.count == Self.fewMax else {
             few.insert(value.hashValue)
             return
@@ -20,7 +22,7 @@ struct BloomFilter {
         for bit in Self.positions(value.hashValue) { words[bit / 64] |= 1 << (bit % 64) }
     }
 
-    func mayContain(_ value: some Hashable) -> Bool {
+    package func mayContain(_ value: some Hashable) -> Bool {
         let hash: Int = value.hashValue
         return few.contains(hash)
             || !words.isEmpty

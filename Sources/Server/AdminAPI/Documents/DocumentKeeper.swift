@@ -1,0 +1,216 @@
+import AccessControl
+import BackupRepository
+import Cryptography
+import Logging
+import ObjectStorage
+import OutgoingHTTP
+import Primitives
+import RecordModel
+import StoreAPI
+import SwiftProtobuf
+import Synchronization
+import WireProtocol
+
+/// Checks the documents and deletes orphans, while this member leads the `system` keyspace and a bucket is set
+/// (docs/operations/document-care.md).
+package final class DocumentKeeper: Sendable {
+    package struct Schedule: Sendable {
+        var interval: Duration
+        /// Of a scheduled check. With 0, it compares only sizes.
+        var bytesPerSecond: Int
+        var grace: Duration
+
+        package init(every interval: Duration, bytesPerSecond: Int, grace: Duration) {
+            (self.interval, self.bytesPerSecond, self.grace) = (interval, bytesPerSecond, grace)
+        }
+    }
+
+    private static let retryInterval: Duration = .seconds(60)
+
+    private let archive: ArchiveClient
+    private let schedule: Schedule
+    private let logger: Logger
+    /// The stored report, without its list; nil unless this member does the work.
+    private let summary = Mutex<Spine_V1_DocumentReport?>(nil)
+    private let collector: Mutex<OrphanCollector>
+    private let isChecking = Atomic(false)
+
+    private var store: any Store { archive.store }
+
+    package init(archive: ArchiveClient, schedule: Schedule, logger: Logger) {
+        (self.archive, self.schedule, self.logger) = (archive, schedule, logger)
+        collector = Mutex(OrphanCollector(grace: schedule.grace))
+    }
+
+    /// Returns after the task is cancelled, once nothing reads the store any more.
+    package func run() async {
+        var running: (url: String, requested: Int64, task: Task<Void, Never>)?
+        var changes = ChangeFollower(store.changes, atMostEvery: .milliseconds(500))
+        var fallback: Duration?
+        repeat {
+            let isLeader: Bool = store.status(of: .system)?.ledTerm != nil
+            let records: DocumentRecords? =
+                isLeader ? try? await DocumentRecords.read(.serializable, store, .system) : nil
+            let hasBucket: Bool = records?.url.isEmpty == false
+            summary.withLock { $0 = hasBucket ? records?.report.withoutList : nil }
+            // A request must not wait for a scheduled check, which may take all day.
+            if let last = running,
+                !isChecking.load(ordering: .acquiring) || last.url != records?.url
+                    || last.requested != records?.requested
+            {
+                last.task.cancel()
+                await last.task.value
+                running = nil
+            }
+            if running == nil, hasBucket, let records, isDue(records) {
+                isChecking.store(true, ordering: .releasing)
+                running = (records.url, records.requested, Task { await check() })
+            }
+            fallback =
+                isLeader && (hasBucket || records == nil)
+                ? min(schedule.interval, Self.retryInterval) : nil
+        } while await changes.next(isPending: false, fallback: fallback)
+        running?.task.cancel()
+        await running?.task.value
+    }
+
+    private func isDue(_ records: DocumentRecords) -> Bool {
+        let report: Spine_V1_DocumentReport = records.report
+        guard records.requested <= report.request, records.url == report.bucket else { return true }
+        let age: Duration = .seconds(
+            store.now.seconds(since: UTCTime(microseconds: max(report.checkedUs, report.failedUs))))
+        guard report.failure.isEmpty else {
+            return age >= min(schedule.interval, Self.retryInterval)
+        }
+        return age >= schedule.interval || !records.suspects.isEmpty
+    }
+
+    private func check() async {
+        defer { isChecking.store(false, ordering: .releasing) }
+        guard let records = try? await DocumentRecords.read(.linearizable, store, .system),
+            !records.url.isEmpty, isDue(records)
+        else { return }
+        var (report, writes) = (records.report, [Operation]())
+        do {
+            report = try await TaskScope.run { try await pass(records) }
+            writes = records.suspects.map {
+                .deleteRange(DeleteRangeRequest(range: .key(DocumentRecords.key(ofSuspect: $0))))
+            }
+            log(report)
+        } catch {
+            guard !Task.isCancelled else { return }
+            let failure: String = Archiver.describe(error)
+            if failure != report.failure {
+                logger.warning("failed to check the documents", metadata: ["cause": "\(failure)"])
+            }
+            (report.failure, report.failedUs) = (failure, store.now.microseconds)
+        }
+        (report.request, report.bucket) = (records.requested, records.url)
+        do {
+            let value: Bytes = try report.serializedBytes()
+            writes.append(.put(PutRequest(key: DocumentRecords.reportKey, value: value)))
+            _ = try await store.write(TxnRequest(success: writes), .system)
+        } catch {
+            logger.warning(
+                "failed to store the report on the documents", metadata: ["cause": "\(error)"])
+            try? await Task.sleep(for: min(schedule.interval, Self.retryInterval))
+        }
+    }
+
+    private func pass(_ records: DocumentRecords) async throws -> Spine_V1_DocumentReport {
+        let bucket = try DocumentBucket(url: records.url, folder: records.folder).retrying(.brief)
+        let own: DocumentBucket.Mark = .cluster(try await token(records))
+        try await bucket.place(own)
+        let last: Spine_V1_DocumentReport = records.report
+        let isScheduled: Bool = records.requested <= last.request && records.suspects.isEmpty
+        var (report, survey) = try await DocumentCheck(
+            archive: archive, bucket: bucket,
+            readsContent: contentToRead(records, isScheduled: isScheduled),
+            bytesPerSecond: isScheduled && schedule.bytesPerSecond > 0
+                ? schedule.bytesPerSecond : nil
+        ).run()
+        (report.turn, report.checkedUs) = (
+            last.turn + (isScheduled ? 1 : 0), store.now.microseconds
+        )
+        var orphans: OrphanCollector = collector.withLock {
+            exchange(&$0, with: OrphanCollector(grace: schedule.grace))
+        }
+        do {
+            let outcome = try await orphans.collect(in: bucket, after: survey, as: own)
+            (report.orphans, report.deleted) = (UInt64(outcome.waiting), UInt64(outcome.deleted))
+            report.otherClusters = UInt32(outcome.otherClusters)
+        } catch let error as ObjectStoreError {
+            // The findings still count.
+            report.collectionFailure = "\(error)"
+        }
+        collector.withLock { [orphans] in $0 = orphans }
+        return report
+    }
+
+    private func contentToRead(_ records: DocumentRecords, isScheduled: Bool)
+        -> @Sendable (Bytes) -> Bool
+    {
+        let last: Spine_V1_DocumentReport = records.report
+        // Damage that is not listed would otherwise be forgotten.
+        if records.requestedInFull > last.request || last.damagedCount > last.damaged.count {
+            return { _ in true }
+        }
+        let known = Set<Bytes>(
+            records.suspects
+                + last.damaged.compactMap { DocumentObject(termValue: Bytes($0.object))?.id })
+        guard isScheduled, schedule.bytesPerSecond > 0 else { return { known.contains($0) } }
+        // As many bytes as half an interval allows. A power of two keeps the turns in step while the total changes.
+        let budget = Double(schedule.bytesPerSecond) * (schedule.interval / .seconds(2))
+        var shares: UInt64 = 1
+        while shares < 1 << 16, Double(shares) * budget < Double(last.bytes) { shares *= 2 }
+        return { [shares] id in
+            known.contains(id)
+                || (UInt64(id[0]) << 8 | UInt64(id[1])) % shares == last.turn % shares
+        }
+    }
+
+    private func token(_ records: DocumentRecords) async throws -> String {
+        if let token = records.token { return token }
+        let (key, token) = (DocumentRecords.tokenKey, Hex.encode(try Crypto.randomBytes(16)))
+        let creation = TxnRequest(
+            compares: [Compare(range: .key(key), relation: .equal, target: .version(0))],
+            success: [.put(PutRequest(key: key, value: Bytes(token.utf8)))])
+        if try await store.write(creation, .system) { return token }
+        return try await self.token(try await DocumentRecords.read(.linearizable, store, .system))
+    }
+
+    private func log(_ report: Spine_V1_DocumentReport) {
+        if report.damagedCount > 0 {
+            logger.critical(
+                "documents are missing or altered; run spinectl documents repair",
+                metadata: ["missing": "\(report.missing)", "altered": "\(report.altered)"])
+        }
+        if report.deleted > 0 {
+            logger.info(
+                "deleted documents that no version needs", metadata: ["count": "\(report.deleted)"])
+        }
+    }
+
+    /// In Prometheus's text format. Only the member that does the work has any.
+    package func metrics() -> String {
+        guard let report = summary.withLock({ $0 }) else { return "" }
+        let isFailing: Bool = !report.failure.isEmpty || !report.collectionFailure.isEmpty
+        let gauges: [(name: String, help: String, value: UInt64)] = [
+            ("stored", "Documents that the last check found in use.", report.documents),
+            ("stored_bytes", "Their size.", report.bytes),
+            ("damaged", "Those that were missing or altered.", UInt64(report.damagedCount)),
+            ("orphans", "Objects that no version needs, and that await deletion.", report.orphans),
+            ("check_failing", "1 if the last check or its deletions failed.", isFailing ? 1 : 0),
+            (
+                "last_check_timestamp_seconds", "When the last complete check ended, or 0.",
+                report.checkedUs / 1_000_000
+            ),
+        ]
+        return MetricLine.text(
+            gauges.map {
+                MetricLine(
+                    name: "spine_documents_\($0.name)", help: $0.help, type: "gauge",
+                    samples: [("", "\($0.value)")])
+            })
+    }
+}
