@@ -121,6 +121,7 @@ fhir-cases                -       apart  Tests/FHIR/cases_test.py
 fhir-cli                  -       apart  Tests/FHIR/cli_test.py
 fhir-clients              -       online Tests/FHIR/clients_test.py
 fhir-export               -       apart  Tests/FHIR/export_test.py
+fhir-views                -       apart  Tests/FHIR/views_test.py
 fhir-http                 -       apart  Tests/FHIR/http_test.py
 fhir-http2                -       apart  Tests/FHIR/http2_test.py
 fhir-index-size           -       apart  Tests/FHIR/index_size_test.py
@@ -162,6 +163,7 @@ eps-signatures            -       apart  Tests/NHS/signatures_test.py
 eps-revocation            -       apart  Tests/NHS/revocation_test.py
 nhs-retention             -       apart  Tests/NHS/retention_test.py
 ods                       -       apart  Tests/NHS/ods_test.py
+eps-views                 -       online Tests/NHS/eps_views_test.py
 eps-access                -       apart  Tests/NHS/eps_access_test.py
 eps-exceptions            -       apart  Tests/NHS/exceptions_test.py
 eps-failover              -       apart  Tests/NHS/eps_failover_test.py

@@ -1,45 +1,17 @@
 """PyPI's `fhirclient` and `fhirpy`, unchanged, against a node with strict handling."""
 
-import os
-import shutil
-import subprocess
-import sys
-import tempfile
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
-from Harness import ROOT
+from FHIR.packages import require_packages
 from Harness.checks import check
 from Harness.cluster import BASES
 from lib.cluster import HOST
 
 REQUIREMENTS = ("fhirclient==4.4.0", "fhirpy==2.3.1")
-PACKAGES = ROOT / ".build" / "downloads" / "-".join(REQUIREMENTS).replace("==", "-")
-INSTALL_SECONDS = 180
 SECONDS = 60
 MRN = "urn:example:mrn"
 PLACEHOLDER = "urn:uuid:0e5a7c1e-3f0b-4a47-9a0c-6f1f0d2b8a11"
-
-
-def install():
-    """Installs the clients once. Returns the reason if that fails."""
-    if PACKAGES.is_dir():
-        return None
-    PACKAGES.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=PACKAGES.parent) as folder:
-        target = Path(folder) / "packages"
-        try:
-            result = subprocess.run(
-                [sys.executable, "-m", "pip", "install", "--quiet", "--only-binary=:all:", "--retries", "1",
-                 "--timeout", "20", "--target", target, *REQUIREMENTS],
-                capture_output=True, text=True, timeout=INSTALL_SECONDS, stdin=subprocess.DEVNULL, check=False)
-        except subprocess.TimeoutExpired:
-            return f"pip did not finish within {INSTALL_SECONDS} s"
-        if result.returncode:
-            return f"pip failed: {result.stderr.strip()[-300:]}"
-        shutil.move(target, PACKAGES)
-    return None
 
 
 @contextmanager
@@ -69,10 +41,8 @@ def admission(family):
 @pytest.fixture(scope="module", params=BASES)
 def cluster(module_clusters, request):
     """Also makes the libraries importable."""
-    if reason := install():
-        (pytest.fail if os.environ.get("SPINE_CI") else pytest.skip)(f"cannot install fhirclient and fhirpy: {reason}")
     with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(PACKAGES)
+        patch.syspath_prepend(require_packages(*REQUIREMENTS))
         patch.setenv("no_proxy", HOST)
         yield module_clusters.serving(nodes=1, flags=["--fhir-handling", "strict"]).use_base(request.param)
 

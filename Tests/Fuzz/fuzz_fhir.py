@@ -21,6 +21,7 @@ INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation",
 HARNESS = (
     "Tests/FuzzFHIR/LibFuzzerEntry.swift",
     "Tests/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",
+    "Tests/FHIRPathTests/Fuzzing/ViewFuzzer.swift",
     "Tests/FHIRValidationTests/FuzzValidator.swift",
     "Tests/FHIRXMLTests/FuzzFHIRXML.swift",
     "Tests/FHIRXMLTests/Support.swift",
@@ -88,6 +89,13 @@ SEEDS = {
         '{"name":[{"use":"usual","family":"Ash"}],"gender":"male","birthDate":"1990-05-06","address":[],"extension":[]}',
         '{"subject:identifier":"https://fhir.nhs.uk/Id/nhs-number|9990000018"}',
         '{"resourceType":"DocumentReference","status":"current","content":[{"attachment":{"url":"ssp://a"}}]}')] + SUMMARY_SEEDS + PRESCRIPTION_SEEDS,
+    "views": [f'[{{"resource":"Patient",{view}}},{PATIENT}]' for view in (
+        ('"constant":[{"name":"c","valueString":"=1"}],"where":[{"path":"active"}],"select":[{"column":['
+         '{"name":"a","path":"getResourceKey()"},{"name":"b","path":"birthDate.highBoundary(6)","type":"date"},'
+         '{"name":"c","path":"%c"},{"name":"d","path":"link.other.getReferenceKey(Patient)","collection":true}]}]'),
+        ('"select":[{"forEachOrNull":"name","column":[{"name":"i","path":"%rowIndex"}],"unionAll":['
+         '{"forEach":"given","column":[{"name":"g","path":"$this"}]},{"column":[{"name":"g","path":"given.join()"}]}]}]'),
+        '"select":[{"repeat":["extension"],"column":[{"name":"v","path":"value.ofType(decimal).lowBoundary()"}]}]')],
 }
 
 

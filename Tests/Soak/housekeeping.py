@@ -11,6 +11,7 @@ from .deployment import PDS_BASE
 from .moving_in import answer_a_questionnaire, migrate, switch_a_parameter
 from .prescriptions import PHARMACIES
 from .rest import REST
+from .tables import tabulate
 from .timing import POLL_SECONDS
 from .waiting import Failure, eventually, in_background, require
 
@@ -52,6 +53,7 @@ class Housekeeping:
             self._remove_one()
             answer_a_questionnaire(self.root, turn)
             switch_a_parameter(self.root, turn)
+            tabulate(self.root, turn)
             # Ever more rarely, because it reads the whole base.
             if turn.bit_count() == 1:
                 migrate(self.world, self.root, turn)

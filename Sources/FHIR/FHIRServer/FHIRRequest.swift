@@ -29,6 +29,7 @@ struct FHIRRequest: Sendable {
     var provenance: SentProvenance?
     /// The response is the whole resource in compact JSON, so a read may set `FHIRAnswer.text`.
     var takesStoredText = false
+    var acceptedTable = TableAcceptance.any
     /// What full URLs start with, without a slash at the end.
     var base: String
 
@@ -52,6 +53,8 @@ struct Preferences: Sendable {
     var explains = false
     /// An export file has lines at which its download can resume.
     var checkpoints = false
+    /// The client of a view checks the last line for an OperationOutcome, so a failure need not abort the connection.
+    var takesErrorLine = false
 
     init() {}
 
@@ -67,6 +70,7 @@ struct Preferences: Sendable {
             case "respond-async": isAsync = true
             case "explain": explains = true
             case "checkpoints": checkpoints = true
+            case "error-line": takesErrorLine = true
             default: break
             }
         }

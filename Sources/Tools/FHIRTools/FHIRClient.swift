@@ -67,7 +67,7 @@ final class FHIRClient {
     ///   A new value means that a download has made progress, so the timeout starts again.
     func send(
         _ method: HTTPMethod, _ path: @autoclosure () -> String, headers: HTTPHeaders = [:],
-        body: [UInt8] = [],
+        body: [UInt8] = [], isRead: Bool = false,
         sink: Sink? = nil
     ) throws -> Response {
         var failingSince: ContinuousClock.Instant?
@@ -119,7 +119,7 @@ final class FHIRClient {
             let isOver = left <= 0 || handshakeFailures == attempts
             if isOver, attempts >= servers.bases.count {
                 var failure = ToolError("no server is available; \(base.url): \(cause)")
-                failure.isOutcomeUnknown = mayBeApplied && method != .GET
+                failure.isOutcomeUnknown = mayBeApplied && method != .GET && !isRead
                 throw failure
             }
             if attempts >= servers.bases.count {

@@ -91,9 +91,14 @@ final class LifePlayer {
                 let line = "\(method) \(url.dropFirst(FHIRClient.origin.count))"
                 return try await observer.send(RuleRequest([line], [:]), as: caller)
             }
-            for file in try await send("GET", url).body["output"]?.array ?? [] {
-                _ = try await send("GET", file["url"]?.string ?? "")
+            let status = try await send("GET", url)
+            var files: [JSONValue?] = (status.body["output"]?.array ?? []).map { $0["url"] }
+            // An export of views.
+            if let result = status.headers[.location] {
+                let output = try await send("GET", result).body["parameter"]?.array?.last
+                files = (output?["part"]?.array ?? []).compactMap { $0["valueUri"] }
             }
+            for file in files { _ = try await send("GET", file?.string ?? "") }
             _ = try await send("DELETE", url)
         }
     }

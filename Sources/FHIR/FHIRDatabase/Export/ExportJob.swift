@@ -33,6 +33,8 @@ package struct ExportJob: Sendable {
     var isAtMoment = false
     /// A Group's members count only within their periods. Checkpoints count patients, so it needs cluster level 4.
     var usesPeriods = false
+    /// The views of `$sql-export`, in the first partition's copy. It needs cluster level 5.
+    package var views: JSONValue?
 
     package var key: Bytes { Self.keyPrefix + id.utf8 }
 
@@ -47,6 +49,7 @@ package struct ExportJob: Sendable {
         if !linked.isEmpty { object["linked"] = .array(linked.map { .string($0) }) }
         if isAtMoment { object["moment"] = true }
         if usesPeriods { object["periods"] = true }
+        if let views { object["views"] = views }
         if let owner { object["owner"] = .string(owner) }
         if let group { object["group"] = .string(group) }
         if let firstRevision { object["firstRevision"] = .string("\(firstRevision.rawValue)") }
@@ -96,6 +99,7 @@ extension ExportJob {
             revisions: (json["revisions"]?.array ?? []).compactMap {
                 EntityTag.version($0.string ?? "")
             }, linked: (json["linked"]?.array ?? []).compactMap(\.string),
-            isAtMoment: json["moment"] == true, usesPeriods: json["periods"] == true)
+            isAtMoment: json["moment"] == true, usesPeriods: json["periods"] == true,
+            views: json["views"])
     }
 }

@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRSearch
+import JSON
 import Primitives
 import RecordModel
 
@@ -16,7 +17,8 @@ package struct Exports: Sendable {
     /// - Parameter request: the kick-off URL.
     /// - Returns: also a warning for the client.
     package func start(
-        request: String, base: String, isSystemLevel: Bool, group: String?, items: [QueryItem]
+        request: String, base: String, isSystemLevel: Bool, group: String?, items: [QueryItem],
+        views: JSONValue? = nil
     ) async throws -> (id: String, warning: String?) {
         let parameters = try ExportParameters(
             items, isSystemLevel: isSystemLevel, zone: db.settings.zone)
@@ -50,6 +52,7 @@ package struct Exports: Sendable {
             let others = try await db.call(StartExportCall(job: job), inEach: all.dropFirst())
                 .values
             job.files = Set(others.flatMap(\.files)).sorted()
+            job.views = views
             let first = try await db.call(StartExportCall(job: job), in: PartitionLayout.first)
             let warnings: [String] = [
                 first.warning ?? others.compactMap(\.warning).first, merged,

@@ -8,13 +8,15 @@ import JSON
 struct Evaluator {
     typealias Items = FHIRPathCollection
 
-    let context: FHIRNode?
+    private(set) var context: FHIRNode?
     let environment: FHIRPathEnvironment
     var budget: StepBudget
     /// `$this`, `$index` and `$total`.
     var focus: Items
     var index: Int?
     var total: Items?
+    /// nil outside a view.
+    var row: RowContext?
     private(set) var cache: [Int: Items] = [:]
     /// The cached collections that have been searched more than once.
     var cachedSets: [Int: ItemSet] = [:]
@@ -30,6 +32,14 @@ struct Evaluator {
 
     var resource: FHIRNode? { environment.resource ?? context?.enclosingResource }
     var rootResource: FHIRNode? { environment.rootResource ?? resource?.container }
+
+    /// Runs a further expression, on the same budget.
+    mutating func run(_ steps: Steps, on item: FHIRPathValue) throws(FHIRPathError) -> Items {
+        (context, focus) = (item.node, Items(item))
+        if !cache.isEmpty { (cache, cachedSets) = ([:], [:]) }
+        try budget.charge()
+        return try run(steps)
+    }
 
     mutating func run(_ steps: Steps) throws(FHIRPathError) -> Items {
         var items = focus
@@ -94,6 +104,7 @@ struct Evaluator {
         case .string: try stringFunction(call, input, first, second)
         case .math: Items(try mathFunction(call.function, input, first))
         case .fhir: try fhirFunction(call.function, input, first ?? Items())
+        case .view: try viewFunction(call.function, input, first)
         case .iteration: preconditionFailure("call() handles functions that iterate")
         }
     }
@@ -103,6 +114,7 @@ struct Evaluator {
         case .context: return Items(context.map { .node($0) })
         case .resource: return Items(resource.map { .node($0) })
         case .rootResource: return Items(rootResource.map { .node($0) })
+        case .rowIndex: return Items(.checked(integer: row?.index))
         case .index:
             guard let index else { throw .evaluation("$index is used outside an iteration") }
             return Items(.checked(integer: index))

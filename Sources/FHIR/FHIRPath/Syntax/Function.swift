@@ -14,8 +14,10 @@ enum Function: String, Sendable {
     case memberOf, conformsTo, htmlChecks, subsumes, subsumedBy
     // Newer than FHIRPath 2.0.0, but used by published R4 profiles.
     case matchesFull, trim, split, join, comparable
+    // Only in a view.
+    case getResourceKey, getReferenceKey, lowBoundary, highBoundary
 
-    enum Group { case iteration, collection, set, conversion, string, math, fhir }
+    enum Group { case iteration, collection, set, conversion, string, math, fhir, view }
 
     var group: Group {
         switch self {
@@ -38,6 +40,7 @@ enum Function: String, Sendable {
         case .extension, .hasExtension, .hasValue, .getValue, .resolve, .checkModifiers, .memberOf,
             .conformsTo, .htmlChecks, .subsumes, .subsumedBy:
             .fhir
+        case .getResourceKey, .getReferenceKey, .lowBoundary, .highBoundary: .view
         }
     }
 
@@ -49,6 +52,7 @@ enum Function: String, Sendable {
             .conformsTo, .subsumes, .subsumedBy:
             1...1
         case .exists, .toQuantity, .convertsToQuantity, .round, .join, .checkModifiers: 0...1
+        case .getReferenceKey, .lowBoundary, .highBoundary: 0...1
         case .aggregate, .trace, .substring: 1...2
         case .replace, .replaceMatches: 2...2
         case .iif: 2...3

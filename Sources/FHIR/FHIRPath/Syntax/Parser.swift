@@ -9,11 +9,29 @@ struct Parser {
     private var cacheSlots = 0
     /// The instructions of all literal patterns so far, which bounds the compiled size.
     private var regexSize = 0
+    /// nil outside a view.
+    private var constants: [String: FHIRPathValue]?
 
     static func parse(_ text: String) throws(FHIRPathError) -> Steps {
         var parser = Parser(tokens: try Lexer.tokens(of: text))
-        let steps = try parser.expression(precedence: 0)
-        guard case .end = parser.token else { throw parser.expected("an operator") }
+        return try parser.whole()
+    }
+
+    /// An expression of a view, which has constants and further functions.
+    ///
+    /// - Parameter regexSize: of the view's expressions so far.
+    static func parse(_ text: String, constants: [String: FHIRPathValue], regexSize: inout Int)
+        throws(FHIRPathError) -> Steps
+    {
+        var parser = Parser(tokens: try Lexer.tokens(of: text))
+        (parser.constants, parser.regexSize) = (constants, regexSize)
+        defer { regexSize = parser.regexSize }
+        return try parser.whole()
+    }
+
+    private mutating func whole() throws(FHIRPathError) -> Steps {
+        let steps = try expression(precedence: 0)
+        guard case .end = token else { throw expected("an operator") }
         return steps
     }
 
@@ -126,9 +144,12 @@ struct Parser {
         if take("$index") { return .variable(.index) }
         if take("$total") { return .variable(.total) }
         if take("%") {
-            guard case .string(let name) = token else { return Self.variable(try identifier()) }
+            guard case .string(let name) = token else {
+                let name = try identifier()
+                return variable(name)
+            }
             position += 1
-            return Self.variable(name)
+            return variable(name)
         }
         if take("{") {
             try require("}")
@@ -167,9 +188,11 @@ struct Parser {
         return .integer(integer)
     }
 
-    private static func variable(_ name: String) -> Step {
+    private func variable(_ name: String) -> Step {
         func constant(_ text: String) -> Step { .literal([.string(text)]) }
+        if let value = constants?[name] { return .literal([value]) }
         switch name {
+        case "rowIndex" where constants != nil: return .variable(.rowIndex)
         case "context": return .variable(.context)
         case "resource": return .variable(.resource)
         case "rootResource": return .variable(.rootResource)
@@ -207,14 +230,34 @@ struct Parser {
         }
         var arguments: [Steps] = []
         if !take(")") {
-            repeat { arguments.append(caching(try expression(precedence: 0))) } while take(",")
+            if constants != nil, name == Function.getReferenceKey.rawValue {
+                arguments = [[.literal([.string(try resourceTypeName())])]]
+            } else {
+                repeat { arguments.append(caching(try expression(precedence: 0))) } while take(",")
+            }
             try require(")")
         }
         return try call(name, arguments)
     }
 
+    /// Early versions of SQL on FHIR wrote it as a string.
+    private mutating func resourceTypeName() throws(FHIRPathError) -> String {
+        var name: String
+        if case .string(let text) = token {
+            (name, position) = (text, position + 1)
+        } else {
+            name = try identifier()
+            if name == "FHIR", take(".") { name = try identifier() }
+        }
+        guard Schema.r4.resourceType(named: name) != nil else {
+            throw FHIRPathError(.semantic, "unknown resource type '\(name)'")
+        }
+        return name
+    }
+
     private mutating func call(_ name: String, _ arguments: [Steps]) throws(FHIRPathError) -> Step {
-        guard let function = Function(rawValue: name) else {
+        guard let function = Function(rawValue: name), function.group != .view || constants != nil
+        else {
             throw FHIRPathError(.semantic, "unknown function \(name)()")
         }
         let counts = function.argumentCounts

@@ -22,7 +22,7 @@ indirect enum Step: Sendable {
 }
 
 enum Variable: Sendable {
-    case index, total, context, resource, rootResource
+    case index, total, context, resource, rootResource, rowIndex
     case named(String)
 }
 

@@ -32,6 +32,10 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case export = "$export"
     case exportStatus = "$export-poll-status"
     case exportFile = "$export-file"
+    case viewRun = "$sql-run"
+    case viewExport = "$sql-export"
+    case viewExportResult = "$sql-export-result"
+    case viewExportFile = "$sql-export-file"
 }
 
 extension FHIRRequest {
@@ -91,7 +95,8 @@ extension FHIRRequest {
         case .expunge: return .expunge
         case .auditLog: return .auditLog
         case .export: return .some(.search, of: isInstance ? type : nil)
-        case .exportStatus, .exportFile: return .some(.search, of: nil)
+        case .exportStatus, .exportFile, .viewRun, .viewExport, .viewExportResult, .viewExportFile:
+            return .some(.search, of: nil)
         }
     }
 

@@ -17,7 +17,9 @@ extension FHIROperation {
     ]
 
     /// The URLs that an export hands out. The CapabilityStatement does not list them.
-    static let exportURLs: [FHIROperation] = [
+    static let exportURLs: [FHIROperation] = bulkURLs + viewURLs
+
+    private static let bulkURLs: [FHIROperation] = [
         .init(
             name: "export-poll-status", levels: [.system], methods: [.get, .delete], definition: "",
             changesState: true
@@ -70,7 +72,7 @@ extension FHIRService {
     }
 
     /// The parameters as text, with each `patient` as a relative reference.
-    private static func exportItems(_ call: OperationCall) throws(FHIRFailure) -> [QueryItem] {
+    static func exportItems(_ call: OperationCall) throws(FHIRFailure) -> [QueryItem] {
         try call.allow(only: ExportParameters.names)
         var call = call
         let base = call.request.base + "/"

@@ -23,6 +23,11 @@ extension FHIRService {
             answer.warning = try await Exports(db).cancel(job.id)
             return answer
         }
+        if job.views != nil {
+            var answer = FHIRAnswer(status: 303)
+            answer.location = "$sql-export-result?_jobId=\(job.id)"
+            return answer
+        }
         func entry(_ file: String) -> JSONValue {
             [
                 "type": .string(file == ExportSelection.deletions ? "Bundle" : file),
@@ -100,7 +105,7 @@ extension FHIRService {
         init(_ first: (any ExportFile, Bytes)) { state = Mutex(first) }
     }
 
-    private func nextChunk(of file: inout any ExportFile) async throws -> Bytes {
+    func nextChunk(of file: inout any ExportFile) async throws -> Bytes {
         for _ in 0..<Self.exportRetriesMax {
             do { return try await file.read(db) } catch {
                 guard error.status == 503 else { throw error }
@@ -111,7 +116,7 @@ extension FHIRService {
     }
 
     /// The job that `_jobId` names, and when it expires. Another caller's job is unknown.
-    private func exportJob(_ call: OperationCall, needsHistory: Bool) async throws(FHIRFailure) -> (
+    func exportJob(_ call: OperationCall, needsHistory: Bool) async throws(FHIRFailure) -> (
         job: ExportJob, expiry: UInt64
     ) {
         guard let id = call.values("_jobId").last?.string, ResourceID.isValid(id) else {

@@ -34,7 +34,13 @@ enum FHIRRoute: Hashable, Sendable {
         let suffix = path.last.flatMap {
             $0.hasPrefix("$") || $0 == "_search" || $0 == "_history" ? $0 : nil
         }
-        if suffix != nil { path.removeLast() }
+        if let suffix {
+            path.removeLast()
+            if let name = FHIROperation.viewOperation(suffix, under: path) {
+                self = .operation(name, type: nil, id: nil, version: nil)
+                return
+            }
+        }
         let type = try path.popFirst().map { name throws(FHIRFailure) in try Self.resourceType(name)
         }
         let id = try path.popFirst().map { text throws(FHIRFailure) in try Self.id(text) }
@@ -76,7 +82,9 @@ enum FHIRRoute: Hashable, Sendable {
     private static func resourceType(_ name: String) throws(FHIRFailure) -> String {
         if ResourceType.exists(name) { return name }
         if name.hasPrefix("_") || name.hasPrefix("$") { throw unsupported(name) }
-        throw FHIRFailure(404, .notSupported, "Not a resource type of FHIR R4: '\(name)'")
+        let advice =
+            name == "ViewDefinition" ? ". Send a view to $sql-run, or store it in a Library" : ""
+        throw FHIRFailure(404, .notSupported, "Not a resource type of FHIR R4: '\(name)'\(advice)")
     }
 
     var operation: FHIROperation? {
@@ -84,6 +92,11 @@ enum FHIRRoute: Hashable, Sendable {
         return (FHIROperation.all + FHIROperation.exportURLs).first {
             $0.name == name && $0.applies(type: type, id: id, version: version)
         }
+    }
+
+    /// Its `_format` and `Accept` choose the format of a view's rows.
+    var givesTable: Bool {
+        if case .operation(let name, _, _, _) = self { name.hasPrefix("sql-") } else { false }
     }
 
     var isSearchByPost: Bool { if case .search = self { true } else { false } }

@@ -38,7 +38,9 @@ struct ResponseEncoder {
 
     /// Refuses a request, before it is performed, if the client would accept no response to it.
     func checkAcceptable(_ request: FHIRRequest) throws(FHIRFailure) {
-        guard format == nil, request.route != .smartConfiguration else { return }
+        guard format == nil, request.route != .smartConfiguration, !request.route.givesTable else {
+            return
+        }
         if formatParameter == nil {
             if request.route.operation != nil, accept.contains(where: \.isNDJSON) { return }
             if request.route.carriesBinary(request.method) { return }

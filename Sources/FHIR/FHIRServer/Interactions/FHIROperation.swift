@@ -32,7 +32,7 @@ struct FHIROperation: Sendable {
 
     private static let r4 = "http://hl7.org/fhir/OperationDefinition/"
 
-    static let all = core + merges + exports
+    static let all = core + merges + exports + views
 
     private static let core: [FHIROperation] = [
         .init(
@@ -176,10 +176,12 @@ struct OperationCall: Sendable {
         guard let listed = (body["parameter"] ?? []).array else {
             throw FHIRFailure(400, .structure, "Parameters.parameter is not an array")
         }
+        let takesParts = name == "sql-export"
         for (number, parameter) in listed.enumerated() {
             let values =
                 parameter.object?.members.filter {
                     $0.name == "resource" || $0.name.hasPrefix("value")
+                        || takesParts && $0.name == "part"
                 } ?? []
             guard let name = parameter["name"]?.string, values.count == 1 else {
                 throw FHIRFailure(

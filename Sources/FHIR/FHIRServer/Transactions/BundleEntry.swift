@@ -60,7 +60,8 @@ struct BundleEntry: Sendable {
             route.allowedMethods.contains(method), route != .base || method == .get
         else { throw route.methodFailure(methodName) }
         // An approval covers one HTTP request, and the discovery document is not a resource.
-        if route == .smartConfiguration || route.operation?.name == "expunge" {
+        // Nor are the rows of a view.
+        if route == .smartConfiguration || ["expunge", "sql-run"].contains(route.operation?.name) {
             throw FHIRFailure(400, .notSupported, "This request cannot be part of a Bundle")
         }
         return FHIRRequest(method: method, route: route, query: target.query, base: base)

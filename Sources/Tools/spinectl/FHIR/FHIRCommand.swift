@@ -8,11 +8,12 @@ struct FHIRCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "fhir",
         abstract:
-            "Import, load, migrate, export and validate FHIR data; review undone merges; issue tokens.",
+            "Import, load, migrate, export and validate FHIR data; run views; review undone merges; issue tokens.",
         examples: ["spinectl fhir import patients.ndjson"],
         subcommands: [
             FHIRImportCommand.self, FHIRMigrateCommand.self, FHIRExportCommand.self,
-            FHIRLoadCommand.self, FHIRValidateCommand.self, FHIRReviewCommand.self,
+            FHIRViewCommand.self, FHIRLoadCommand.self, FHIRValidateCommand.self,
+            FHIRReviewCommand.self,
             FHIRPackageCommand.self, FHIRKeygenCommand.self, FHIRTokenCommand.self,
         ])
 

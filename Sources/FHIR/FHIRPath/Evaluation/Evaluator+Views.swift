@@ -1,0 +1,87 @@
+import FHIRCore
+import FHIRSchema
+import JSON
+
+/// The state that only the expressions of a view have.
+struct RowContext {
+    /// `%rowIndex`.
+    var index = 0
+    /// Absolute references that start with this are local. It ends with a slash.
+    var base: String
+}
+
+/// The functions that SQL on FHIR adds to FHIRPath.
+extension Evaluator {
+    mutating func viewFunction(_ function: Function, _ input: Items, _ argument: Items?)
+        throws(FHIRPathError) -> Items
+    {
+        var keys = Items()
+        switch function {
+        case .getResourceKey:
+            for item in input {
+                guard let node = item.node, node.type.kind == .resource else {
+                    throw item.mismatch(function.label, "a resource")
+                }
+                // The id of a contained resource may also be that of a stored one.
+                if node.container === node, let id = node.json["id"]?.string {
+                    keys.append(.string(id))
+                }
+            }
+        case .getReferenceKey:
+            let type = try argument?.string(for: function.label)
+            for item in input {
+                guard let node = item.node, node.type.code == "Reference" else {
+                    throw item.mismatch(function.label, "a Reference")
+                }
+                guard let text = node.json["reference"]?.string else { continue }
+                try budget.charge(bytes: text.utf8.count)
+                if let id = key(of: text, type: type) { keys.append(.string(id)) }
+            }
+        default:
+            let digits = try argument?.integer(for: function.label)
+            guard let item = try input.single(for: function.label), argument == nil || digits != nil
+            else { return Items() }
+            return Items(try boundary(function, of: item, digits: digits))
+        }
+        return keys
+    }
+
+    /// The id in a literal reference to a resource of this server.
+    private func key(of reference: String, type: String?) -> String? {
+        let base = row?.base ?? ""
+        let relative = reference.utf8.dropFirst(
+            reference.utf8.starts(with: base.utf8) ? base.utf8.count : 0)
+        let parts: [String] = relative.split(
+            separator: UInt8(ascii: "/"), maxSplits: 4, omittingEmptySubsequences: false
+        ).map { String(decoding: $0, as: UTF8.self) }
+        guard parts.count == 2 || parts.count == 4 && parts[2] == "_history",
+            type.map({ $0 == parts[0] }) ?? (Schema.r4.resourceType(named: parts[0]) != nil),
+            ResourceID.isValid(parts[1])
+        else { return nil }
+        return parts[1]
+    }
+
+    private mutating func boundary(_ function: Function, of item: FHIRPathValue, digits: Int?)
+        throws(FHIRPathError) -> FHIRPathValue?
+    {
+        let isHigh = function == .highBoundary
+        var item: FHIRPathValue? = item
+        if let period = item?.node, period.type.code == "Period" {
+            item = period.children(named: isHigh ? "end" : "start").first
+        }
+        guard let value = try item?.operand(charging: &budget) else { return nil }
+        switch value {
+        case .temporal(let time):
+            return time.boundary(isHigh: isHigh, digits: digits).map { .temporal($0) }
+        case .quantity(let quantity):
+            return quantity.value.boundary(isHigh: isHigh, digits: digits).map {
+                .quantity(Quantity($0, quantity.unit))
+            }
+        default:
+            guard let number = value.number else {
+                throw value.mismatch(function.label, "a number, quantity, date, time or Period")
+            }
+            return number.boundary(isHigh: isHigh, digits: digits).map { .decimal($0) }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+import FHIRCore
+import FHIRDatabase
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+
+/// Turns lines of resources into the text of a view's rows, in slices of bounded work.
+struct Table: Sendable {
+    /// A slice ends with the resource that reaches one of these.
+    static let sliceBytes = 1 << 20
+    private static let sliceSteps = 1_000_000
+
+    let view: ViewDefinition
+    var base: String
+    var limit = Int.max
+    /// False for resources that the request has sent, which need no id.
+    var namesResources = false
+    var lines: Bytes = [] { didSet { offset = 0 } }
+    private(set) var writer: TableWriter
+    /// The bytes of all lines that have been evaluated.
+    private(set) var bytesRead = 0
+    private var offset = 0
+    private var resourceCount = 0
+    private var now: Temporal?
+
+    init(_ view: ViewDefinition, format: TableFormat, hasHeader: Bool, base: String) {
+        (self.view, self.base) = (view, base)
+        writer = TableWriter(view, format: format, hasHeader: hasHeader)
+    }
+
+    var needsLines: Bool { offset >= lines.count }
+    var isFull: Bool { writer.rowCount >= limit }
+
+    /// Sets `now()`, so that every download of one export has the same rows.
+    mutating func setTime(_ microseconds: UInt64, zone: LocalZone) {
+        let time = Int64(clamping: microseconds)
+        let period = zone.periods.last { $0.start <= time / 1_000_000 } ?? zone.periods.first
+        now = Temporal(
+            microsecondsSinceEpoch: time, offsetMinutes: Int(period?.offsetSeconds ?? 0) / 60)
+    }
+
+    mutating func nextSlice() throws -> Bytes {
+        var (text, steps): (Bytes, Int) = ([], 0)
+        while !needsLines, !isFull, text.count < Self.sliceBytes, steps < Self.sliceSteps {
+            let end: Int = lines[offset...].firstIndex(of: UInt8(ascii: "\n")) ?? lines.count
+            let resource: JSONValue = try JSONParser.parse(lines[offset..<end])
+            do throws(ViewError) {
+                let rows = try view.rows(of: resource, base: base, now: now)
+                try writer.write(rows, limit: limit, into: &text)
+                steps += rows.steps
+            } catch {
+                let name: String =
+                    namesResources
+                    ? "\(view.resource.name)/\(resource["id"]?.string ?? "")"
+                    : "resource[\(resourceCount)]"
+                throw FHIRFailure(
+                    422, error.isLimit ? .tooCostly : .processing,
+                    "The view failed on \(name): \(error)")
+            }
+            bytesRead += end - offset
+            (offset, resourceCount) = (end + 1, resourceCount + 1)
+        }
+        return text
+    }
+}
