@@ -48,6 +48,8 @@ package struct RestoreState: Hashable, Sendable {
     package var supportsRevisionJump: Bool
     /// Set while the search index of a verified FHIR base is being built.
     package var recordsIndexed: UInt64?
+    /// Set while the search index of a base that serves early is incomplete.
+    package var index: Spine_V1_RestoredIndexStatus?
 
     package static let none = RestoreState(
         phase: "none", restoreID: "", nextSequence: 0, rowCount: 0, digest: [], resumedRevision: 0,
@@ -216,13 +218,15 @@ extension SpineClient {
     }
 
     package func applyRestoreRows(
-        keyspace: String, restoreID: String, sequence: UInt64, rows: [UInt8]
+        keyspace: String, restoreID: String, sequence: UInt64, rows: [UInt8],
+        index: Spine_V1_RestoredIndexPart? = nil
     ) async throws(SpineError) -> RestoreState {
         var request = Spine_V1_ApplyRestoreRowsRequest()
         request.keyspace = keyspace
         request.restoreID = restoreID
         request.sequence = sequence
         request.encodedRows = Data(rows)
+        if let index { request.index = index }
         return try await restoreStep(MethodPath.Recovery.applyRestoreRows, request)
     }
 
@@ -302,6 +306,7 @@ extension SpineClient {
             phase: wire.state, restoreID: wire.restoreID, nextSequence: wire.nextSequence,
             rowCount: wire.rowCount, digest: [UInt8](wire.digest),
             resumedRevision: wire.resumedRevision, supportsRevisionJump: wire.supportsRevisionJump,
-            recordsIndexed: wire.hasRecordsIndexed ? wire.recordsIndexed : nil)
+            recordsIndexed: wire.hasRecordsIndexed ? wire.recordsIndexed : nil,
+            index: wire.hasIndex ? wire.index : nil)
     }
 }

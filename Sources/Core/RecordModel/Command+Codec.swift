@@ -112,6 +112,7 @@ extension Command {
                 return ClusterLevel.four.semantics
             case (BodyTag.retention, RetentionCommand.Tag.openSnapshot),
                 (BodyTag.retention, RetentionCommand.Tag.closeSnapshot),
+                (BodyTag.restore, RestoreCommand.Tag.indexRows),
                 (BodyTag.derived, DerivedCommand.Tag.pack):
                 return ClusterLevel.five.semantics
             default: break

@@ -71,7 +71,12 @@ package struct DerivedIndexState: Hashable, Sendable {
     /// Records that the pass has visited.
     package var visited: UInt64
     /// nil while every posting is a row of epoch 0. It needs cluster level 5.
-    package var packing: Packing?
+    package var packing: Packing? { didSet { coversTerms = coversTerms || packing != nil } }
+    /// Whether record terms that a key or an entry covers may lack their rows. It needs cluster level 5, and is true from
+    /// the first `pack` on.
+    package var coversTerms: Bool
+    /// nil unless a restore has left the index incomplete. It needs `packing`.
+    package var restoring: RestoredIndex?
 
     /// Which tiers hold the postings.
     package struct Packing: Hashable, Sendable {
@@ -99,6 +104,7 @@ package struct DerivedIndexState: Hashable, Sendable {
     package init(
         generation: UInt64, pass: UInt64, cursor: Bytes?, visited: UInt64, packing: Packing? = nil
     ) {
+        coversTerms = packing != nil
         self.packing = packing
         self.generation = generation
         self.pass = pass
@@ -117,7 +123,8 @@ package enum DerivedCommand: Hashable, Sendable {
     /// Stores terms that were computed from stored records. Ignored unless `pass` is the current one.
     case step(pass: UInt64, entries: [Entry], advance: Advance?)
     /// Starts this epoch if it is the next, and the current one's predecessor is packed. If it is the current one, moves
-    /// so many rows of its predecessor into the blocks. Otherwise it is ignored. Needs cluster level 5.
+    /// so many rows of its predecessor into the blocks. Epoch 0 only sets `coversTerms`. Otherwise it is ignored. Needs cluster
+    /// level 5.
     case pack(epoch: UInt64, rows: Int)
 
     /// Of one `pack`.

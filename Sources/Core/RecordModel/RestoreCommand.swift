@@ -41,6 +41,8 @@ package enum RestoreCommand: Hashable, Sendable {
     case stage(restoreID: String)
     /// Finishes the restore with the rows that the replicas have ingested.
     case adopt(restoreID: String, IngestionReceipt)
+    /// Adds to the derived index of a restore that is verified or active. Needs cluster level 5.
+    case indexRows(restoreID: String, RestoredIndex.Part)
 }
 
 /// The encoding is in docs/formats/command.md.
@@ -53,6 +55,7 @@ extension RestoreCommand {
         static let index: UInt8 = 5
         static let stage: UInt8 = 6
         static let adopt: UInt8 = 7
+        static let indexRows: UInt8 = 8
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -82,6 +85,10 @@ extension RestoreCommand {
             writer.write(Tag.adopt)
             writer.writeLengthPrefixed(restoreID.utf8)
             writer.writeRaw(receipt.encoded)
+        case .indexRows(let restoreID, let part):
+            writer.write(Tag.indexRows)
+            writer.writeLengthPrefixed(restoreID.utf8)
+            part.encode(into: &writer)
         case .abort(let restoreID):
             writer.write(Tag.abort)
             writer.writeLengthPrefixed(restoreID.utf8)
@@ -115,6 +122,8 @@ extension RestoreCommand {
         case Tag.index: self = .index(restoreID: restoreID, try DerivedCommand(decoding: &reader))
         case Tag.stage: self = .stage(restoreID: restoreID)
         case Tag.adopt: self = .adopt(restoreID: restoreID, try IngestionReceipt(decoding: &reader))
+        case Tag.indexRows:
+            self = .indexRows(restoreID: restoreID, try RestoredIndex.Part(decoding: &reader))
         default: throw .invalid(field: "restore", offset: offset)
         }
     }

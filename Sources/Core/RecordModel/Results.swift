@@ -54,6 +54,8 @@ package enum CommandRefusal: Error, Hashable, Sendable {
     case leaseProvided
     /// A restore into this keyspace has begun and not been activated: it neither serves nor writes.
     case restoring(restoreID: String)
+    /// It needs the derived index, which a restore has not completed. The time is an estimate.
+    case indexRestoring(secondsLeft: UInt64)
     /// A restore was asked for in a keyspace that holds records.
     case notEmpty(revision: Revision)
     /// A restore step that does not fit the state the keyspace is in; the text says which.

@@ -41,7 +41,7 @@ extension Command.Body {
         case .write(let batch, _): batch.puts
         case .transaction(let command): command.part?.body.takesSpace == true
         case .derived(.txn(let txn, _, _, _)): Operation.txn(txn).puts
-        case .derived, .restore(.index), .restore(.stage): true
+        case .derived, .restore(.index), .restore(.indexRows), .restore(.stage): true
         case .transfer(let command): command.addsRecords
         case .lease(.grant), .restoreBegin, .restoreRows, .restore(.begin): true
         case .restore(.activate), .restore(.abort), .restore(.adopt), .expunge: false
@@ -56,7 +56,7 @@ extension Command.Body {
         case .transaction(let command): command.part?.body.isAskedForByClients == true
         case .write, .compact, .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate: true
         case .restore(.begin), .restore(.activate), .restore(.index), .derived, .expunge: true
-        case .restore(.stage), .restore(.adopt): true
+        case .restore(.stage), .restore(.adopt), .restore(.indexRows): true
         case .transfer(let command): command.addsRecords
         // A restore that an alarm has stopped must be able to roll back.
         case .restore(.abort): false

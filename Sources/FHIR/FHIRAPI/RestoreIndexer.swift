@@ -63,16 +63,17 @@ package struct RestoreIndexer: Sendable {
             let reader = closed.verifiedRestore, try closed.restoredRecordsIndexed() != nil
         else { return false }
         let restoreID = closed.restoreProgress.restoreID
-        guard let state = try reader.derivedState(),
+        // Of an index that `spinectl` sends, only the pending records are built here.
+        guard let state = try reader.derivedState(), state.restoring == nil,
             let definition = try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
         else {
             guard
-                let begin = try await offload({
+                let command = try await offload({
                     try Reindexing.nextCommand(
                         SearchView(reader), level: store.clusterLevel, zone: zone)
                 })
             else { return false }
-            try await submit(begin, restoreID)
+            try await submit(command, restoreID)
             return true
         }
         var (cursor, computed) = (state.cursor, [Task<[DerivedCommand], any Error>]())

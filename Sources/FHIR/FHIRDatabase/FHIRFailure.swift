@@ -87,6 +87,8 @@ package struct FHIRFailure: Error, Sendable {
                 503, .transient,
                 "The base is unavailable while a recovery point is being restored. Try again later",
                 retryAfterSeconds: 10)
+        case .refused(.indexRestoring(let seconds)):
+            self.init(wrapping: SearchError.restoring(secondsLeft: seconds))
         case .refused(.closed):
             self.init(
                 503, .transient,
@@ -142,7 +144,9 @@ package struct FHIRFailure: Error, Sendable {
             case .invalid: self.init(400, .value, error.message)
             case .unsupported, .unindexed: self.init(400, .notSupported, error.message)
             case .tooCostly: self.init(400, .tooCostly, error.message)
-            case .indexing: self.init(503, .transient, error.message, retryAfterSeconds: 5)
+            case .indexing:
+                self.init(
+                    503, .transient, error.message, retryAfterSeconds: error.retryAfterSeconds ?? 5)
             case .expired: self.init(410, .tooCostly, error.message)
             case .damaged: self.init(500, .exception, error.message)
             case .forbidden: self = .insufficientScope(error.message)

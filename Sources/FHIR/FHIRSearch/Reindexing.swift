@@ -81,7 +81,11 @@ package enum Reindexing {
         _ view: SearchView, level: ClusterLevel, zone: LocalZone = .utc, restart: Bool = false,
         recordsMax: Int = recordsMax
     ) throws -> DerivedCommand? {
-        if let wanted = try newDefinition(view, level: level, zone: zone, restart: restart) {
+        // While a restore sends the index, the leader adds only the pending records.
+        let awaitsRestore: Bool = !restart && view.indexState?.restoring?.isAbandoned == false
+        if !awaitsRestore,
+            let wanted = try newDefinition(view, level: level, zone: zone, restart: restart)
+        {
             return .begin(
                 generation: wanted.generation, definition: wanted.encoded,
                 replacing: view.indexState?.pass ?? 0)
@@ -104,7 +108,7 @@ package enum Reindexing {
         {
             if let record = try view.reader.record(key) { add(record) }
         }
-        guard let from = state.cursor, !isFull else {
+        guard let from = state.cursor, !isFull, !awaitsRestore else {
             return entries.isEmpty ? nil : .step(pass: state.pass, entries: entries, advance: nil)
         }
         var next: Bytes?

@@ -212,6 +212,10 @@ package struct EtcdError: Error, Hashable, Sendable {
             self = .precondition(
                 "keyspace is being restored (\(restoreID)) and does not serve until that is done; "
                     + "run spinectl snapshot restore again to finish it")
+        case .indexRestoring(let seconds):
+            self = .precondition(
+                "not done: this request needs the keyspace's index, which is being restored; that "
+                    + "will take \(RestoredIndex.spoken(secondsLeft: seconds))")
         case .notEmpty(let revision):
             self = .precondition(
                 "keyspace is not empty (revision \(revision)): restore into a new cluster")

@@ -18,6 +18,7 @@ extension RecoveryService {
             MethodPath.Recovery.applyRestoreRows: unary(
                 Spine_V1_ApplyRestoreRowsRequest.self, limits: .command()
             ) { request, call throws(EtcdError) in
+                guard !request.hasIndex else { return try applyIndexRows(request, call) }
                 let body = Command.Body.restoreRows(
                     restoreID: request.restoreID, sequence: request.sequence,
                     rows: Bytes(request.encodedRows))
@@ -55,6 +56,27 @@ extension RecoveryService {
             MethodPath.Recovery.status: unary(
                 Spine_V1_RestoreStatusRequest.self, restoreStatus),
         ]
+    }
+
+    private func applyIndexRows(_ request: Spine_V1_ApplyRestoreRowsRequest, _ call: ServiceCall)
+        throws(EtcdError)
+    {
+        let keyspace = try keyspace(request.keyspace)
+        let part = RestoredIndex.Part(
+            sequence: request.sequence, follows: request.index.follows,
+            rows: Bytes(request.encodedRows), isLast: request.index.last,
+            secondsLeft: request.index.secondsLeft)
+        Task {
+            guard await store.awaitLevel(.five, call.context(keyspace)) else {
+                return call.fail(
+                    EtcdError.precondition(
+                        "rows of the search index need cluster level 5; see `spinectl upgrade status`"
+                    ))
+            }
+            submit(
+                .restore(.indexRows(restoreID: request.restoreID, part)), named: "restore rows",
+                to: keyspace, call)
+        }
     }
 
     private func ingest(_ request: Spine_V1_IngestRestoreRowsRequest, _ call: ServiceCall)
@@ -110,7 +132,7 @@ extension RecoveryService {
                 case .abort(let id):
                     guard try await live?.abort(id) == true else { break }
                     return call.succeed(Spine_V1_RestoreStatus.with { $0.state = "none" })
-                case .begin, .index, .stage, .adopt: break
+                case .begin, .index, .indexRows, .stage, .adopt: break
                 }
                 guard await store.awaitLevel(.two, call.context(keyspace)) else {
                     throw EtcdError.precondition(
@@ -213,6 +235,11 @@ extension RecoveryService {
                     if store.clusterLevel >= .three, let count = try reader.restoredRecordsIndexed()
                     {
                         status.recordsIndexed = count
+                    }
+                    if let index = try reader.restoredIndex() {
+                        status.index.nextSequence = index.nextSequence
+                        status.index.secondsLeft = index.secondsLeft
+                        status.index.abandoned = index.isAbandoned
                     }
                     call.succeed(status)
                 } catch { call.fail(store.failed(error, of: reader)) }

@@ -108,6 +108,7 @@ extension CommandRefusal {
         case .sessionFull(let answers, let bytes):
             writer.writeVarints(11, UInt64(answers), UInt64(bytes))
         case .restoring(let id): text(12, id)
+        case .indexRestoring(let seconds): writer.writeVarints(14, seconds)
         case .malformed(let reason): text(13, reason)
         default: text(13, "\(self)")
         }
@@ -134,6 +135,7 @@ extension CommandRefusal {
                 answers: reader.readInt("answers"), bytes: reader.readInt("bytes"))
         case 12: self = .restoring(restoreID: try reader.readText("restoreID"))
         case 13: self = .malformed(try reader.readText("reason"))
+        case 14: self = .indexRestoring(secondsLeft: try reader.readVarint("seconds"))
         default: throw .invalid(field: "refusal", offset: at)
         }
     }

@@ -42,7 +42,19 @@ extension RecordReader {
             return nil
         }
         guard let index = try open.derivedState() else { return 0 }
+        if let restoring = index.restoring, !restoring.isAbandoned {
+            let waiting = try open.unindexedKeys(prefix: [], oversized: false, limit: 1)
+            return waiting.isEmpty ? nil : restoring.earlyRecords
+        }
         return index.cursor == nil ? nil : index.visited
+    }
+
+    /// nil unless a restore has left the derived index incomplete. It also reads a keyspace that is closed.
+    package func restoredIndex() throws(RecordReadFailure) -> RestoredIndex? {
+        guard restoreProgress.phase != .loading else { return nil }
+        return try reading { () throws(RecordStoreError) in
+            try uncheckedShard.derivedState()?.restoring
+        }
     }
 
     /// Whether the records have come through a restore, here or at a mirror's source. The gap before the first write of

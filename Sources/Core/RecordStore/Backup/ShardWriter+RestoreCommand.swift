@@ -15,6 +15,9 @@ extension ShardWriter {
         case .abort(let restoreID): return try abortRestore(restoreID)
         case .stage(let restoreID): return try stageRestore(restoreID)
         case .adopt(let restoreID, let receipt): return try adopt(receipt, for: restoreID)
+        case .indexRows(let restoreID, let part):
+            try take(part, for: restoreID, at: timestamp)
+            return state.restoreProgress
         case .index(let restoreID, let command):
             guard state.restoreProgress.phase == .verified,
                 state.restoreProgress.restoreID == restoreID

@@ -161,7 +161,7 @@ struct StagedRowCheck {
             postings &-= Self.hash([], try KeyLayout.position(in: row.span, from: end + 2))
         case .block:
             try KeyLayout.forEachPosting(inBlock: row, value) { postings &-= Self.hash([], $2) }
-        case .loose, .retired: try require(false, "the search index has an unknown row")
+        case .loose, .retired, .overtaken: try require(false, "the search index has an unknown row")
         case .pending, .oversized:
             indexed = (indexed.keys &- Self.hash(Bytes(row[start...])), nil)
         }

@@ -52,10 +52,10 @@ extension KeyLayout {
 }
 
 extension DerivedIndexState {
-    /// Format 2 has the packing, so that a release that would miss the blocks refuses the row.
+    /// Format 2 makes an earlier release refuse the row, instead of missing the blocks and the covered terms.
     func encode(under row: Bytes) -> Bytes {
         var writer = ByteWriter(reserving: 64)
-        writer.write(UInt8(packing == nil ? 1 : 2))
+        writer.write(UInt8(coversTerms ? 2 : 1))
         writer.write(generation)
         writer.writeVarint(pass)
         writer.writeOptional(cursor)
@@ -65,6 +65,10 @@ extension DerivedIndexState {
             writer.writeVarint(UInt64(bitPattern: packing.boundary.rawValue))
             writer.writeVarint(packing.pass)
             writer.writeOptional(packing.cursor)
+            writer.write(restoring != nil)
+            restoring?.encode(into: &writer)
+        } else if coversTerms {
+            writer.writeVarint(0)
         }
         return writer.seal(under: row)
     }
@@ -79,12 +83,17 @@ extension DerivedIndexState {
                 visited: try reader.readVarint("visited"))
             guard version == 2 else { return state }
             let (at, epoch) = (reader.offset, try reader.readVarint("epoch"))
-            guard epoch > 0, epoch < .max else { throw .invalid(field: "epoch", offset: at) }
+            state.coversTerms = true
+            guard epoch > 0 else { return state }
+            guard epoch < .max else { throw .invalid(field: "epoch", offset: at) }
             state.packing = Packing(
                 epoch: epoch,
                 boundary: Revision(Int64(bitPattern: try reader.readVarint("boundary"))),
                 pass: try reader.readVarint("packing.pass"),
                 cursor: try reader.readOptional("packing.cursor"))
+            if try reader.readBool("isRestoring") {
+                state.restoring = try RestoredIndex(decoding: &reader)
+            }
             return state
         }
     }

@@ -22,6 +22,8 @@ extension KeyLayout {
         case loose = 8
         /// By epoch, key and position: the terms that cancelling rows remove.
         case retired = 9
+        /// By position: a restored version whose entry must not be taken from the restore.
+        case overtaken = 10
     }
 
     static let derivedPrefixBytes = prefixBytes + 1
@@ -48,6 +50,12 @@ extension KeyLayout {
 
     func derived(entry position: VersionPosition) -> Bytes {
         var row = derived(.entry, reserving: 14)
+        Self.append(position, to: &row)
+        return row
+    }
+
+    func derived(overtaken position: VersionPosition) -> Bytes {
+        var row = derived(.overtaken, reserving: 14)
         Self.append(position, to: &row)
         return row
     }

@@ -41,16 +41,26 @@ extension ShardWriter {
             guard pass == index?.pass ?? 0 else { break }
             let row = layout.derived(.definition)
             putDerived(row, DerivedValue.encode(under: row) { $0.writeLengthPrefixed(definition) })
-            store(
-                DerivedIndexState(
-                    generation: generation, pass: state.appliedIndex.rawValue, cursor: [],
-                    visited: 0, packing: index?.packing))
+            var begun = DerivedIndexState(
+                generation: generation, pass: state.appliedIndex.rawValue, cursor: [], visited: 0,
+                packing: index?.packing)
+            begun.coversTerms = index?.coversTerms == true
+            begun.restoring = index?.restoring.map { abandon($0, at: timestamp) }
+            store(begun)
         case .step(let pass, let entries, let advance):
             guard let index, index.pass == pass else { break }
-            try reading { () throws(RecordStoreError) in try step(index, entries, advance) }
+            try reading { () throws(RecordStoreError) in
+                try step(index, entries, advance, at: timestamp)
+            }
+        case .pack(epoch: 0, _):
+            guard var index, !index.coversTerms else { break }
+            index.coversTerms = true
+            store(index)
         case .pack(let epoch, let rows):
             // A shard that is being filled may have versions above its revision.
-            guard let index, state.refusal == nil, state.transfer.phase == .serving else { break }
+            guard let index, index.restoring == nil, state.refusal == nil,
+                state.transfer.phase == .serving
+            else { break }
             try reading { () throws(RecordStoreError) in try pack(index, epoch: epoch, rows: rows) }
         }
         return .indexed
@@ -66,7 +76,7 @@ extension ShardWriter {
 
     private func step(
         _ index: DerivedIndexState, _ entries: [DerivedCommand.Entry],
-        _ advance: DerivedCommand.Advance?
+        _ advance: DerivedCommand.Advance?, at timestamp: HybridTimestamp
     ) throws(RecordStoreError) {
         for entry in entries where entry.revision != .none {
             let key = entry.terms.key
@@ -77,15 +87,23 @@ extension ShardWriter {
             let kept: Set<Bytes> = Set(old ?? []).intersection(entry.terms.terms ?? [])
             try removeDerived(
                 key, at: row.position, terms: old?.filter { !kept.contains($0) }, index)
-            // An unchanged entry is sent to repair its rows, so all of them are written.
+            // An unchanged entry is sent to repair its rows, so all of them are written. A restore may have sent none.
             addDerived(
                 entry.terms, at: row.position, row.record.timestamp, index,
-                except: old == entry.terms.terms ? [] : kept)
+                except: old == entry.terms.terms || index.restoring != nil ? [] : kept)
+            if index.coversTerms { try self.index(row.record, coveredBy: entry.terms.terms) }
+        }
+        var index = index
+        guard index.restoring?.isAbandoned != false else {
+            index.restoring?.earlyRecords += UInt64(entries.count)
+            return store(index)
         }
         guard let advance, advance.from == index.cursor else { return }
-        var index = index
         index.cursor = advance.to
         index.visited += UInt64(entries.count)
+        let visited = index.visited
+        index.restoring?.estimate(visited: visited, at: timestamp.microseconds)
+        if advance.to == nil { index.restoring = nil }
         store(index)
     }
 
@@ -127,6 +145,7 @@ extension ShardWriter {
     )
         throws(RecordStoreError)
     {
+        overtake(position, index)
         if let terms {
             pending.delete(layout.derived(entry: position))
             return removePostings(terms, of: key, at: position, index.packing)

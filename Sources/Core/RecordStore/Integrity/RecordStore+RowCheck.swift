@@ -46,7 +46,7 @@ extension RecordStore {
                 let value = cursor.value
                 switch Table(rawValue: key[0]) {
                 case .current:
-                    let record = try checkCurrent(key, value, tables, floor)
+                    let record = try checkCurrent(key, value, tables, floor, index)
                     if ownsLeases, let record { try checkLease(of: record, tables) }
                 case .history:
                     let recordKey = try layout.parse(history: key).key
@@ -65,7 +65,8 @@ extension RecordStore {
                     }
                 case .derived:
                     try layout.check(key, value)
-                    try checkDerived(key, value, postings)
+                    // A restore sends the postings after the entries.
+                    if index?.restoring == nil { try checkDerived(key, value, postings) }
                 default: try layout.check(key, value)
                 }
                 check.bytes += key.count + value.count
@@ -76,12 +77,24 @@ extension RecordStore {
     }
 
     private func checkCurrent(
-        _ row: Bytes, _ value: Bytes, _ tables: TableView, _ floor: Revision
+        _ row: Bytes, _ value: Bytes, _ tables: TableView, _ floor: Revision,
+        _ index: DerivedIndexState?
     ) throws(RecordStoreError) -> Record? {
         let key = try layout.key(ofCurrent: row)
         let version = try StoredVersion.decode(value, key: key, in: .current)
         guard case .put(let record) = version.kind else { return nil }
-        for term in record.terms where try tables.value(for: layout.index(term, key)) == nil {
+        var terms = record.terms
+        if let index, index.coversTerms, let cover = TermCover(key: key, in: layout.keyspace) {
+            terms = terms.filter { cover.claim(of: $0) == .row }
+            if index.restoring == nil {
+                let row = layout.derived(entry: version.position)
+                let entry = try tables.value(for: row).map { value throws(RecordStoreError) in
+                    try DerivedEntry(decoding: value, under: row)
+                }
+                terms += cover.uncovered(record.terms, by: entry?.terms)
+            }
+        }
+        for term in terms where try tables.value(for: layout.index(term, key)) == nil {
             throw .inconsistent("a term of a live record is missing from table index")
         }
         try checkChange(

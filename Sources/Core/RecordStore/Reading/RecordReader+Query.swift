@@ -20,6 +20,7 @@ extension RecordReader {
         }
         try checkReadable(query.revision ?? revision)
         try checkPrepared(Footprint(query.clauses), at: query.revision)
+        try shard.checkIndexed(query.clauses[0].alternatives)
         let past = shard.cut(query.revision ?? revision)
         let changed = try PastMatches.find(query, at: past, limits, shard)
         return try reading { () throws(RecordStoreError) in
@@ -44,6 +45,8 @@ private struct QueryPage {
     private var bytes = 0
     private var work = 0
     private var position: QueryPosition?
+    /// The last place that has no term. Only a page that runs out of work ends at one.
+    private var passed: QueryPosition?
 
     init(_ query: RecordQuery, at past: RevisionCut, _ limits: QueryLimits, _ shard: ShardView) {
         self.query = query
@@ -59,36 +62,46 @@ private struct QueryPage {
         let alternatives = query.clauses[0].alternatives
         let first = Int(query.after?.alternative ?? 0)
         for number in alternatives.indices.dropFirst(first) {
-            let cursor = try shard.tables.cursor(rows(of: alternatives[number], number))
-            while let raw = cursor.key {
-                let (value, key) = try shard.layout.parse(index: raw)
-                let place = QueryPosition(alternative: UInt32(number), value: value, key: key)
-                guard try take(&changed, through: place), try pass(place) else { return }
-                try cursor.advance()
+            var after: TermPlace?
+            if let last = query.after, number == first {
+                after = TermPlace(value: last.value, key: last.key, kind: .passed)
+            }
+            var places = try TermPlaces(alternatives[number], after: after, shard)
+            while let found = try places.next() {
+                let place = QueryPosition(
+                    alternative: UInt32(number), value: found.value, key: found.key)
+                guard try take(&changed, through: place), try pass(place, found.kind) else {
+                    return
+                }
             }
         }
         _ = try take(&changed, through: nil)
     }
 
-    /// The index rows of an alternative behind the page before.
-    private func rows(of match: TermMatch, _ number: Int) -> RawRange {
-        var rows = shard.layout.index(match)
-        if let after = query.after, Int(after.alternative) == number {
-            let term = IndexTerm(name: match.name, value: after.value)
-            let behind = shard.layout.index(term, after.key) + [0]
-            if rows.lower.lexicographicallyPrecedes(behind) { rows.lower = behind }
-        }
-        return rows
-    }
-
     /// What the index names. False: the page ends before it.
-    private mutating func pass(_ place: QueryPosition) throws(RecordStoreError) -> Bool {
-        guard work < limits.workMax, !isGivenUp else { return end() }
+    private mutating func pass(_ place: QueryPosition, _ kind: TermPlace.Kind)
+        throws(RecordStoreError) -> Bool
+    {
+        guard work < limits.workMax, !isGivenUp else {
+            if let passed, position.map({ $0 < passed }) ?? true { position = passed }
+            return end()
+        }
+        guard kind != .passed else {
+            (result.keysRead, work, passed) = (result.keysRead + 1, work + 1, place)
+            return true
+        }
         guard let record = try shard.newest(place.key)?.record else {
             throw .inconsistent("an index row refers to a missing record")
         }
         result.keysRead += 2
         work += 1 + record.value.count / QueryLimits.valueBytesPerWork
+        if kind == .candidate {
+            let name = query.clauses[0].alternatives[Int(place.alternative)].name
+            guard record.terms.contains(IndexTerm(name: name, value: place.value)) else {
+                passed = place
+                return true
+            }
+        }
         if record.modRevision <= past.revision(of: place.key), query.place(of: record) == place,
             query.holds(for: record)
         {

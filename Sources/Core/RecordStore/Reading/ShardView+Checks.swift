@@ -17,14 +17,9 @@ extension ShardView {
         switch check.scope {
         case .keys(let range): try forEachNewest(in: range) { accepts($0.key, $0.modRevision) }
         case .term(let match):
-            let cursor = try tables.cursor(layout.index(match))
-            while let raw = cursor.key {
-                let key = try layout.parse(index: raw).key
-                if !seen.contains(key), !accepts(key, try newest(key)?.record.modRevision ?? .none)
-                {
-                    break
-                }
-                try cursor.advance()
+            try forEachHolder(of: match) { key throws(RecordStoreError) in
+                if seen.contains(key) { return true }
+                return accepts(key, try newest(key)?.record.modRevision ?? .none)
             }
         }
         guard wrong == nil, let missing = check.expected.first(where: { !seen.contains($0.key) })

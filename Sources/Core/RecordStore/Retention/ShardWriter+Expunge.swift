@@ -22,6 +22,7 @@ extension ShardWriter {
     func expunge(_ key: Bytes, at timestamp: HybridTimestamp) throws(RecordReadFailure) -> Int {
         if let refusal = state.refusal { throw .refused(refusal) }
         guard !key.isEmpty else { throw .refused(.emptyKey) }
+        if layout.keyspace.isFHIR { try checkErasable() }
         if !state.transactions.prepared.isEmpty {
             let live = try reading { () throws(RecordStoreError) in try shard.newest(key) }
             try checkLocks(changing: lockedForm(of: key, nil, over: live?.record))

@@ -119,6 +119,8 @@ extension ShardWriter {
     private func admit(_ batch: RecordBatch) throws(RecordReadFailure) {
         if let refusal = state.alarms.refusal(of: .write(batch, nil)) { throw .refused(refusal) }
         try checkLocks(reading: Footprint(.batch(batch)))
+        guard layout.keyspace.isFHIR else { return }
+        try shard.checkIndexed(Footprint(.batch(batch)).queries.joined().flatMap(\.alternatives))
     }
 
     /// The client will not ask for these answers again.

@@ -64,29 +64,6 @@ extension ShardWriter {
         state.digest.add(key)
         state.digest.add(stored)
     }
-
-    /// Both lists are in order: what stands in one only is written or deleted.
-    func index(_ key: Bytes, from old: [IndexTerm], to new: [IndexTerm]) {
-        var (o, n) = (0, 0)
-        while o < old.count || n < new.count {
-            if n == new.count || (o < old.count && old[o] < new[n]) {
-                #if PlantedBugs
-                    if PlantedBug.active == .oldTermsStay {
-                        o += 1
-                        continue
-                    }
-                #endif
-                pending.delete(layout.index(old[o], key))
-                o += 1
-            } else if o == old.count || new[n] < old[o] {
-                pending.put(layout.index(new[n], key), StoredIndexEntry.value)
-                n += 1
-            } else {
-                o += 1
-                n += 1
-            }
-        }
-    }
 }
 
 /// A step that can only fail by the store, within one that can also be refused.

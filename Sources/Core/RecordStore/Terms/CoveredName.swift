@@ -46,6 +46,8 @@ struct CoveredName: Sendable {
     /// The start of its derived terms: the type, the parameter and the tag.
     let head: Bytes
 
+    var needsPostings: Bool { form != .id }
+
     /// Whether a derived term can cover the value.
     func admits(_ value: Bytes) -> Bool {
         guard head.count + value.count < Self.termBytesMax, let first = value.first else {

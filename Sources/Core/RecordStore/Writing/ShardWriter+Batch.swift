@@ -116,12 +116,10 @@ extension ShardView {
 
     /// Keys of up to two records that carry the term, the lowest.
     private func holders(of term: IndexTerm) throws(RecordStoreError) -> [Bytes] {
-        let cursor = try tables.cursor(
-            layout.index(TermMatch(name: term.name, values: .exact(term.value))))
         var keys: [Bytes] = []
-        while let raw = cursor.key, keys.count < 2 {
-            keys.append(try layout.parse(index: raw).key)
-            try cursor.advance()
+        try forEachHolder(of: TermMatch(name: term.name, values: .exact(term.value))) {
+            keys.append($0)
+            return keys.count < 2
         }
         return keys
     }

@@ -24,6 +24,8 @@ package struct FHIRIndexer: Sendable {
     private final class Marks: Sendable {
         let found = Mutex((ofRecovery: false, ofReview: false, arePending: false))
         let isPacking = Atomic(false)
+        /// The last part of a restore's index, and when this replica first saw it.
+        let restoredPart = Mutex<(microseconds: UInt64, seen: ContinuousClock.Instant)?>(nil)
     }
 
     /// This replica's share of `faultyParameters`, and the index generation for which it was counted.
@@ -78,6 +80,20 @@ package struct FHIRIndexer: Sendable {
         marks.found.withLock { $0 = (ofRecovery, ofReview, arePending) }
     }
 
+    /// Whether the restore that sends the index has been silent for too long.
+    private func hasStopped(_ restoring: RestoredIndex?) -> Bool {
+        marks.restoredPart.withLock { last in
+            guard let restoring, !restoring.isAbandoned else {
+                last = nil
+                return false
+            }
+            if last?.microseconds != restoring.microseconds {
+                last = (restoring.microseconds, .now)
+            }
+            return last.map { .now - $0.seen > RestoredIndex.silenceMax } ?? false
+        }
+    }
+
     /// - Returns: nil if there was nothing to do.
     private func pauseAfterStep() async -> Duration? {
         let start = ContinuousClock.now
@@ -87,6 +103,7 @@ package struct FHIRIndexer: Sendable {
                 return ContinuousClock.now - start
             }
             if marks.found.withLock({ $0.arePending }) { return Self.retryInterval }
+            if marks.restoredPart.withLock({ $0 != nil }) { return Self.retryInterval }
             // The last mark may end in another partition, which changes nothing here.
             return partition.caches.hasHolds && partition.caches.settledMarker == nil
                 && partition.db.layout.count > 1
@@ -104,7 +121,7 @@ package struct FHIRIndexer: Sendable {
         async throws(FHIRFailure) -> Bool
     {
         let status = partition.records.status
-        let command = try await partition.withView(linearizable: false) {
+        let command: DerivedCommand? = try await partition.withView(linearizable: false) {
             try noteMarks(in: $0.reader)
             if $0.isIndexed, $0.traits.isAllLocal {
                 try partition.caches.uniqueParameters(in: $0, rereading: true)
@@ -116,11 +133,15 @@ package struct FHIRIndexer: Sendable {
             {
                 report(faults: count, in: generation)
             }
-            return status.isLeader
-                ? try Reindexing.nextCommand(
-                    $0, level: status.clusterLevel, zone: partition.db.settings.zone,
-                    recordsMax: recordsMax)
-                : nil
+            let restart: Bool = hasStopped($0.indexState?.restoring)
+            guard status.isLeader else { return nil }
+            // It precedes the pass of extractor version 5, whose steps then delete the rows of covered terms.
+            if status.clusterLevel >= .five, $0.indexState?.coversTerms == false {
+                return .pack(epoch: 0, rows: 0)
+            }
+            return try Reindexing.nextCommand(
+                $0, level: status.clusterLevel, zone: partition.db.settings.zone, restart: restart,
+                recordsMax: recordsMax)
         }
         guard let command else {
             if status.isLeader, partition.caches.hasHolds {

@@ -182,7 +182,11 @@ extension SearchView {
                         ?? true
                 }, filters: ranges.map { TermFilter(range: $0, isExact: true) })
         }
-        let found = try find(type, criteria, limit: limit + 1)
+        func search() throws -> Found { try find(type, criteria, limit: limit + 1) }
+        let needsLink: Bool = usable.contains { ranges in
+            ranges == [.prefix(PatientRecords.link.id)]
+        }
+        let found: Found = try needsLink ? amongLinkedPatients(search) : search()
         if found.hits.count <= limit, found.stoppedAt == nil { return try reply(with: found.hits) }
         guard usable.count == clauses.count else {
             throw SearchError(

@@ -101,7 +101,11 @@ extension PatientRecords {
     /// The ids, with those of the Patients that a merge, here or in the registry, has made the same people.
     package func linked(to ids: Set<String>) throws -> Set<String> {
         guard ids.count > Self.resolvedSinglyMax, view.registry == nil,
-            let merged = try newest({ try $0.findFew("Patient", Self.superseded(by: nil)) }),
+            let merged = try newest({ view in
+                try view.amongLinkedPatients {
+                    try view.findFew("Patient", Self.superseded(by: nil))
+                }
+            }),
             merged.count < ids.count
         else { return try ids.reduce(into: ids) { $0.formUnion(try linked(to: $1)) } }
         let people = try merged.compactMap { ResourceKey($0.key)?.id }.map { try linked(to: $0) }
@@ -187,20 +191,24 @@ extension PatientRecords {
 
     private func predecessors(of id: String) throws -> [Resource] {
         try newest { view in
-            guard try view.mayHaveLink(toPatient: id) else { return [] }
-            var named = Self.superseded(by: id)
-            let (parser, target) = (view.parser(Self.link), LocalReference(type: "Patient", id: id))
-            named.filters = parser.relative(target).inexact.filters
-            if NHSNumber.isValid(id) {
-                named.filters? +=
-                    parser.token(system: nil, code: id, ofReference: true).inexact.filters ?? []
-                named.filters?.append(.exact(ResourceLink.term(target.key), isExact: false))
-            }
-            named.names = [id]
-            // The second keeps out the other resources that have the patient's URL.
-            return try view.findAll("Patient", [named, Self.superseded(by: nil)]).map {
-                try $0.resource(in: view)
-            }
+            try view.amongLinkedPatients { try Self.predecessors(of: id, in: view) }
+        }
+    }
+
+    private static func predecessors(of id: String, in view: SearchView) throws -> [Resource] {
+        guard try view.mayHaveLink(toPatient: id) else { return [] }
+        var named = Self.superseded(by: id)
+        let (parser, target) = (view.parser(Self.link), LocalReference(type: "Patient", id: id))
+        named.filters = parser.relative(target).inexact.filters
+        if NHSNumber.isValid(id) {
+            named.filters? +=
+                parser.token(system: nil, code: id, ofReference: true).inexact.filters ?? []
+            named.filters?.append(.exact(ResourceLink.term(target.key), isExact: false))
+        }
+        named.names = [id]
+        // The second keeps out the other resources that have the patient's URL.
+        return try view.findAll("Patient", [named, Self.superseded(by: nil)]).map {
+            try $0.resource(in: view)
         }
     }
 

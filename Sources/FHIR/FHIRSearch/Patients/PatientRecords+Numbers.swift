@@ -89,7 +89,14 @@ extension PatientRecords {
                 patient.record.terms.contains(where: $0.matches)
             }
         }
-        let own = try view.presentReader?.query(query).records ?? []
+        var (own, rest): ([Record], RecordQuery) = ([], query)
+        // A page can end early if very many records have the value.
+        while let page = try view.presentReader?.query(rest) {
+            own += page.records
+            (rest.after, rest.limit) = (page.next, Self.claimantsMax - own.count)
+            guard page.next != nil, rest.limit > 0 else { break }
+            try view.charge(page.keysRead)
+        }
         let found = try own.compactMap { try current($0.key) }.filter { $0.key.type == "Patient" }
         guard !view.traits.isAllLocal else { return found }
         let number = String(token.trimmingPrefix(NHSNumber.system + "|"))

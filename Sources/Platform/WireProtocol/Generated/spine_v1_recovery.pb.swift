@@ -291,6 +291,54 @@ package nonisolated struct Spine_V1_ApplyRestoreRowsRequest: Sendable {
 
   package var encodedRows: Data = Data()
 
+  /// If set, the rows are engine rows of a FHIR base's search index, and have a sequence of their own. They follow
+  /// FinishRestore, and may follow ActivateRestore (docs/formats/ingestion.md). Needs cluster level 5.
+  package var index: Spine_V1_RestoredIndexPart {
+    get {_index ?? Spine_V1_RestoredIndexPart()}
+    set {_index = newValue}
+  }
+  /// Returns true if `index` has been explicitly set.
+  package var hasIndex: Bool {self._index != nil}
+  /// Clears the value of `index`. Subsequent reads from it will return its default value.
+  package mutating func clearIndex() {self._index = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _index: Spine_V1_RestoredIndexPart? = nil
+}
+
+package nonisolated struct Spine_V1_RestoredIndexPart: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The checksum of the parts before this one.
+  package var follows: UInt64 = 0
+
+  package var last: Bool = false
+
+  /// The sender's estimate, which clients are told.
+  package var secondsLeft: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_RestoredIndexStatus: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var nextSequence: UInt64 = 0
+
+  package var secondsLeft: UInt64 = 0
+
+  /// The sender has stopped, and the leader builds the index itself.
+  package var abandoned: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -444,11 +492,22 @@ package nonisolated struct Spine_V1_RestoreStatus: Sendable {
   /// Clears the value of `recordsIndexed`. Subsequent reads from it will return its default value.
   package mutating func clearRecordsIndexed() {self._recordsIndexed = nil}
 
+  /// From Status, while the search index of a base that serves early is incomplete.
+  package var index: Spine_V1_RestoredIndexStatus {
+    get {_index ?? Spine_V1_RestoredIndexStatus()}
+    set {_index = newValue}
+  }
+  /// Returns true if `index` has been explicitly set.
+  package var hasIndex: Bool {self._index != nil}
+  /// Clears the value of `index`. Subsequent reads from it will return its default value.
+  package mutating func clearIndex() {self._index = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _recordsIndexed: UInt64? = nil
+  fileprivate var _index: Spine_V1_RestoredIndexStatus? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -933,7 +992,7 @@ nonisolated extension Spine_V1_BeginRestoreRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_ApplyRestoreRowsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ApplyRestoreRowsRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}sequence\0\u{3}encoded_rows\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}sequence\0\u{3}encoded_rows\0\u{1}index\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -945,12 +1004,17 @@ nonisolated extension Spine_V1_ApplyRestoreRowsRequest: SwiftProtobuf.Message, S
       case 2: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
       case 4: try { try decoder.decodeSingularBytesField(value: &self.encodedRows) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._index) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.keyspace.isEmpty {
       try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
     }
@@ -963,6 +1027,9 @@ nonisolated extension Spine_V1_ApplyRestoreRowsRequest: SwiftProtobuf.Message, S
     if !self.encodedRows.isEmpty {
       try visitor.visitSingularBytesField(value: self.encodedRows, fieldNumber: 4)
     }
+    try { if let v = self._index {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -971,6 +1038,87 @@ nonisolated extension Spine_V1_ApplyRestoreRowsRequest: SwiftProtobuf.Message, S
     if lhs.restoreID != rhs.restoreID {return false}
     if lhs.sequence != rhs.sequence {return false}
     if lhs.encodedRows != rhs.encodedRows {return false}
+    if lhs._index != rhs._index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_RestoredIndexPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RestoredIndexPart"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}follows\0\u{1}last\0\u{3}seconds_left\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.follows) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.last) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.secondsLeft) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.follows != 0 {
+      try visitor.visitSingularFixed64Field(value: self.follows, fieldNumber: 1)
+    }
+    if self.last != false {
+      try visitor.visitSingularBoolField(value: self.last, fieldNumber: 2)
+    }
+    if self.secondsLeft != 0 {
+      try visitor.visitSingularUInt64Field(value: self.secondsLeft, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_RestoredIndexPart, rhs: Spine_V1_RestoredIndexPart) -> Bool {
+    if lhs.follows != rhs.follows {return false}
+    if lhs.last != rhs.last {return false}
+    if lhs.secondsLeft != rhs.secondsLeft {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_RestoredIndexStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RestoredIndexStatus"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}next_sequence\0\u{3}seconds_left\0\u{1}abandoned\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.nextSequence) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.secondsLeft) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.abandoned) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.nextSequence != 0 {
+      try visitor.visitSingularUInt64Field(value: self.nextSequence, fieldNumber: 1)
+    }
+    if self.secondsLeft != 0 {
+      try visitor.visitSingularUInt64Field(value: self.secondsLeft, fieldNumber: 2)
+    }
+    if self.abandoned != false {
+      try visitor.visitSingularBoolField(value: self.abandoned, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_RestoredIndexStatus, rhs: Spine_V1_RestoredIndexStatus) -> Bool {
+    if lhs.nextSequence != rhs.nextSequence {return false}
+    if lhs.secondsLeft != rhs.secondsLeft {return false}
+    if lhs.abandoned != rhs.abandoned {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1243,7 +1391,7 @@ nonisolated extension Spine_V1_RestoreStatusRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{3}supports_revision_jump\0\u{3}records_indexed\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{3}supports_revision_jump\0\u{3}records_indexed\0\u{1}index\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1259,6 +1407,7 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.resumedRevision) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.supportsRevisionJump) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self._recordsIndexed) }()
+      case 9: try { try decoder.decodeSingularMessageField(value: &self._index) }()
       default: break
       }
     }
@@ -1293,6 +1442,9 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._recordsIndexed {
       try visitor.visitSingularUInt64Field(value: v, fieldNumber: 8)
     } }()
+    try { if let v = self._index {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1305,6 +1457,7 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs.resumedRevision != rhs.resumedRevision {return false}
     if lhs.supportsRevisionJump != rhs.supportsRevisionJump {return false}
     if lhs._recordsIndexed != rhs._recordsIndexed {return false}
+    if lhs._index != rhs._index {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
