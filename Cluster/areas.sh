@@ -36,6 +36,7 @@ restore-kills             -       apart  Tests/Recovery/interrupted_test.py
 keyspace-backups          -       apart  Tests/Recovery/keyspaces_test.py
 generated-attacks         -       apart  Tests/Recovery/attacks_test.py
 recovery-runbook          -       apart  Tests/Recovery/runbook_test.py
+document-backups          -       apart  Tests/Recovery/documents_test.py
 s3-faults                 -       apart  Tests/Recovery/s3_faults_test.py
 s3                        -       apart  Tests/Recovery/s3_test.py
 sealed                    -       apart  Tests/Recovery/sealed_test.py

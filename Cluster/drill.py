@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-from lib import attack, auth, backups, fhir, patients, processes, s3
+from lib import attack, auth, backups, documents, fhir, patients, processes, s3
 from lib.backups import endpoints, now, wait_archived
 from lib.cluster import ClusterError
 from lib.forgery import Forgery
@@ -24,6 +24,8 @@ from lib.traffic import TAMPERING_ROLES, Traffic
 
 BUCKET, PREFIX = "spine-backups", "production"
 NEW_PREFIX = "recovered"
+DOCUMENT_BUCKET = "spine-documents"
+DOCUMENT_ACCESS = ("documents", DOCUMENT_BUCKET, PREFIX)
 # The attacker steals the password of one of these. The recovery team is not told which.
 INTEGRATIONS = ["lab-feed", "pharmacy-feed", "referrals"]
 USERS = {name: ["records"] for name in INTEGRATIONS} | {"recovery-team": ["recovery", "auditor", "records"]}
@@ -113,6 +115,7 @@ class Story:
         self.team = self.production.ctl("recovery-team")
         self.trust: list[object] = []
         self.audit_trust: list[object] = []
+        self.library = documents.Library()
 
     def with_role(self, _: object) -> list[str]:
         return ["env", *(f"{name}={value}" for name, value in self.cluster_role.items())]
@@ -121,12 +124,13 @@ class Story:
         if s3.program() and not self.options.directory:
             self.server = s3.Server(self.folder / "s3")
             self.server.create_bucket(BUCKET)
+            self.server.create_bucket(DOCUMENT_BUCKET, locks=False)
             self.repository, self.new_repository = self.server.url(BUCKET, PREFIX), self.server.url(BUCKET, NEW_PREFIX)
-            self.cluster_role = self.server.role("cluster", BUCKET, PREFIX)
-            self.team = self.production.ctl("recovery-team", self.server.role("recovery", BUCKET, PREFIX))
+            self.cluster_role = self.server.role("cluster", BUCKET, PREFIX, DOCUMENT_ACCESS)
+            self.team = self.production.ctl("recovery-team", self.server.role("recovery", BUCKET, PREFIX, DOCUMENT_ACCESS))
         else:
             say("No S3 server is used, so the repository is a directory. That leaves unproved: Object Lock, the "
-                "roles' permissions, and that overwriting an object hides nothing.")
+                "roles' permissions, that overwriting an object hides nothing, and the recovery of a document bucket.")
         recipient = backups.make_identity(self.folder / "identity.txt")
         for key in ("report-key.pem", "approver-key.pem"):
             backups.make_signing_key(self.folder / key)
@@ -134,6 +138,8 @@ class Story:
         cluster.start()
         cluster.wait_serving()
         cluster.verify_signatures()
+        if self.server:
+            Spinectl(cluster.binaries).ok("settings", "set", "document-bucket", self.server.url(DOCUMENT_BUCKET, PREFIX), *endpoints(cluster))
         cluster.enable_access_control(USERS, auditing="writes", limits=False, two_person=False)
         root = auth.connect(cluster.nodes[0].endpoint, cluster.login("root"))
         for role in TAMPERING_ROLES:
@@ -157,6 +163,22 @@ class Story:
             traffic.round()
             rounds -= 1
 
+    def scan(self, sizes: dict[str, int]) -> None:
+        """Stores documents."""
+        server = fhir.Server(self.production.nodes[0].fhir, token=self.production.fhir_token(subject="scanner"))
+        for key, size in sizes.items() if self.server else []:
+            self.library.put(server, key, size)
+        server.close()
+
+    def check_documents(self, clean: SecuredCluster, report: Any) -> None:
+        if not self.server:
+            return
+        library, server = self.library.latest(), fhir.Server(clean.nodes[0].fhir, token=clean.login("root"))
+        if (wrong := library.wrong(server)) or report["counts"]["documents"] != len(library.contents):
+            raise ClusterError(f"the report counts {report['counts']['documents']} documents, and these lack their content: {wrong}")
+        server.close()
+        say(f"   All {len(library.contents)} documents are back in the bucket, from the backups alone.")
+
     def attack(self, cluster: SecuredCluster, traffic: Traffic, victims: list[str]) -> tuple[str, str]:
         """Returns the times of the first damage and of the break-in on the machines."""
         token = cluster.login(self.stolen)
@@ -164,6 +186,7 @@ class Story:
         began = now()
         traffic.tamper(token)
         self.work(traffic, 1)
+        self.scan({"Binary/during-the-attack": documents.SMALL})
         deleted = delete_observations(cluster, self.stolen)
         wait_archived(self.team, cluster)
         break_in = now()
@@ -179,6 +202,8 @@ class Story:
         say("5. The attacker is not allowed to disable the backups, but breaks into the machines and destroys the cluster.")
         if self.server:
             say(f"   With the cluster's credentials, {attack_repository(self.server, self.cluster_role)}.")
+            ruined = documents.ruin(self.server, DOCUMENT_BUCKET, PREFIX, self.cluster_role)
+            say(f"   The same credentials delete or overwrite all {ruined} objects of the document bucket.")
         return began, break_in
 
     def wait_audit_copied(self) -> None:
@@ -229,7 +254,7 @@ class Story:
 
     def restore(self, break_in: str) -> tuple[SecuredCluster, Any, float]:
         if self.server:
-            self.cluster_role = self.server.role("cluster", BUCKET, NEW_PREFIX)
+            self.cluster_role = self.server.role("cluster", BUCKET, NEW_PREFIX, DOCUMENT_ACCESS)
         clean = SecuredCluster(self.folder / "clean", self.options.bin, tls=False, wrap=self.with_role, nodes=1 if self.options.short else 3)
         clean.start()
         clean.wait_serving()
@@ -266,6 +291,7 @@ def play(options: argparse.Namespace, folder: Path) -> str:
     forgery = Forgery(cluster, story.team, signer)
     forgery.play(lambda excluded: story.recover(folder / "forgery", cluster, ["--exclude", excluded]), say)
     import_patients(cluster, folder / "import", 6 if options.short else 500, options.data)
+    story.scan({"Binary/scan": documents.LARGE, "DocumentReference/letter": documents.SMALL})
     traffic = Traffic(cluster, signer)
     story.work(traffic, 3)
     say(f"3. A bulk import is done, and PDS, EPS, the SCR and the NRL have taken {len(traffic.writes)} writes.")
@@ -282,6 +308,7 @@ def play(options: argparse.Namespace, folder: Path) -> str:
         f"{verdict.listed} are listed for review. It has none of the attacker's.")
     say(f"   Of {verdict.untouched} writes to records that the attacker did not touch, {verdict.untouched_listed} need a review. "
         f"None of {verdict.dispensed} dispensed prescriptions can be dispensed again, and every opt-out holds.")
+    story.check_documents(clean, report)
     story.check_locked_out(clean, attacker)
     forgery.check_restored(clean)
     clean.kill()

@@ -73,10 +73,14 @@ class Server:
         self.client().create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=locks,
                                     CreateBucketConfiguration={"LocationConstraint": REGION})
 
-    def role(self, name: str, bucket: str, prefix: str) -> dict[str, str]:
-        """Temporary credentials that allow what `Cluster/iam/NAME.json` does, as environment variables."""
-        text = (ROOT / "Cluster" / "iam" / f"{name}.json").read_text()
-        policy = json.loads(text.replace("BUCKET", bucket).replace("PREFIX", prefix))
+    def role(self, name: str, bucket: str, prefix: str, *others: tuple[str, str, str]) -> dict[str, str]:
+        """Temporary credentials that allow what `Cluster/iam/NAME.json` does, and what `others` do, as environment variables."""
+        def read(name: str, bucket: str, prefix: str) -> Any:
+            text = (ROOT / "Cluster" / "iam" / f"{name}.json").read_text()
+            return json.loads(text.replace("BUCKET", bucket).replace("PREFIX", prefix))
+
+        policy = read(name, bucket, prefix)
+        policy["Statement"] += [each | {"Sid": other[0] + each["Sid"]} for other in others for each in read(*other)["Statement"]]
         # MinIO rejects a policy with these keys. The S3 test checks that Spine's requests would meet the conditions.
         policy["Statement"] = [statement for statement in policy["Statement"]
                                if statement["Sid"] not in ("NeverOverwrite", "NoMultipartUploads")]

@@ -315,6 +315,22 @@ groups:
           summary: "{{ $labels.cluster }}: the BACKUP alarm is raised"
           runbook_url: docs/operations/alerts.md#spinebackupfailing
 
+      - alert: SpineDocumentsDamaged
+        expr: max by (cluster) (spine_documents_damaged{job="spined"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $value }} documents are missing or altered"
+          runbook_url: docs/operations/alerts.md#spinedocumentsdamaged
+
+      - alert: SpineDocumentCheckFailing
+        expr: max by (cluster) (spine_documents_check_failing{job="spined"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the check of the document bucket fails"
+          runbook_url: docs/operations/alerts.md#spinedocumentcheckfailing
+
       - alert: SpineBackupOld
         expr: |
           min by (cluster) (spine_backup_point_age_seconds{job="spined"})

@@ -141,6 +141,8 @@ CASES = [
 
     critical("SpineBackupsNotEnabled", 14, 16, *flag("spine_backup_enabled", 0, 1)),
     critical("SpineBackupFailing", 4, 6, *flag("spine_backup_alarm", 1, 0)),
+    critical("SpineDocumentsDamaged", 0, 2, *flag("spine_documents_damaged", 3, 0)),
+    Case("SpineDocumentCheckFailing", 14, 16, *flag("spine_documents_check_failing", 1, 0)),
     Case("SpineBackupOld", 4, 6,
          *ratio("spine_backup_point_age_seconds", "spine_backup_point_interval_seconds", DAY, 1.6 * DAY, 1.4 * DAY)),
     Case("SpineArchiveLagging", 1, 3,

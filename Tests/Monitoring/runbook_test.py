@@ -41,6 +41,7 @@ SCENARIOS = {
     service_faults.quota_and_upgrade: [
         "SpineQuotaFilling", "SpineUpgradeUnfinished", "SpineFHIRIndexNotReady", "SpineNoSpace"],
     service_faults.prescriptions: ["SpinePrescriptionExceptions", "SpinePrescriptionExceptionsStale"],
+    service_faults.document_bucket: ["SpineDocumentsDamaged", "SpineDocumentCheckFailing"],
     service_faults.full_disk: ["SpineDiskFilling"],
     service_faults.slow_reads: ["SpinePoolSaturated"],
     service_faults.fhir_clients: ["SpineFHIRSlow", "SpineOverloaded", "SpineFHIRExportsFailing"],

@@ -11,8 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import grpc
+import pytest
 from Durability.disks import small_disk
-from lib import etcd, fhir, processes
+from lib import documents, etcd, fhir, processes, s3
 from lib.backups import endpoints, make_identity, wait_archived
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
@@ -125,6 +126,26 @@ def certificates(on_call):
         renew_peer_certificate(cluster, "n1", 2)
         year = time.gmtime(time.time() + 730 * 86400).tm_year
         on_call.follow("SpineCertificateExpiring", f'use="peer"}} .* {year}', repair=renew, use="peer")
+
+
+def document_bucket(on_call):
+    if not s3.program():
+        pytest.skip("minio is not installed: put it in PATH or in .build/minio/bin")
+    minio, identity = s3.Server(on_call.folder / "s3"), on_call.folder / "identity.txt"
+    minio.create_bucket("documents", locks=False)
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in minio.role("documents", "documents", "live").items():
+            patch.setenv(name, value)
+        with on_call.watching(on_call.clusters.new(nodes=1, flags=["--corrupt-check-time", "2s"])) as cluster:
+            cluster.ok("settings", "set", "document-bucket", minio.url("documents", "live"))
+            documents.Library().put(fhir.Server(cluster.nodes[0].fhir), "Binary/scan")
+            status = cluster.json("backup", "enable", "--repository", on_call.folder / "repository", "--recipient", make_identity(identity))
+            wait_archived(Spinectl(on_call.binaries), cluster)
+            documents.ruin(minio, "documents")
+            on_call.follow("SpineDocumentsDamaged", "repaired 1 document", variables={"IDENTITY": str(identity), "SIGNER": status["signer"]})
+            minio.stop()
+            on_call.follow("SpineDocumentCheckFailing", "0 missing", repair=minio.start)
+    minio.stop()
 
 
 def prescriptions(on_call):

@@ -100,6 +100,12 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
         try? PackedRows(bytes).forEach { _, value in
             try ExportedEntry(value).forEachTerm { _ = PharmacyQueue.isDeferral($0) }
         }
+        _ = (try? DocumentUse.all(inRows: bytes[...]), try? ArchivedDocuments.entries(in: bytes))
+        if let page = try? DocumentPage(decoding: bytes),
+            (try? DocumentPage(decoding: page.encoded)) != page
+        {
+            return false
+        }
         var rest = bytes[...]
         while let row = try? RowView(taking: &rest) {
             if let authorship = try? row.decoded().authorship {

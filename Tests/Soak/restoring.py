@@ -59,6 +59,7 @@ def _restore(world: World, moment: int, words: list[str], replays: bool) -> Rest
     result = Spinectl(world.binaries).run(
         "snapshot", "restore", *world.trust[1:], "--identity", world.identity, *words, "--data-dir", cluster.nodes[0].data,
         "--admin-password-file", cluster.password_file("root"), "--encryption-key-file", cluster.encryption_key,
+        *(world.documents.restore_options() if world.documents else []),
         seconds=600 + world.megabytes)
     world.log(f"spinectl snapshot restore {' '.join(words)}: {result.returncode} {result.stderr}", is_detail=True)
     if result.returncode == 1:
@@ -79,6 +80,8 @@ def _restore(world: World, moment: int, words: list[str], replays: bool) -> Rest
             restore.problems += world.ballast.check(connections, cluster.nodes[0])
         if replays:
             restore.problems += check_replay(world, cluster, connections, moment, partial(contents, cluster, connections))
+        if world.documents:
+            restore.problems += world.documents.check(connections, cluster.nodes[0])
         return restore
     finally:
         cluster.kill()

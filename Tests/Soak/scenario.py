@@ -132,6 +132,8 @@ class Scenario:
             world.problems += world.ballast.check(world.root_connections, world.deployment.nodes[0])
         workloads = list(world.workloads.values())
         concurrently(world.lives.finish, world.housekeeping.finish, world.quota.finish, *(workload.stop_clients for workload in workloads))
+        if world.documents:
+            world.documents.finish()
         world.problems += world.pds_events.finish()
         world.problems += world.summary_records.finish()
         world.problems += world.prescriptions.finish() if world.prescriptions else []

@@ -19,6 +19,7 @@ from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
 from .ballast import BALLAST, Ballast
 from .connections import Connections, Unavailable
 from .deployment import NHS_BASES, Deployment
+from .documents import Documents
 from .exceptions import Exceptions
 from .housekeeping import Housekeeping
 from .lives import Lives
@@ -48,6 +49,8 @@ class World:
         self.folder, self.binaries, self.seed = folder, binaries, seed
         self.prescriptions: Prescriptions | None = None
         self.s3 = s3.Server(folder / "s3") if uses_s3 else None
+        self.document_server = self.s3 or (s3.Server(folder / "s3") if s3.program() else None)
+        self.documents: Documents | None = None
         self.chance = Random(f"{seed} world")
         self.deployment = Deployment(folder, binaries, Random(f"{seed} deployment"), megabytes)
         self.repository = folder / "volume" / "repository"
@@ -99,9 +102,12 @@ class World:
         deployment = self.deployment
         self.repository.parent.mkdir()
         location: Path | str = self.repository
+        if self.document_server:
+            os.environ.update(self.document_server.administrator)
+        else:
+            self.log("skipped documents, because minio is not installed")
         if self.s3:
             self.s3.create_bucket(BUCKET)
-            os.environ.update(self.s3.administrator)
             location = self.s3.url(BUCKET, "soak")
         deployment.boot(deployment.voters)
         deployment.await_serving(deployment.nodes)
@@ -124,6 +130,7 @@ class World:
         self.exceptions = Exceptions(self, USER)
         self.lives = Lives(self, USER)
         self.housekeeping = Housekeeping(self)
+        self.documents = Documents(self, self.document_server) if self.document_server else None
         self.quota = SubscriptionQuota(REST(deployment, self.connections), REST(deployment, self.root_connections))
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
@@ -250,5 +257,7 @@ class World:
             workload.stops_clients.set()
             workload.stops_streams.set()
         self.deployment.shut_down()
-        if self.s3:
-            self.s3.stop()
+        if self.documents:
+            self.documents.stops.set()
+        if self.document_server:
+            self.document_server.stop()

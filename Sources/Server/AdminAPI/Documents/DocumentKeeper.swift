@@ -191,9 +191,9 @@ package final class DocumentKeeper: Sendable {
         }
     }
 
-    /// In Prometheus's text format. Only the member that does the work has any.
+    /// In Prometheus's text format. They are 0 except on the member that does the work.
     package func metrics() -> String {
-        guard let report = summary.withLock({ $0 }) else { return "" }
+        let report: Spine_V1_DocumentReport = summary.withLock { $0 } ?? Spine_V1_DocumentReport()
         let isFailing: Bool = !report.failure.isEmpty || !report.collectionFailure.isEmpty
         let gauges: [(name: String, help: String, value: UInt64)] = [
             ("stored", "Documents that the last check found in use.", report.documents),

@@ -1,4 +1,3 @@
-import BackupRepository
 import ObjectStorage
 import Primitives
 
@@ -6,33 +5,35 @@ import Primitives
 ///
 /// An object goes only if two surveys, a grace period apart, have both found it unused. An upload ends within less than
 /// that period, so the second survey sees its version. No clock but this member's monotonic one is involved.
-struct OrphanCollector: Sendable {
+package struct OrphanCollector: Sendable {
     /// Further orphans wait for a later check.
     private static let rememberedMax = 500_000
 
     /// What the versions of all FHIR bases need.
-    struct Survey: Sendable {
+    package struct Survey: Sendable {
         let began: ContinuousClock.Instant
         /// A false member only keeps an orphan.
-        var ids = BloomFilter()
+        package var ids = BloomFilter()
         /// False if a group was being filled, or the groups changed meanwhile.
-        var isComplete = true
+        package var isComplete = true
+
+        package init(began: ContinuousClock.Instant) { self.began = began }
     }
 
-    struct Outcome: Hashable, Sendable {
-        var waiting = 0
-        var deleted = 0
-        var otherClusters = 0
+    package struct Outcome: Hashable, Sendable {
+        package var waiting = 0
+        package var deleted = 0
+        package var otherClusters = 0
     }
 
     private let grace: Duration
     /// When each orphan was first listed.
     private var orphans: [Bytes: ContinuousClock.Instant] = [:]
 
-    init(grace: Duration) { self.grace = grace }
+    package init(grace: Duration) { self.grace = grace }
 
     /// - Parameter own: this cluster's mark.
-    mutating func collect(
+    package mutating func collect(
         in bucket: DocumentBucket, after survey: Survey, as own: DocumentBucket.Mark,
         now: () -> ContinuousClock.Instant = { .now }
     ) async throws -> Outcome {

@@ -1,0 +1,333 @@
+"""The life cycle of documents, on MinIO (docs/operations/document-care.md). The oracle is the content that was sent."""
+
+import itertools
+import json
+import shutil
+import time
+
+import pytest
+from Harness.calls import PATIENCE
+from Harness.checks import check
+from Harness.cluster import PARTITIONED
+from lib import documents, fhir, processes, reindexing
+from lib.backups import make_signing_key, seconds_between, wait_archived
+from lib.cluster import http_get
+from lib.documents import LARGE, Library
+from Recovery.support import BUCKET, content, manifests, moment, versions
+
+DOCUMENTS = "documents"
+NUMBERS = itertools.count(1)
+
+
+@pytest.fixture(scope="module")
+def minio(server):
+    """The programs that start after it have its credentials."""
+    server.create_bucket(DOCUMENTS, locks=False)
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in server.administrator.items():
+            patch.setenv(name, value)
+        yield server
+
+
+class Source:
+    """A cluster with a bucket, and what it has stored."""
+
+    def __init__(self, site, minio, base="fhir", **options):
+        self.site, self.minio, self.prefix, self.library = site, minio, f"live-{next(NUMBERS)}/", Library()
+        self.cluster = site.cluster(**options).use_base(base)
+        self.cluster.ok("settings", "set", "document-bucket", minio.url(DOCUMENTS, self.prefix))
+        self.server = fhir.Server(self.cluster.nodes[0].fhir)
+
+    def back_up(self, repository=None, *words):
+        self.repository = repository or self.site.path("repository")
+        status = self.cluster.json("backup", "enable", "--repository", self.repository, "--recipient", self.site.recipient,
+                                   "--archive-interval", "1s", *words)
+        self.keys = [*self.site.identity, "--signer", status["signer"]]
+        self.trust = ["--repository", self.repository, *self.keys]
+        return self.archived()
+
+    def archived(self):
+        return wait_archived(self.site.ctl, self.cluster, PATIENCE)
+
+    def point(self):
+        last = self.cluster.json("backup", "status")["last_point_time"]
+        self.cluster.ok("backup", "now")
+        processes.wait_until("the point", lambda: self.cluster.json("backup", "status")["last_point_time"] > last, PATIENCE, pause=0.3)
+
+    def parts(self):
+        return set(documents.parts(self.minio, DOCUMENTS, self.prefix))
+
+    def put(self, key, size=documents.SMALL):
+        """Returns the keys of its parts."""
+        before = self.parts()
+        self.library.put(self.server, key, size)
+        return sorted(self.parts() - before)
+
+    def expunge(self, key):
+        assert self.server.post(f"{key}/$expunge", None).status == 200
+        self.library.contents = {path: data for path, data in self.library.contents.items() if path.split("/_history")[0] != key}
+
+    def delete(self, part):
+        self.minio.client().delete_object(Bucket=DOCUMENTS, Key=part)
+
+    def ruin(self):
+        return documents.ruin(self.minio, DOCUMENTS, self.prefix)
+
+
+def elsewhere(minio):
+    return minio.url(DOCUMENTS, f"new-{next(NUMBERS)}")
+
+
+def at(cluster, base="fhir"):
+    server = fhir.Server(f"{cluster.nodes[0].fhir.rpartition('/')[0]}/{base}")
+    processes.wait_until(base, lambda: server.get("metadata").status == 200, PATIENCE, pause=0.1)
+    if base == PARTITIONED:
+        reindexing.wait_complete(server, PATIENCE)
+    return server
+
+
+def report(cluster, *words, code=0):
+    return json.loads(cluster.run("documents", *words, "--output", "json", code=code).stdout)
+
+
+def findings(cluster):
+    found = json.loads(cluster.run("doctor", "--output", "json").stdout)["findings"]
+    return [each["summary"] for each in found if each["check"] == "documents"]
+
+
+def test_damage_is_found_and_repaired_and_a_restore_needs_only_the_repository(site, minio):
+    source = Source(site, minio)
+    cluster, library = source.cluster, source.library
+    replaced, large = source.put("Binary/a"), source.put("Binary/large", LARGE)
+    source.back_up(minio.url(BUCKET, "whole"))
+    source.put("Binary/a")
+    source.put("DocumentReference/letter")
+    source.archived()
+    with check("the copies are locked, and verified"):
+        assert not site.ctl.json("backup", "audit", "--repository", source.repository)["findings"]
+        assert sum(each["Size"] for each in versions(minio, "whole/packs/")) > LARGE + 3 * documents.SMALL
+        site.ctl.ok("snapshot", "verify", source.repository, *source.keys)
+    with check("a check, doctor and the metric show a missing and an altered object, also of an earlier version"):
+        assert report(cluster, "check")["documents"] == 4
+        source.delete(replaced[0])
+        minio.client().put_object(Bucket=DOCUMENTS, Key=large[0], Body=bytes((4 << 20) + 16))
+        found = report(cluster, "check", code=1)
+        assert ([each["resource"] for each in found["damaged"]], found["missing"], found["altered"]) == (["Binary/a", "Binary/large"], 1, 1)
+        assert report(cluster, "check", "--quick", code=1)["damaged"] == found["damaged"]
+        assert findings(cluster) == ["2 documents missing or altered in the bucket: fhir/Binary/a, fhir/Binary/large"]
+        assert b"\nspine_documents_damaged 2\n" in http_get(f"{cluster.nodes[0].client}/metrics", 30)
+    with check("a point goes on without them, and says so"):
+        source.point()
+        assert "Binary/large" in site.ctl.fails("snapshot", "verify", source.repository, *source.keys, saying="lacks 2 documents")
+    with check("a repair takes them from the earlier point"):
+        assert report(cluster, "repair", *source.trust)["repaired"] == 2
+        assert library.wrong(source.server) == []
+    with check("a clear-text point and a change of the bucket are refused"):
+        cluster.refuses("snapshot", "create", site.path("clear"), saying="Binary/a has a document in the bucket")
+        cluster.refuses("settings", "set", "document-bucket", elsewhere(minio), saying="first copy its folder")
+        cluster.refuses("settings", "set", "document-bucket", "", saying="still holds documents")
+    source.archived()
+    cluster.kill()
+    source.ruin()
+    with (check("an offline restore fills a new bucket"),
+          site.restored(source.repository, "--latest", "--document-bucket", elsewhere(minio)) as target):
+        assert library.wrong(at(target)) == []
+        assert report(target, "check")["other_clusters"] == 0
+
+
+def test_only_unused_objects_of_an_unshared_folder_are_deleted(site, minio):
+    def collect(cluster):
+        report(cluster, "check", "--quick")
+        report(cluster, "check", "--quick")
+        time.sleep(1.1)
+        return report(cluster, "check", "--quick")
+
+    flags = ["--document-grace", "1s"]
+    source = Source(site, minio, flags=flags)
+    source.put("Binary/deleted")
+    assert source.server.request("DELETE", "Binary/deleted").status in (200, 204)
+    del source.library.contents["Binary/deleted"]
+    needed, erased = source.parts(), source.put("Binary/erased")
+    source.expunge("Binary/erased")
+    folder = erased[0].rpartition("/")[0]
+    unfinished, foreign = f"{folder}/{'a' * 32}.000003", f"{source.prefix}{'b' * 32}/{'a' * 32}.000000"
+    for key in (unfinished, foreign):
+        minio.client().put_object(Bucket=DOCUMENTS, Key=key, Body=b"part")
+    with check("an expunged document and an unfinished upload go, and history and another folder stay"):
+        collect(source.cluster)
+        assert source.parts() == needed | {foreign}
+    with check("a restored cluster shares the folder, and then neither deletes"):
+        point = site.path("point")
+        source.cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
+        restored = site.cluster(flags=flags)
+        restored.ok("snapshot", "restore", point, *site.identity)
+        later = source.put("Binary/later")
+        assert collect(restored)["other_clusters"] == 1
+        assert source.library.wrong(source.server) == []
+    with check("until it adopts the folder"):
+        source.cluster.kill()
+        assert report(restored, "adopt")["other_clusters"] == 0
+        collect(restored)
+        assert not source.parts() & set(later) and needed <= source.parts()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("base", ["fhir", PARTITIONED])
+def test_restores_replays_and_reverts_bring_their_documents(site, minio, base):
+    source = Source(site, minio, base, nodes=3)
+    source.put("Binary/a")
+    source.back_up(None, "--differential-every", "3s")
+    source.put("Binary/large", LARGE)
+    processes.wait_until("a differential point", lambda: any("base" in content(each) for each in manifests(source.repository)), PATIENCE)
+    source.put("DocumentReference/letter")
+    clean, early = moment(), Library(source.library.contents)
+    source.put("Binary/a")
+    source.put("Binary/later")
+    end = moment()
+    source.archived()
+    source.ruin()
+    with check("an online restore keeps the new cluster's bucket, and a replay adds the later documents"):
+        target = site.cluster()
+        target.ok("settings", "set", "document-bucket", elsewhere(minio))
+        restore = ["snapshot", "restore", source.repository, *source.keys, "--to-time", clean]
+        target.refuses(*restore, "--document-bucket", elsewhere(minio), saying="the cluster keeps its documents in")
+        target.ok(*restore)
+        assert early.wrong(at(target, base)) == []
+        replay = ["backup", "replay", *source.trust, "--after", clean]
+        plan = site.ctl.json(*replay, "--dry-run")
+        assert target.json(*replay, "--until", plan["until"], "--plan", plan["plan"], "--out", site.path("review"))["review"] == 0
+        assert source.library.latest().wrong(at(target, base)) == []
+        assert report(target, "check")["documents"] == 5
+    with check("a restore under another name needs a bucket, and fills it"):
+        other = site.cluster()
+        other.refuses(*restore, "--keyspace", base, "--as", "fhir-copy", saying="the cluster has no bucket")
+        other.ok("settings", "set", "document-bucket", elsewhere(minio))
+        other.ok(*restore, "--keyspace", base, "--as", "fhir-copy")
+        assert early.wrong(at(other, "fhir-copy")) == []
+    with check("a revert restores the content that it returns to"):
+        revert = ["backup", "revert", *source.trust, "--from", clean, "--to", end]
+        source.cluster.ok(*revert, "--plan", source.cluster.json(*revert, "--dry-run")["plan"])
+        assert "Binary/a" not in early.wrong(source.server)
+    with check("a new leader repairs the rest"):
+        source.cluster.kill([source.cluster.leader("system")])
+        assert report(source.cluster, "repair", *source.trust)["repaired"] == 4
+
+
+@pytest.mark.full
+def test_a_moment_is_archived_only_with_its_documents(site, minio):
+    source = Source(site, minio)
+    source.back_up()
+    folder, aside = source.repository / "manifests", site.path("aside")
+    with check("while the bucket is away, the archive stays before the upload"):
+        folder.rename(aside)
+        source.put("Binary/a")
+        written = moment()
+        minio.stop()
+        try:
+            aside.rename(folder)
+            processes.wait_until("the alarm", lambda: "fhir" in source.cluster.json("backup", "status").get("alarm", ""), PATIENCE, pause=0.3)
+            assert seconds_between(source.cluster.json("backup", "status")["archived_through"], written) > 0
+            source.cluster.refuses("documents", "check", saying="could not check its documents")
+            assert "the check of the documents fails" in findings(source.cluster)[0]
+        finally:
+            minio.start()
+        source.archived()
+        report(source.cluster, "check")
+    with check("an object that is altered before it is copied stops no backup, and is reported without a request"):
+        folder.rename(aside)
+        (part,) = source.put("Binary/lost")
+        minio.client().put_object(Bucket=DOCUMENTS, Key=part, Body=bytes(documents.SMALL + 16))
+        aside.rename(folder)
+        source.archived()
+        processes.wait_until("the finding", lambda: "fhir/Binary/lost" in "".join(findings(source.cluster)), PATIENCE)
+        source.cluster.refuses("documents", "repair", *source.trust, saying="no intact copy")
+    with check("a restore names it and fails, but restores the rest"):
+        target = site.cluster()
+        target.refuses("snapshot", "restore", source.repository, *source.keys, "--latest", "--document-bucket", elsewhere(minio),
+                       saying="has the documents of Binary/lost")
+        assert source.library.latest().wrong(at(target)) == ["Binary/lost"]
+    with check("once it is expunged, a restore succeeds"):
+        source.expunge("Binary/lost")
+        source.archived()
+        with site.restored(source.repository, "--latest", "--document-bucket", elsewhere(minio)) as target:
+            assert source.library.wrong(at(target)) == []
+
+
+@pytest.mark.full
+def test_pruning_and_copies_keep_the_documents(site, minio):
+    source = Source(site, minio)
+    (part,) = source.put("Binary/a")
+    source.back_up(None, "--keep", "1s", "--full-every", "1h")
+    prune = ["backup", "prune", "--repository", source.repository, "--signer", source.keys[-1]]
+    with check("the last point with a document stays"):
+        source.delete(part)
+        source.point()
+        time.sleep(2)
+        assert "does not verify" in site.ctl.run(*prune).stderr
+        assert report(source.cluster, "repair", *source.trust)["repaired"] == 1
+    with check("it goes once a later one has the document, and a copy of the rest restores"):
+        source.point()
+        time.sleep(2)
+        source.archived()
+        site.ctl.ok(*prune)
+        assert len([pack for pack in (source.repository / "packs").iterdir() if pack.stat().st_size > documents.SMALL]) == 1
+        source.cluster.kill()
+        copy = site.path("copy")
+        site.ctl.ok("backup", "copy", "--repository", source.repository, "--to", copy, "--signer", source.keys[-1])
+        shutil.rmtree(source.repository)
+        with site.restored(copy, "--latest", "--document-bucket", elsewhere(minio)) as target:
+            assert source.library.wrong(at(target)) == []
+    with check("a drill opens the documents"):
+        drill = site.ctl.json("drill", "run", "--repository", copy, *source.keys, "--rpo", "1h", "--report-dir", site.path("report"))
+        assert {each["name"]: each["status"] for each in drill["checks"]}["Documents"] == "pass"
+
+
+@pytest.mark.full
+def test_a_recovery_in_place_repairs_the_bucket(site, minio):
+    source = Source(site, minio)
+    source.put("Binary/a")
+    source.put("Binary/b")
+    source.back_up()
+    clean, honest = moment(), Library(source.library.contents)
+    source.put("Binary/a")
+    end = moment()
+    source.archived()
+    source.ruin()
+    directory, key = site.path("recovery"), site.path("key")
+    make_signing_key(key)
+    plan = source.cluster.json("recover", "plan", directory, *source.trust, "--exclude", f"{clean}..{end}")
+    done = source.cluster.json("recover", "run", directory, *site.identity, "--plan", plan["planSha256"], "--signing-key", key)
+    assert (done["plan"]["method"], done["counts"]["documents"]) == ("revert", 3)
+    assert honest.wrong(source.server) == []
+
+
+@pytest.mark.full
+def test_a_mirror_copies_the_documents(site, minio):
+    source, target = Source(site, minio), site.cluster()
+    source.put("Binary/large", LARGE)
+    source.put("DocumentReference/letter")
+    mirror = ["--from", source.cluster.endpoints[0], "--keyspace", "fhir"]
+    target.refuses("mirror", "start", *mirror, "--until-caught-up", saying="the target has no bucket")
+    target.ok("settings", "set", "document-bucket", elsewhere(minio))
+    target.ok("mirror", "start", *mirror, "--until-caught-up")
+    (part,) = source.put("Binary/damaged")
+    stored = minio.client().get_object(Bucket=DOCUMENTS, Key=part)["Body"].read()
+    minio.client().put_object(Bucket=DOCUMENTS, Key=part, Body=bytes(len(stored)))
+    for _ in range(2):
+        target.refuses("mirror", "start", *mirror, "--until-caught-up", saying="document of Binary/damaged is damaged")
+    minio.client().put_object(Bucket=DOCUMENTS, Key=part, Body=stored)
+    source.put("DocumentReference/letter")
+    target.ok("mirror", "cutover", *mirror)
+    source.ruin()
+    assert source.library.wrong(at(target)) == []
+
+
+@pytest.mark.full
+def test_scheduled_checks_read_every_object_in_turn(site, minio):
+    source = Source(site, minio, flags=["--corrupt-check-time", "1s", "--scrub-bytes-per-second", "1000000"])
+    parts = [source.put(f"Binary/b{number}")[0] for number in range(6)]
+    metrics = f"{source.cluster.nodes[0].client}/metrics"
+    processes.wait_until("a check", lambda: b"\nspine_documents_stored 6\n" in http_get(metrics, 30), PATIENCE, pause=0.3)
+    for part in parts:
+        minio.client().put_object(Bucket=DOCUMENTS, Key=part, Body=bytes(documents.SMALL + 16))
+    processes.wait_until("the findings", lambda: b"\nspine_documents_damaged 6\n" in http_get(metrics, 30), PATIENCE, pause=0.3)
