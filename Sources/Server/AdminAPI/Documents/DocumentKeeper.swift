@@ -62,6 +62,8 @@ package final class DocumentKeeper: Sendable {
                 await last.task.value
                 running = nil
             }
+            // The next leader may remove a recovery's mark, of which this member would know nothing.
+            if !isLeader { collector.withLock { $0 = OrphanCollector(grace: schedule.grace) } }
             if running == nil, hasBucket, let records, isDue(records) {
                 isChecking.store(true, ordering: .releasing)
                 running = (records.url, records.requested, Task { await check() })
