@@ -16,7 +16,7 @@ from lib import processes
 from lib.cluster import ClusterError, free_base_port
 from publishing.files import write_all
 
-from . import load, size_bulk, size_load, size_report, size_serving, spine_people
+from . import load, size_bulk, size_load, size_report, size_restores, size_serving, spine_people
 from .national_phases import Figures
 from .progress import say
 from .results import Results, machine, print_bars, programs_digest, ratio, refuse_memory, table, text_of
@@ -52,10 +52,16 @@ def patients(text: str) -> int:
     return int(text)
 
 
+def all_phases() -> dict[str, tuple[Callable[[Site], Figures], str | None]]:
+    """With those that run only on request."""
+    return PHASES | size_restores.PHASES
+
+
 def phases(text: str) -> list[str]:
-    if not set(text.split(",")) <= set(PHASES):
-        raise argparse.ArgumentTypeError(f"choose from {', '.join(PHASES)}")
-    return text.split(",")
+    names = [name for word in text.split(",") for name in (size_restores.MEASURED if word == "restores" else [word])]
+    if not set(names) <= set(all_phases()):
+        raise argparse.ArgumentTypeError(f"choose from {', '.join(all_phases())}, restores")
+    return names
 
 
 def minutes(text: str) -> float:
@@ -69,7 +75,10 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--keep", type=Path, metavar="DIR",
                         help="keep the data and the results there, instead of in --dir; a second run does only the missing phases")
     parser.add_argument("--only", type=phases, metavar="PHASES",
-                        help=f"run these, even if they are done, and any missing ones that they need: {','.join(PHASES)}")
+                        help=f"run these, even if they are done, and any missing ones that they need: {','.join(PHASES)}. "
+                             f"These run only if named, or all as `restores`: {','.join(size_restores.MEASURED)}")
+    parser.add_argument("--released", type=lambda text: Path(text).resolve(), metavar="DIR",
+                        help="a release build of an earlier spined and spinectl, for released-offline")
     parser.add_argument("--phase-minutes", type=minutes, help="after which a phase fails (10, and 1 for each 10,000 patients)")
     parser.add_argument("--least-cache-mib", type=int, default=CACHE_MIB_MIN,
                         help=f"the cache where 2%% would be less ({CACHE_MIB_MIN}, which is spined's minimum)")
@@ -77,7 +86,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 
 def needs(phase: str) -> list[str]:
-    return [needed, *needs(needed)] if (needed := PHASES[phase][1]) else []
+    return [needed, *needs(needed)] if (needed := all_phases()[phase][1]) else []
 
 
 def kept_run(file: Path, wanted: Figures) -> Figures:
@@ -107,13 +116,14 @@ def run(options: argparse.Namespace, results: Results) -> None:
         except BlockingIOError:
             raise ClusterError(f"another run is using {folder}") from None
         print(f"If the run stops, continue it with --keep {folder}", flush=True)
-        site = Site(folder, options.bin, count, options.seed, kept["port"], options.seconds, options.least_cache_mib, SlowDisk(folder))
+        site = Site(folder, options.bin, count, options.seed, kept["port"], options.seconds, options.least_cache_mib, SlowDisk(folder),
+                    options.released)
         # A phase that runs again outdates those that used its files.
         for name in [name for name in done if {name, *needs(name)} & set(options.only or ())]:
             del done[name]
         write_all({file: json.dumps(kept)})
         chosen = {each for name in options.only or PHASES for each in (name, *needs(name))}
-        for name in PHASES:
+        for name in all_phases():
             if name in done:
                 results.write(done[name])
             elif name in chosen and (missing := [each for each in needs(name) if each not in done]):
@@ -145,7 +155,7 @@ def run_phase(site: Site, name: str, seconds_max: float, results: Results) -> Fi
     signal.signal(signal.SIGALRM, give_up)
     signal.setitimer(signal.ITIMER_REAL, seconds_max)
     try:
-        figures = PHASES[name][0](site)
+        figures = all_phases()[name][0](site)
     except Exception as error:  # noqa: BLE001 - no failure may cost the other phases.
         logs = site.folder / "logs" / name
         logs.mkdir(parents=True, exist_ok=True)
@@ -165,8 +175,11 @@ def report(results: Results, done: dict[str, Figures], count: int, programs: str
     print()
     results.print_context()
     table([f"{count:,} patients", "figure"], size_report.rows(done))
+    compared = size_restores.comparisons(done)
+    if not compared or done.keys() & PHASES.keys():
+        compared += size_report.comparisons(done, count)
     print_bars([(f"{title}: {text_of(ours)} ÷ {text_of(baseline)} {unit}", None if ours is None else ratio(ours, baseline), sign, limit)
-                for title, unit, ours, baseline, sign, limit in size_report.comparisons(done, count)])
+                for title, unit, ours, baseline, sign, limit in compared])
     for note in size_report.caveats(done, count):
         print(note)
     if earlier := [name for name, line in done.items() if line["programs"] != programs]:
