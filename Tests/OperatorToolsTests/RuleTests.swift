@@ -87,6 +87,8 @@ import Testing
             "warning certificates n2 signatures"
         ),
         (["spine_fhir_faulty_search_parameters": 1], "warning keyspaces - upgrades"),
+        (["spine_fhir_unverified_indexes": 1], "warning keyspaces - recovery"),
+        (["spine_fhir_repaired_index_entries": 2], "critical keyspaces - recovery"),
         ([#"spine_ods_list_state{state="outdated"}"#: 1], "warning keyspaces - ods"),
         ([#"spine_ods_list_state{state="complete"}"#: 1], nil),
         ([#"spine_eps_exceptions{kind="stranded"}"#: 2], "warning keyspaces - eps-exceptions"),

@@ -97,9 +97,7 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
             return (try? KeyspaceMetadata(decoding: metadata.encoded[...])) == metadata
         }
     case 5:
-        try? PackedRows(bytes).forEach { _, value in
-            try ExportedEntry(value).forEachTerm { _ = PharmacyQueue.isDeferral($0) }
-        }
+        try? restoreIndexPack(bytes)
         _ = (try? DocumentUse.all(inRows: bytes[...]), try? ArchivedDocuments.entries(in: bytes))
         if let page = try? DocumentPage(decoding: bytes),
             (try? DocumentPage(decoding: page.encoded)) != page
@@ -170,6 +168,28 @@ private func fuzzAuditIndex(_ blocks: Bytes) -> Bool {
     guard let encoded = try? index.encoded(as: "", signedBy: key) else { return false }
     return (try? AuditIndexObject.decode(encoded, named: "").index.encoded(as: "", signedBy: key))
         == encoded
+}
+
+/// A pack that passes its audit must not trap in the later steps.
+private func restoreIndexPack(_ bytes: Bytes) throws {
+    var count = 0
+    try PackedRows(bytes).forEach { _, _ in count += 1 }
+    let (pack, hash) = (try IndexPack(bytes, rowCount: count, isFirst: false), KeyedHash(1, 2))
+    _ = try pack.audit(hash)
+    var loader = try ShardLoader(
+        keyspace: .fhir, point: .init(revision: Revision(9), compactRevision: .none),
+        metadata: KeyspaceMetadata())
+    loader.isPacked = true
+    let slice = IndexSlice(pack, rows: PackedRows())
+    _ = try loader.join(slice)
+    var run = try loader.entryRows(
+        slice, dropping: PositionSet(), invertsArchived: true, pieceBytes: 64, hash: hash, seed: 1
+    ).run[...]
+    let merge = PostingMerge(loader, dropping: PositionSet()) { run.popFirst() }
+    for next in [pack, nil] {
+        merge.take(next)
+        while try merge.next(bytesTarget: 64) != nil {}
+    }
 }
 
 /// As a part of a restore by ingestion.

@@ -49,6 +49,31 @@ package final class ArchiveReader {
         }
         return RowChunks(keyspace: found, packs: packs, chunkBytesMax: chunkBytesMax)
     }
+
+    package func indexPacks(of keyspace: Manifest.Keyspace) -> [IndexPackFile] {
+        keyspace.indexPacks.indices.map {
+            IndexPackFile(keyspace: keyspace, number: $0, packs: packs)
+        }
+    }
+}
+
+/// One of a keyspace's index packs. Any thread may read it, because reading changes nothing in the directory's object.
+package struct IndexPackFile: @unchecked Sendable {
+    let keyspace: Manifest.Keyspace
+    let number: Int
+    let packs: ArchiveDirectory
+
+    private var entry: Manifest.Pack { keyspace.indexPacks[number] }
+    package var path: String { packs.path(of: ArchiveLayout.packName(entry.digest)) }
+    package var uncompressedBytes: Int { Int(entry.uncompressedBytes) }
+    package var rowCount: Int { Int(entry.rowCount) }
+
+    /// Checks the file, but not the rows. Blocks.
+    package func rows() throws(ArchiveError) -> Bytes {
+        try PackCheck.rowsToRestore(
+            of: entry, keyspace: keyspace.name, sequence: UInt64(keyspace.packs.count + number),
+            in: packs)
+    }
 }
 
 /// Whole rows of one keyspace.
@@ -101,25 +126,10 @@ package struct RowChunks {
 
     private mutating func openPack() throws(ArchiveError) {
         let entry = keyspace.packs[nextPack]
-        let path = packs.path(of: ArchiveLayout.packName(entry.digest))
         pending = []
         pendingOffset = 0
-        let rows: Bytes
-        do throws(PackCheck.Failure) {
-            rows = try PackCheck.rows(
-                of: entry, keyspace: keyspace.name, sequence: UInt64(nextPack), in: packs)
-        } catch {
-            switch error {
-            case .file(let error): throw error
-            case .altered(let found, _):
-                throw .damaged(path: path, reason: "its SHA-256 is \(found), not its name")
-            case .content(.unsupportedVersion(let found)):
-                throw .unsupportedVersion(
-                    path: path, found: found, supported: UInt64(PackFile.formatVersion))
-            case .content(let problem):
-                throw .damaged(path: path, reason: problem.description)
-            }
-        }
+        let rows = try PackCheck.rowsToRestore(
+            of: entry, keyspace: keyspace.name, sequence: UInt64(nextPack), in: packs)
         do throws(RowProblem) {
             try PackCheck.take(rows, of: entry, into: &sequence)
         } catch {

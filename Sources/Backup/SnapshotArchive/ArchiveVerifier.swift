@@ -71,10 +71,14 @@ private struct Verification {
             return checkHashes(of: names, in: packs)
         }
         for keyspace in manifest.keyspaces {
-            listed.formUnion(keyspace.packs.map(\.digest))
+            listed.formUnion((keyspace.packs + keyspace.indexPacks).map(\.digest))
         }
         checkUnlisted(names, in: packs)
-        for keyspace in manifest.keyspaces { check(keyspace, in: packs) }
+        for keyspace in manifest.keyspaces {
+            check(keyspace, in: packs)
+            // A restore checks them as it reads them, and can do without them.
+            if purpose == .audit { checkIndex(of: keyspace, in: packs) }
+        }
     }
 
     // MARK: Names
@@ -278,6 +282,22 @@ private struct Verification {
                 records: sequence.livingKeys, versions: sequence.rowCount,
                 packs: keyspace.packs.count, bytes: keyspace.bytes,
                 uncompressedBytes: keyspace.uncompressedBytes, digest: sequence.digest))
+    }
+
+    private mutating func checkIndex(of keyspace: Manifest.Keyspace, in packs: ArchiveDirectory) {
+        for (number, entry) in keyspace.indexPacks.enumerated() {
+            do throws(PackCheck.Failure) {
+                _ = try PackCheck.rows(
+                    of: entry, keyspace: keyspace.name,
+                    sequence: UInt64(keyspace.packs.count + number), in: packs)
+            } catch {
+                add(error, entry: entry)
+                report.warn(
+                    file: ArchiveLayout.packPath(entry.digest),
+                    "is a pack of the search index; the point still restores without it, but more slowly"
+                )
+            }
+        }
     }
 
     // MARK: Problems

@@ -2,7 +2,7 @@ import Primitives
 import RecordModel
 
 /// Creates a recovery point in a directory, from the streams in which a cluster hands over its
-/// keyspaces: `beginKeyspace`, `append`…, `endKeyspace` for each, then `finish`.
+/// keyspaces: `beginKeyspace`, `append`…, `appendIndex`…, `endKeyspace` for each, then `finish`.
 ///
 /// Holds one pack's rows, compressed and not, in memory. Every call may block on the disk. To be
 /// used by one task or thread at a time. After an error the writer must not be used again; the
@@ -33,6 +33,8 @@ package final class ArchiveWriter {
         var keyspace: Manifest.Keyspace
         var sequence: RowSequence
         var pack = OpenPack()
+        /// `pack` has index rows, and all rows of records are written.
+        var isInIndex = false
     }
 
     private struct OpenPack {
@@ -144,6 +146,9 @@ package final class ArchiveWriter {
         // Also so that `open` is the only holder of its buffers, which then grow in place.
         state = .closed
         let name = open.keyspace.name
+        guard !open.isInIndex else {
+            throw .statement(keyspace: name, reason: "rows were sent after its index")
+        }
         let before = open.sequence.rowCount
         var cursor = RowCursor(rows, firstRow: before)
         while let row = try Self.checked(name, { () throws(RowProblem) in try cursor.next() }) {
@@ -154,6 +159,31 @@ package final class ArchiveWriter {
         guard found == count else {
             throw .rows(keyspace: name, problem: .count(stated: count, found: found))
         }
+        state = .inKeyspace(open)
+    }
+
+    /// - Parameter rows: whole rows of the derived index, each a key and a value with their lengths.
+    package func appendIndex(rows: Bytes) throws(ArchiveError) {
+        guard case .inKeyspace(var open) = state else {
+            preconditionFailure("appendIndex outside a keyspace")
+        }
+        state = .closed
+        var (reader, count) = (ByteReader(rows), UInt64(0))
+        while reader.remaining > 0 {
+            guard (try? reader.readLengthPrefixed("key")) != nil,
+                (try? reader.readLengthPrefixed("value")) != nil, open.sequence.rowCount > 0,
+                rows.count <= ArchiveLimits.packUncompressedBytesMax
+            else {
+                throw .statement(keyspace: open.keyspace.name, reason: "its index rows are invalid")
+            }
+            count += 1
+        }
+        if !open.isInIndex || open.pack.rows.count + rows.count > packBytesTarget / 2 {
+            try closePack(of: &open)
+        }
+        open.isInIndex = true
+        open.pack.rows += rows
+        open.pack.rowCount += count
         state = .inKeyspace(open)
     }
 
@@ -194,7 +224,7 @@ package final class ArchiveWriter {
         defer { directory.unlock() }
         // The lock does not reach other hosts on every network file system.
         let present = Set(try packs.names())
-        for pack in keyspaces.flatMap(\.packs)
+        for pack in keyspaces.flatMap({ $0.packs + $0.indexPacks })
         where !present.contains(ArchiveLayout.packName(pack.digest)) {
             throw .damaged(
                 path: directory.path(of: ArchiveLayout.packPath(pack.digest)),
@@ -242,7 +272,8 @@ package final class ArchiveWriter {
         guard pack.rowCount > 0 else { return }
         open.pack = OpenPack()
         let file = try PackFile(
-            keyspace: open.keyspace.name, sequence: UInt64(open.keyspace.packs.count),
+            keyspace: open.keyspace.name,
+            sequence: UInt64(open.keyspace.packs.count + open.keyspace.indexPacks.count),
             rowCount: pack.rowCount, rows: pack.rows
         ).encoded()
         let entry = Manifest.Pack(
@@ -256,7 +287,11 @@ package final class ArchiveWriter {
                 limit: UInt64(ArchiveLimits.manifestBytesMax))
         }
         try packs.create(object: ArchiveLayout.packName(entry.digest), file)
-        open.keyspace.packs.append(entry)
+        if open.isInIndex {
+            open.keyspace.indexPacks.append(entry)
+        } else {
+            open.keyspace.packs.append(entry)
+        }
     }
 
     private static func checked<T>(

@@ -77,13 +77,16 @@ extension Manifest {
         if !keyspace.metadata.isEmpty {
             fields.append(("metadata", .string(Hex.encode(keyspace.metadata.encoded))))
         }
-        return object(
-            fields + [
-                ("timestamp", json(keyspace.timestamp)),
-                ("rowCount", .integer(keyspace.rowCount)),
-                ("digest", .string(keyspace.digest.description)),
-                ("packs", .array(keyspace.packs.map(json))),
-            ])
+        fields += [
+            ("timestamp", json(keyspace.timestamp)),
+            ("rowCount", .integer(keyspace.rowCount)),
+            ("digest", .string(keyspace.digest.description)),
+            ("packs", .array(keyspace.packs.map(json))),
+        ]
+        if !keyspace.indexPacks.isEmpty {
+            fields.append(("indexPacks", .array(keyspace.indexPacks.map(json))))
+        }
+        return object(fields)
     }
 
     private func json(_ gap: SkippedRevisions.Gap) -> JSONText {
@@ -204,6 +207,13 @@ extension Manifest {
         for value in try fields.array("packs") {
             packs.append(try pack(value, "keyspace \(name): pack \(packs.count)"))
         }
+        var indexPacks: [Pack] = []
+        if fields.has("indexPacks"), !packs.isEmpty {
+            for value in try fields.array("indexPacks") {
+                indexPacks.append(
+                    try pack(value, "keyspace \(name): index pack \(indexPacks.count)"))
+            }
+        }
         try fields.end()
         let inPacks = packs.reduce(0) { $0 + $1.rowCount }
         guard inPacks == rowCount else {
@@ -214,7 +224,7 @@ extension Manifest {
             compactRevision: Revision(Int64(compactRevision)),
             historyFloor: historyFloor.map { Revision(Int64($0)) }, skippedRevisions: skipped,
             timestamp: timestamp, rowCount: rowCount, digest: digest, packs: packs,
-            metadata: metadata, replicas: replicas)
+            metadata: metadata, replicas: replicas, indexPacks: indexPacks)
     }
 
     private static func skippedRevisions(

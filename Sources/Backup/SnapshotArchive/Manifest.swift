@@ -40,6 +40,9 @@ package struct Manifest: Hashable, Sendable {
         package var metadata = KeyspaceMetadata()
         /// Of a created keyspace: how many it is to have.
         package var replicas: Int?
+        /// The derived index of a FHIR group. They have no keys, and continue the sequence of `packs`. A restore can do
+        /// without them.
+        package var indexPacks: [Pack] = []
 
         package var bytes: UInt64 { packs.reduce(0) { $0 + $1.bytes } }
         package var uncompressedBytes: UInt64 { packs.reduce(0) { $0 + $1.uncompressedBytes } }

@@ -37,6 +37,27 @@ enum PackCheck {
         }
     }
 
+    /// The same, with errors that name the file.
+    static func rowsToRestore(
+        of entry: Manifest.Pack, keyspace: String, sequence: UInt64, in packs: ArchiveDirectory
+    ) throws(ArchiveError) -> Bytes {
+        do throws(Failure) {
+            return try rows(of: entry, keyspace: keyspace, sequence: sequence, in: packs)
+        } catch {
+            let path = packs.path(of: ArchiveLayout.packName(entry.digest))
+            switch error {
+            case .file(let error): throw error
+            case .altered(let found, _):
+                throw .damaged(path: path, reason: "its SHA-256 is \(found), not its name")
+            case .content(.unsupportedVersion(let found)):
+                throw .unsupportedVersion(
+                    path: path, found: found, supported: UInt64(PackFile.formatVersion))
+            case .content(let problem):
+                throw .damaged(path: path, reason: problem.description)
+            }
+        }
+    }
+
     /// Runs a pack's rows through the keyspace's sequence and compares with the manifest's entry.
     static func take(
         _ rows: Bytes, of entry: Manifest.Pack, into sequence: inout RowSequence

@@ -113,7 +113,8 @@ extension Command {
             case (BodyTag.retention, RetentionCommand.Tag.openSnapshot),
                 (BodyTag.retention, RetentionCommand.Tag.closeSnapshot),
                 (BodyTag.restore, RestoreCommand.Tag.indexRows),
-                (BodyTag.derived, DerivedCommand.Tag.pack):
+                (BodyTag.derived, DerivedCommand.Tag.pack),
+                (BodyTag.derived, DerivedCommand.Tag.verify):
                 return ClusterLevel.five.semantics
             default: break
             }

@@ -7,6 +7,7 @@ extension DerivedCommand {
         static let begin: UInt8 = 2
         static let step: UInt8 = 3
         static let pack: UInt8 = 4
+        static let verify: UInt8 = 5
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -25,16 +26,19 @@ extension DerivedCommand {
         case .step(let pass, let entries, let advance):
             writer.write(Tag.step)
             writer.writeVarint(pass)
-            writer.writeList(entries) { writer, entry in
-                writer.writeZigzag(entry.revision.rawValue)
-                entry.terms.encode(into: &writer)
-            }
+            writer.writeList(entries) { $1.encode(into: &$0) }
             writer.writeOptional(advance?.from)
             if let advance { writer.writeOptional(advance.to) }
         case .pack(let epoch, let rows):
             writer.write(Tag.pack)
             writer.writeVarint(epoch)
             writer.writeVarint(UInt64(rows))
+        case .verify(let pass, let repairs, let advance):
+            writer.write(Tag.verify)
+            writer.writeVarint(pass)
+            writer.writeList(repairs) { $1.encode(into: &$0) }
+            writer.writeLengthPrefixed(advance.from)
+            writer.writeOptional(advance.to)
         }
     }
 
@@ -56,11 +60,7 @@ extension DerivedCommand {
                 replacing: try reader.readVarint("pass"))
         case Tag.step:
             let pass = try reader.readVarint("pass")
-            let entries = try reader.readList("entries") { reader throws(DecodingFailure) in
-                Entry(
-                    revision: Revision(try reader.readZigzag("revision")),
-                    terms: try DerivedTerms(decoding: &reader))
-            }
+            let entries = try reader.readList("entries", Entry.init(decoding:))
             var advance: Advance?
             if let from = try reader.readOptional("from") {
                 advance = Advance(from: from, to: try reader.readOptional("to"))
@@ -70,8 +70,28 @@ extension DerivedCommand {
             let (epoch, rows) = (try reader.readVarint("epoch"), try reader.readVarint("rows"))
             guard rows <= Self.packedRowsMax else { throw .invalid(field: "rows", offset: at) }
             self = .pack(epoch: epoch, rows: Int(rows))
+        case Tag.verify:
+            self = .verify(
+                pass: try reader.readVarint("pass"),
+                repairs: try reader.readList("repairs", Entry.init(decoding:)),
+                advance: Advance(
+                    from: Bytes(try reader.readLengthPrefixed("from")),
+                    to: try reader.readOptional("to")))
         default: throw .invalid(field: "derived", offset: at)
         }
+    }
+}
+
+extension DerivedCommand.Entry {
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.writeZigzag(revision.rawValue)
+        terms.encode(into: &writer)
+    }
+
+    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(
+            revision: Revision(try reader.readZigzag("revision")),
+            terms: try DerivedTerms(decoding: &reader))
     }
 }
 

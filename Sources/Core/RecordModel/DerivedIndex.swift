@@ -77,6 +77,20 @@ package struct DerivedIndexState: Hashable, Sendable {
     package var coversTerms: Bool
     /// nil unless a restore has left the index incomplete. It needs `packing`.
     package var restoring: RestoredIndex?
+    /// Set by a restore that has taken entries from a recovery point. It needs `packing`.
+    package var verification: Verification?
+
+    /// The comparison of every entry with its record.
+    package struct Verification: Hashable, Sendable {
+        /// The key at which it continues; nil once it has finished.
+        package var cursor: Bytes?
+        /// Entries that differed.
+        package var repaired: UInt64
+
+        package init(cursor: Bytes? = [], repaired: UInt64 = 0) {
+            (self.cursor, self.repaired) = (cursor, repaired)
+        }
+    }
 
     /// Which tiers hold the postings.
     package struct Packing: Hashable, Sendable {
@@ -126,6 +140,9 @@ package enum DerivedCommand: Hashable, Sendable {
     /// so many rows of its predecessor into the blocks. Epoch 0 only sets `coversTerms`. Otherwise it is ignored. Needs cluster
     /// level 5.
     case pack(epoch: UInt64, rows: Int)
+    /// Replaces the entries that differed from their records, and moves the cursor of the verification. Ignored unless
+    /// `pass` is the current one and that cursor is at `advance.from`. Needs cluster level 5.
+    case verify(pass: UInt64, repairs: [Entry], advance: Advance)
 
     /// Of one `pack`.
     package static let packedRowsMax = 8_192

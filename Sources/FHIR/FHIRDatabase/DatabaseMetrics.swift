@@ -19,6 +19,10 @@ package final class DatabaseMetrics: Sendable {
     package let groupsWithReviews = Count()
     /// Active SearchParameters with a path that selects nothing, in this member's bases.
     package let faultyParameters = Count()
+    /// This member's replicas whose restored index has not been compared with all its records yet.
+    package let unverifiedIndexes = Count()
+    /// Entries of those indexes that differed from their records, until the next index pass.
+    package let repairedIndexEntries = Count()
     /// Requests, by the rule that each has overridden.
     package let overrides = DatabaseMetrics.countsByRule()
     /// Requests that a rule would have refused or redacted, had the policy been enforced.

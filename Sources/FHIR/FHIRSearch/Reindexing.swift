@@ -10,34 +10,38 @@ package enum Reindexing {
     package static let recordsMax = 500
     static let bytesMax = 4 << 20
 
-    /// The index that an offline restore builds, at the latest cluster level.
+    /// The index that a restore builds for a cluster of this level.
     ///
     /// - Parameter parameters: the live SearchParameters.
-    package static func index(restoring parameters: [Record], zone: LocalZone = .utc)
+    package static func index(
+        restoring parameters: [Record], zone: LocalZone = .utc, level: ClusterLevel = .latest
+    )
         -> ShardLoader.Index
     {
         let active = parameters.sorted { $0.modRevision < $1.modRevision }.compactMap(\.resource)
             .filter { $0["status"]?.string == "active" }
         let definition = IndexDefinition(
             Array(ParameterSpec.all(in: active) { $0 }.prefix(Parameter.customIndexedMax)),
-            version: IndexDefinition.extractorVersion(at: .latest), inherited: nil,
+            version: IndexDefinition.extractorVersion(at: level), inherited: nil,
             inheritsWords: false, zone: zone, unindexed: UnindexedParameters(definedBy: active))
         return index(of: definition)
     }
 
     package static func index(of definition: IndexDefinition) -> ShardLoader.Index {
-        ShardLoader.Index(generation: definition.generation, definition: definition.encoded) {
-            definition.terms(of: $0)
-        }
+        ShardLoader.Index(
+            generation: definition.generation, definition: definition.encoded,
+            terms: { definition.terms(of: $0) }, isTransient: { PharmacyQueue.isDeferral($0) })
     }
 
     /// The records of one step of a pass, and the key at which the next begins.
-    package static func records(of reader: RecordReader, from key: Bytes) throws -> (
+    package static func records(
+        of reader: RecordReader, from key: Bytes, countMax: Int = recordsMax
+    ) throws -> (
         records: [Record], next: Bytes?
     ) {
         var (records, bytes, next) = ([Record](), 0, Bytes?.none)
         try reader.forEachRecord(in: KeyRange(lower: key, end: .unbounded)) { record in
-            if records.count >= recordsMax || bytes >= bytesMax {
+            if records.count >= countMax || bytes >= bytesMax {
                 next = record.key
             } else {
                 records.append(record)

@@ -174,6 +174,14 @@ package final class FHIRMetrics: Sendable {
                 "Active SearchParameters with a path that selects nothing.",
                 database.faultyParameters.value),
             .gauge(
+                "spine_fhir_unverified_indexes",
+                "Bases and partitions on this member whose restored search index is still being verified.",
+                database.unverifiedIndexes.value),
+            .gauge(
+                "spine_fhir_repaired_index_entries",
+                "Entries of restored search indexes that differed from their resources.",
+                database.repairedIndexEntries.value),
+            .gauge(
                 "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
                 inFlight.value),
             MetricLine(

@@ -205,9 +205,11 @@ package struct RecoveryService: StoreService {
                 UInt32(created?.replicas ?? 0), created?.incarnation ?? 0
             )
             if isClosed { return streamClosed(start, to: writer) }
+            let withPostings: Bool = request.withPostings && store.clusterLevel >= .five
             return try stream(
-                try ConfirmedExport(reader, holds: holds, store, context), from: start,
-                withIndex: request.withIndex, to: writer)
+                try ConfirmedExport(
+                    reader, holds: holds, withPostings: withPostings, store, context), from: start,
+                withIndex: request.withIndex || withPostings, to: writer)
         } catch {
             finish(writer, after: error, of: reader)
             return false

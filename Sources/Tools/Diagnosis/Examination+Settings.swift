@@ -52,6 +52,26 @@ extension Examination {
             .upgrades)
     }
 
+    mutating func checkRestoredIndexes() {
+        let repaired = facts.scrapes.compactMap { $0.value("spine_fhir_repaired_index_entries") }
+        if repaired.contains(where: { $0 > 0 }) {
+            report(
+                .critical, nil,
+                "a restored search index had entries that differed from their resources",
+                action:
+                    "The backup was forged or damaged, and searches may have missed those resources until their repair. Find out who could write it. `GET $reindex` on each FHIR base gives the count, and `POST $reindex` clears it.",
+                .recovery)
+        }
+        let unverified = facts.scrapes.compactMap { $0.value("spine_fhir_unverified_indexes") }
+        if unverified.contains(where: { $0 > 0 }) {
+            report(
+                .warning, nil, "a restored search index is not yet verified",
+                action:
+                    "Wait: the leader compares every entry with its resource. Searches work meanwhile.",
+                .recovery)
+        }
+    }
+
     mutating func checkDirectory() {
         let effects = [
             "damaged": "its codes are not checked", "partial": "unknown codes are accepted",

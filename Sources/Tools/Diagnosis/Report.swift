@@ -95,6 +95,7 @@ extension Examination {
             checkKeyspaces()
             checkNotRestored()
             checkSearchParameters()
+            checkRestoredIndexes()
             checkDirectory()
             checkExceptions()
             checkTransactions()

@@ -215,12 +215,12 @@ import Testing
         try loader.ingest(batch, into: engine)
         var (rows, sorted) = ([(Bytes, Bytes)](), PackedRows())
         let tally = try loader.derive(
-            batch, emit: { try $0.forEach { rows.append((Bytes($0), Bytes($1))) } })
+            batch, emit: { try $0.tables.forEach { rows.append((Bytes($0), Bytes($1))) } })
         let state = loader.stateRows(restoreID: "r", tally)
         for row in (rows + state).sorted(by: { $0.0.precedes($1.0) }) {
             sorted.append(row.0, row.1)
         }
-        try loader.install(sorted, in: KeySpan(lower: [], upper: [0xFF]), of: engine)
+        try loader.install([sorted], in: KeySpan(lower: [], upper: [0xFF]), of: engine)
         try loader.complete(state, in: engine)
         let (shard, now) = (try Shard(engine: engine), UInt64(1_800_000_000_000_000))
         try shard.run(.restore(.activate(restoreID: "r", clockMicroseconds: now)), stamp: now)

@@ -39,9 +39,8 @@ package struct PointCreator {
         var request = Spine_V1_CreateSnapshotRequest()
         (request.stale, request.confirm, request.withMetadata) = (isStale, isConfirmed, true)
         let (sink, workspace) = (sink, workspace)
-        // Only the sealed format holds an index.
-        let repository = sink as? RepositorySink
-        request.withIndex = repository != nil
+        // Release 0.4.0 refuses a clear-text point with an index, so that waits for cluster level 5.
+        (request.withIndex, request.withPostings) = (sink is RepositorySink, true)
         var copied: [Keyspace] = []
         var indexBytes = 0
         var head: KeyspaceHead?
@@ -92,7 +91,7 @@ package struct PointCreator {
                     "copying the versions of \(copied[copied.count - 1].name)",
                     copied[copied.count - 1].versions, of: 0)
             case .indexRows(let rows):
-                try await repository?.appendIndex(rows)
+                try await sink.appendIndex(rows)
                 indexBytes += rows.count
                 workspace.progress("copying the search index, in MiB", indexBytes >> 20, of: 0)
             case .confirmed(let agreeing, let voters): agreement = (agreeing, voters)
@@ -141,6 +140,21 @@ package struct PointCreator {
             if encryption != nil { settings.values[.encryption] = "on" }
             node.warnings.forEach(workspace.warn)
             return node.unconfirmedEntries
+        }
+    }
+
+    /// Only a packed index shows that the cluster has reached level 5. Damage ends the index early, and a restore derives
+    /// the rest.
+    private func copyIndex(of reader: RecordReader) async throws {
+        guard (try? reader.derivedState())?.packing != nil else { return }
+        var export = try? IndexExport(reader, withPostings: true)
+        while true {
+            let rows: PackedRows?
+            do { rows = try export?.next(bytesTarget: 1 << 20) } catch {
+                return workspace.warn("the search index of \(reader.keyspace) is damaged: \(error)")
+            }
+            guard let rows else { return }
+            try await sink.appendIndex(rows.bytes)
         }
     }
 
@@ -202,6 +216,7 @@ package struct PointCreator {
                 workspace.progress(
                     "copying the versions of \(reader.keyspace)", export.count, of: 0)
             }
+            if export.count > 0 { try await copyIndex(of: reader) }
             try await sink.end(
                 rowCount: export.count, digest: export.digest, agreeing: 0, voters: 0)
             keyspaces.append(

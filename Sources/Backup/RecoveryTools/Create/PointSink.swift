@@ -20,12 +20,14 @@ package struct KeyspaceHead: Sendable {
     var created: KeyspaceCreation?
 }
 
-/// Where a recovery point is written: `begin`, `append`…, `end` for each keyspace, then `finish`.
+/// Where a recovery point is written: `begin`, `append`…, `appendIndex`…, `end` for each keyspace, then `finish`.
 package protocol PointSink: AnyObject {
     /// Discards what has been received, for a stream that starts again.
     func restart() throws
     func begin(_ head: KeyspaceHead) async throws
     func append(_ rows: Bytes, count: UInt64) async throws
+    /// - Parameter rows: whole rows of `IndexExport`.
+    func appendIndex(_ rows: Bytes) async throws
     func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) async throws
     /// After the last keyspace, as in `SnapshotEvent.moments`.
     func state(_ moments: [String: UTCTime?])
@@ -79,6 +81,8 @@ package final class DirectorySink: PointSink {
         }
         try opened().append(rows: rows, count: count)
     }
+
+    package func appendIndex(_ rows: Bytes) throws { try opened().appendIndex(rows: rows) }
 
     package func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) throws {
         try opened().endKeyspace(rowCount: rowCount, digest: digest)
@@ -160,7 +164,9 @@ package final class RepositorySink: PointSink {
             rowCount: rowCount, digest: digest, agreeing: agreeing, voters: voters)
     }
 
-    func appendIndex(_ rows: Bytes) async throws { try await open?.builder.appendIndex(rows) }
+    package func appendIndex(_ rows: Bytes) async throws {
+        try await open?.builder.appendIndex(rows)
+    }
 
     package func state(_ moments: [String: UTCTime?]) { open?.builder.state(moments) }
 

@@ -3,6 +3,7 @@ import Cryptography
 import ObjectStorage
 import Primitives
 import RecordModel
+import RecordStore
 import Threading
 
 /// Reads every pack of some manifests. Without identities it checks presence and hashes; with them also every row and
@@ -185,8 +186,7 @@ package struct ChainVerifier {
             let keys = details == nil ? [] : identities
             if let packs = keyspace.indexPacks {
                 outcome.indexProblems += try await problems(
-                    in: ArchivedIndex(packs: packs, store: chain.store, identities: keys),
-                    of: entry, workspace)
+                    inIndex: packs, of: entry, chain.store, keys, workspace)
             }
             if let archived = keyspace.documents {
                 var packed = PackedDocuments(archived, in: chain.store, identities: keys)
@@ -239,15 +239,17 @@ package struct ChainVerifier {
     }
 
     private static func problems(
-        in index: ArchivedIndex, of entry: Chain.Entry, _ workspace: Workspace
+        inIndex packs: [Pack], of entry: Chain.Entry, _ store: any ObjectStore,
+        _ identities: [AgeIdentity], _ workspace: Workspace
     ) async throws -> [BackupProblem] {
-        var checks = Prefetcher(index.packs, bytes: \.uncompressedBytes) {
-            pack -> [BackupProblem] in
+        let index = ArchivedIndex(packs, at: .none, in: store, identities: identities)
+        let hash = try KeyedHash.random()
+        var checks = index.prefetching(Array(packs.indices)) { number -> [BackupProblem] in
             do {
-                if index.identities.isEmpty {
-                    _ = try await pack.fetch(from: index.store)
+                if identities.isEmpty {
+                    _ = try await packs[number].fetch(from: store)
                 } else {
-                    _ = try await index.read(pack)
+                    _ = try await index.read(number) { try $0.audit(hash) }
                 }
                 return []
             } catch var problem as BackupProblem {
@@ -256,8 +258,8 @@ package struct ChainVerifier {
             }
         }
         var found: [BackupProblem] = []
-        for number in index.packs.indices {
-            workspace.progress("verifying index packs", number, of: index.packs.count)
+        for number in packs.indices {
+            workspace.progress("verifying index packs", number, of: packs.count)
             found += try await checks.next() ?? []
         }
         return found

@@ -5,83 +5,100 @@ import RecordModel
 import RecordStore
 import Threading
 
-/// One group while `GroupBuilder` works on it: `start` each batch, collect the jobs, `check`, then read `sorted`.
-final class GroupBuild {
-    /// Each job holds a batch, its archived entries and a sorter's memory.
+/// Turns one group of a restore source into sorted engine rows. One task reads the source, and each core checks a batch.
+///
+/// The records come first, from `streamRecords`, or by calling `start` for each batch and then `check`. The index is
+/// built from what that pass has sorted (`GroupBuild+Index`). For one task at a time.
+final class GroupBuild: @unchecked Sendable {
+    typealias Emit = (PackedRows) async throws -> Void
+
+    /// Each job holds a batch and a lane's memory.
     static let jobsMax = min(ProcessInfo.processInfo.activeProcessorCount + 1, 16)
+    static let pieceBytes = 1 << 20
 
-    /// The rows that are not in the order of the records' keys.
-    struct Sorted: Sendable {
-        fileprivate let group: KeyspaceID
-        fileprivate let sorters: [ExternalSorter]
-        fileprivate let workspace: Workspace
+    /// The sorters of one running job, as in `ShardLoader.Output`.
+    struct Lane: Sendable {
+        let tables, awaiting, entries, oversized: ExternalSorter
+        /// Rows of table `index` that are found after the pass over the records.
+        var uncovered: ExternalSorter
+        /// Only stores the runs of `ShardLoader.entryRows`.
+        let postings: ExternalSorter
 
-        func forEachPiece(
-            bytesTarget: Int, _ body: (ExternalSorter.Cursor.Piece) async throws -> Void
-        ) async throws {
-            let cursor = try await offload { try ExternalSorter.cursor(merging: sorters) }
-            let total = sorters.reduce(0) { $0 + $1.count }
-            var done = 0
-            while let piece = try await offload({ try cursor.nextPiece(bytesTarget: bytesTarget) })
-            {
-                try Task.checkCancellation()
-                guard !piece.hasRepeats else {
-                    throw RecordStoreError.inconsistent("two rows of the backup share one revision")
-                }
-                try await body(piece)
-                done += piece.count
-                workspace.progress("indexing \(group)", done, of: total)
-            }
+        func add(_ output: ShardLoader.Output, isFirstPass: Bool) throws {
+            try (isFirstPass ? tables : uncovered).add(output.tables)
+            try awaiting.add(output.awaiting)
+            try entries.add(output.entries)
+            try oversized.add(output.oversized)
         }
     }
 
+    let keyspace: RestoredKeyspace
     let loader: ShardLoader
+    /// nil unless its entries may be used.
+    let archive: ArchivedIndex?
+    let source: any RestoreSource
+    /// For `ShardLoader.Entries.digest`.
+    let digestHash: KeyedHash
+    let workspace: Workspace
+    /// Of the rows that one job sorts or merges. Longer runs keep the merge of a national base to one pass.
+    let runBytes: Int
     private(set) var tally = ShardLoader.Tally()
-    private let keyspace: RestoredKeyspace
-    private var entries: ExternalSorter.Cursor?
+    var lanes: [Lane]
+    /// nil until the index has been prepared.
+    var plan: IndexPlan?
     private let meter: RestoreMeter
-    private let workspace: Workspace
-    /// Jobs are collected in order, so the running ones have different sorters.
-    private let sorters: [ExternalSorter]
-    private var batches = 0
+    private var started = 0
 
     init(
-        _ keyspace: RestoredKeyspace, _ loader: ShardLoader, entries: ExternalSorter.Cursor?,
-        _ meter: RestoreMeter, _ workspace: Workspace
+        _ keyspace: RestoredKeyspace, _ loader: ShardLoader, archive: ArchivedIndex?,
+        _ source: any RestoreSource, digestHash: KeyedHash, _ meter: RestoreMeter,
+        _ workspace: Workspace
     ) {
-        (self.keyspace, self.loader, self.entries) = (keyspace, loader, entries)
-        (self.meter, self.workspace) = (meter, workspace)
-        // Longer runs keep the merge of a national base to one pass.
-        let memoryBytes: Int = keyspace.rowCount < 1 << 22 ? 16 << 20 : 64 << 20
-        sorters = (0..<Self.jobsMax).map { _ in
-            ExternalSorter(scratch: workspace.scratch, memoryBytes: memoryBytes)
+        (self.keyspace, self.loader, self.archive, self.source) = (
+            keyspace, loader, archive, source
+        )
+        (self.digestHash, self.meter, self.workspace) = (digestHash, meter, workspace)
+        let bytes: Int = keyspace.rowCount < 1 << 22 ? 8 << 20 : 32 << 20
+        func sorter(_ bytes: Int) -> ExternalSorter {
+            ExternalSorter(scratch: workspace.scratch, memoryBytes: bytes)
+        }
+        runBytes = bytes
+        lanes = (0..<Self.jobsMax).map { _ in
+            Lane(
+                tables: sorter(loader.index == nil ? 2 * bytes : bytes), awaiting: sorter(bytes),
+                entries: sorter(bytes), oversized: sorter(bytes), uncovered: sorter(bytes),
+                postings: sorter(0))
         }
     }
 
-    /// Waits until another batch may start.
-    ///
-    /// - Parameter store: runs in the job once the batch has been checked, and may add rows to the job's sorter.
+    /// Starts a job, and waits until another may start. Jobs are collected in order, so the running ones have different
+    /// lanes.
+    func run<Value: Sendable>(
+        in jobs: OrderedJobs, _ work: @escaping @Sendable (Lane) throws -> Value,
+        then take: @escaping (Value) async throws -> Void = { _ in }
+    ) async throws {
+        try Task.checkCancellation()
+        let lane = lanes[started % Self.jobsMax]
+        started += 1
+        jobs.start({ try work(lane) }, then: take)
+        try await jobs.collect(leaving: Self.jobsMax - 1)
+    }
+
+    /// - Parameter store: runs in the job once the batch has been checked, and may add engine rows to the sorter.
     func start<Value: Sendable>(
         _ batch: ShardLoader.Batch, in jobs: OrderedJobs,
         store: @escaping @Sendable (ExternalSorter) throws -> Value,
         then take: @escaping (Value) async throws -> Void
     ) async throws {
-        try Task.checkCancellation()
-        let archived = try entries?.entries(for: batch) ?? PackedRows()
-        let sorter = sorters[batches % Self.jobsMax]
-        batches += 1
-        jobs.start { [loader, meter] () -> (ShardLoader.Tally, Value) in
-            let found = try archived.findingEntries { entry in
-                try loader.derive(batch, archived: entry, progress: meter.add) {
-                    try sorter.add($0)
-                }
+        try await run(in: jobs) { [loader, meter] lane -> (ShardLoader.Tally, Value) in
+            let found = try loader.derive(batch, progress: meter.add) {
+                try lane.add($0, isFirstPass: true)
             }
-            return (found, try store(sorter))
+            return (found, try store(lane.tables))
         } then: { [self] found, value in
             tally.append(found)
             try await take(value)
         }
-        try await jobs.collect(leaving: Self.jobsMax - 1)
     }
 
     /// - Parameter advice: ends the error message.
@@ -92,15 +109,95 @@ final class GroupBuild {
                 "keyspace \(keyspace.id): \(tally.rowCount) versions with digest \(tally.digest) were restored, and the "
                     + "backup states \(keyspace.rowCount) with \(keyspace.digest)\(advice)")
         }
-        // This also deletes their scratch file.
-        guard entries.take() != nil else { return }
-        workspace.note(
-            "keyspace \(keyspace.id): the point's search index covers \(tally.reused) of \(tally.records) records"
-        )
     }
 
-    func sorted(adding rows: [(Bytes, Bytes)]) throws -> Sorted {
-        for (key, value) in rows { try sorters[0].add(key: key[...], value: value[...]) }
-        return Sorted(group: keyspace.id, sorters: sorters, workspace: workspace)
+    /// - Parameter key: leave out the keys up to this one.
+    func batches(after key: Bytes? = nil, bytesTarget: Int = 4 * pieceBytes) throws -> RowBatches {
+        RowBatches(
+            try source.rows(of: keyspace.id, skippingThrough: key), after: key,
+            bytesTarget: bytesTarget)
+    }
+
+    /// Emits all rows of the group in ascending order.
+    ///
+    /// - Parameter adding: gives further rows, above table `current`, once the count and digest have been checked.
+    func stream(
+        adding: (ShardLoader, ShardLoader.Tally) throws -> [(Bytes, Bytes)], to emit: @escaping Emit
+    ) async throws {
+        try await streamCurrent(to: emit)
+        _ = try await streamRest(adding: try adding(loader, tally), to: emit)
+    }
+
+    /// As `stream`, without the rows of `streamIndex`.
+    func streamRecords(
+        adding: (ShardLoader, ShardLoader.Tally) throws -> [(Bytes, Bytes)], to emit: @escaping Emit
+    ) async throws {
+        try await streamCurrent(to: emit)
+        try add(try adding(loader, tally))
+        try await drain(try await cursor(of: lanes.map(\.tables)), to: emit)
+    }
+
+    /// After `check`: emits the sorted rows with the index, in ascending order.
+    ///
+    /// - Returns: the digest of the index's entries.
+    func streamRest(adding rows: [(Bytes, Bytes)], to emit: @escaping Emit) async throws -> UInt64 {
+        try add(rows)
+        let plan = try await prepareIndex()
+        let sorted = try await cursor(of: lanes.flatMap { [$0.tables, $0.uncovered] })
+        try await drain(sorted, through: loader.keyBeforeEntries, to: emit)
+        let digest = try await streamDerived(plan, to: emit)
+        try await drain(sorted, to: emit)
+        return digest
+    }
+
+    func cursor(of sorters: [ExternalSorter]) async throws -> ExternalSorter.Cursor {
+        try await offload { try ExternalSorter.cursor(merging: sorters) }
+    }
+
+    func drain(_ cursor: ExternalSorter.Cursor, through last: Bytes? = nil, to emit: Emit)
+        async throws
+    {
+        var count = 0
+        while let piece = try await offload({
+            try cursor.nextPiece(bytesTarget: Self.pieceBytes, through: last)
+        }) {
+            try Task.checkCancellation()
+            guard !piece.hasRepeats else {
+                throw RecordStoreError.inconsistent("two rows of the backup share one revision")
+            }
+            try await emit(piece.rows)
+            count += piece.count
+            workspace.progress("writing the sorted rows of \(keyspace.id)", count, of: 0)
+        }
+    }
+
+    private func add(_ rows: [(Bytes, Bytes)]) throws {
+        for (key, value) in rows { try lanes[0].tables.add(key: key[...], value: value[...]) }
+    }
+
+    private func streamCurrent(to emit: @escaping Emit) async throws {
+        try await OrderedJobs.run { jobs in
+            let batches = try batches()
+            while let batch = try await batches.next() {
+                try await start(batch, in: jobs) { [loader] in
+                    try Self.currentRows(of: batch, loader, history: $0)
+                } then: {
+                    for piece in $0 where !piece.bytes.isEmpty { try await emit(piece) }
+                }
+            }
+        }
+        try check()
+    }
+
+    private static func currentRows(
+        of batch: ShardLoader.Batch, _ loader: ShardLoader, history: ExternalSorter
+    ) throws -> [PackedRows] {
+        var pieces = [PackedRows()]
+        try loader.versionRows(of: batch) { key, value, isCurrent in
+            guard isCurrent else { return try history.add(key: key[...], value: value[...]) }
+            if pieces[pieces.count - 1].bytes.count >= pieceBytes { pieces.append(PackedRows()) }
+            pieces[pieces.count - 1].append(key, value)
+        }
+        return pieces
     }
 }

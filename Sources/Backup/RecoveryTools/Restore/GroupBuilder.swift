@@ -1,99 +1,119 @@
 import BackupRepository
+import Cryptography
 import FHIRCore
 import FHIRSearch
+import Foundation
 import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
 import TimeZones
 
-/// Turns the groups of a restore source into sorted engine rows. One task reads the source, and each core checks and
-/// indexes a batch. `stream` gives the rows in order, and `ParallelLoad` puts them into an engine.
+/// Begins the builds of a restore source's groups, and chooses the definition of each one's index. For one task.
 final class GroupBuilder {
-    private static let pieceBytes = 1 << 20
+    /// Of a group's archived entries, so many are derived again before it opens.
+    private static let sampleDefault: UInt64 = 1_000
 
     let source: any RestoreSource
     let meter: RestoreMeter
     let workspace: Workspace
+    private let level: ClusterLevel
     private let zoneName: String
     /// By the group that holds them.
     private var parameters: [KeyspaceID: [Record]] = [:]
 
     /// - Parameter settings: of the cluster that will serve the rows.
+    /// - Parameter level: of that cluster.
     init(
-        _ source: any RestoreSource, settings: ClusterSettings?, meter: RestoreMeter,
-        _ workspace: Workspace
+        _ source: any RestoreSource, settings: ClusterSettings?, level: ClusterLevel,
+        meter: RestoreMeter, _ workspace: Workspace
     ) {
-        (self.source, self.meter, self.workspace) = (source, meter, workspace)
+        (self.source, self.level, self.meter, self.workspace) = (source, level, meter, workspace)
         zoneName = (settings ?? ClusterSettings())[.timeZone]
     }
 
-    /// Emits all rows of the group in ascending order. The pieces are the same at every run.
+    /// The builds of different FHIR groups may run in parallel.
     ///
-    /// - Parameter adding: gives further rows, above table `current`, once the count and digest have been checked.
-    func stream(
-        _ keyspace: RestoredKeyspace,
-        adding: (ShardLoader, ShardLoader.Tally) throws -> [(Bytes, Bytes)],
-        to emit: @escaping (PackedRows) async throws -> Void
-    ) async throws {
-        try await OrderedJobs.run { jobs in
-            let build = try await begin(keyspace)
-            let batches = RowBatches(
-                try source.rows(of: keyspace.id, skippingThrough: nil), after: nil,
-                bytesTarget: 4 * Self.pieceBytes)
-            while let batch = try await batches.next() {
-                try await build.start(batch, in: jobs) { [loader = build.loader] in
-                    try Self.currentRows(of: batch, loader, history: $0)
-                } then: {
-                    for piece in $0 where !piece.bytes.isEmpty { try await emit(piece) }
-                }
-            }
-            try await jobs.collect(leaving: 0)
-            try build.check()
-            try await build.sorted(adding: try adding(build.loader, build.tally))
-                .forEachPiece(bytesTarget: Self.pieceBytes) { try await emit($0.rows) }
-        }
-    }
-
-    private static func currentRows(
-        of batch: ShardLoader.Batch, _ loader: ShardLoader, history: ExternalSorter
-    ) throws -> [PackedRows] {
-        var pieces = [PackedRows()]
-        try loader.versionRows(of: batch) { key, value, isCurrent in
-            guard isCurrent else { return try history.add(key: key[...], value: value[...]) }
-            if pieces[pieces.count - 1].bytes.count >= pieceBytes { pieces.append(PackedRows()) }
-            pieces[pieces.count - 1].append(key, value)
-        }
-        return pieces
-    }
-
-    /// Chooses the definition of the group's index, and reads the point's entries if they have it.
-    func begin(_ keyspace: RestoredKeyspace) async throws -> GroupBuild {
+    /// - Parameter defersTerms: the pass over the records derives no terms but the sample's. A second pass does that.
+    /// - Parameter sample: replaces the size of the sample.
+    func begin(_ keyspace: RestoredKeyspace, defersTerms: Bool = false, sample: UInt64? = nil)
+        async throws -> GroupBuild
+    {
         var loader = try ShardLoader(keyspace)
-        guard keyspace.id.isFHIR, keyspace.rowCount > 0 else {
-            return GroupBuild(keyspace, loader, entries: nil, meter, workspace)
+        var archive: ArchivedIndex?
+        if keyspace.id.isFHIR, keyspace.rowCount > 0 {
+            let (index, use) = try await index(of: keyspace)
+            (loader.index, loader.isPacked) = (index, level >= .five)
+            if use == .usable { archive = keyspace.index }
+            loader.index?.derivedAfter = defersTerms ? Revision(.max) : archive?.revision ?? .none
+            // A run that lacks the first pack must give the same state as one that has it.
+            if use != .unsuitable {
+                loader.index?.sample = .init(
+                    try sample ?? Self.sampleSize(), of: keyspace.rowCount, by: try .random())
+            }
         }
+        return GroupBuild(
+            keyspace, loader, archive: archive, source,
+            // The ID covers the hashes of the packs, so their author cannot have known it.
+            digestHash: try KeyedHash(key: try Crypto.sha256(source.id.utf8)), meter, workspace)
+    }
+
+    private static func sampleSize() throws -> UInt64 {
+        let name = "SPINE_INDEX_SAMPLE"
+        guard let stated = ProcessInfo.processInfo.environment[name] else { return sampleDefault }
+        guard let size = UInt64(stated) else {
+            throw BackupProblem(
+                .refused, "\(name) must be a number, not \(stated.debugDescription)")
+        }
+        return size
+    }
+
+    private enum ArchiveUse { case usable, unsuitable, unreadable }
+
+    private func index(of keyspace: RestoredKeyspace) async throws -> (
+        ShardLoader.Index, ArchiveUse
+    ) {
         let parameters = try await searchParameters(for: keyspace)
-        let entries = try await keyspace.index?.entries(of: keyspace.id, workspace) { archived in
-            guard archived.zone.name == zoneName, !archived.isOutdated(at: .latest) else {
-                return false
-            }
-            // With the point's rules for the zone, machines with different zone databases build the same rows.
-            loader.index =
-                parameters.map { Reindexing.index(restoring: $0, zone: archived.zone) }
-                ?? Reindexing.index(of: archived)
-            return loader.index?.generation == archived.generation
-        }
-        if loader.index == nil {
-            let zone = LocalZone(named: zoneName)
-            if zone == nil {
-                workspace.warn(
-                    "this machine does not know the time zone \(zoneName), so the cluster will index \(keyspace.id) again"
+        var use = ArchiveUse.unsuitable
+        if let archive = keyspace.index, archive.packCount > 0 {
+            let again =
+                "keyspace \(keyspace.id): the point's search index is derived again, because"
+            if level < .five {
+                workspace.note("\(again) a cluster below level 5 cannot verify it")
+            } else if let stated = try await archive.readOrWarn(
+                0, of: keyspace.id, workspace, { $0.definition ?? [] })
+            {
+                if let index = index(matching: stated, parameters) { return (index, .usable) }
+                workspace.note(
+                    "\(again) it has other search parameters, another time zone or another extractor version"
                 )
+            } else {
+                use = .unreadable
             }
-            loader.index = Reindexing.index(restoring: parameters ?? [], zone: zone ?? .utc)
         }
-        return GroupBuild(keyspace, loader, entries: entries, meter, workspace)
+        let zone = LocalZone(named: zoneName)
+        if zone == nil {
+            workspace.warn(
+                "this machine does not know the time zone \(zoneName), so the cluster will index \(keyspace.id) again"
+            )
+        }
+        return (
+            Reindexing.index(restoring: parameters ?? [], zone: zone ?? .utc, level: level), use
+        )
+    }
+
+    /// nil unless the archived definition gives the terms that the restored base needs.
+    private func index(matching definition: Bytes, _ parameters: [Record]?) -> ShardLoader.Index? {
+        guard let archived = IndexDefinition(decoding: definition), archived.zone.name == zoneName,
+            !archived.isOutdated(at: .four)
+        else { return nil }
+        // The index of release 0.4.0 serves searches while the cluster adds later terms. With the point's rules for the
+        // zone, machines with different zone databases build the same rows.
+        let level: ClusterLevel = archived.isOutdated(at: level) ? .four : level
+        let index =
+            parameters.map { Reindexing.index(restoring: $0, zone: archived.zone, level: level) }
+            ?? Reindexing.index(of: archived)
+        return index.generation == archived.generation ? index : nil
     }
 
     /// A partitioned base has them in its first partition; nil if the source lacks that.

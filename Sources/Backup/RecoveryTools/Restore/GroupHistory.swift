@@ -48,7 +48,8 @@ final class GroupHistory {
         (keyspace.rowCount, keyspace.digest) = (point.keyspace.rowCount, point.sealed.digest)
         keyspace.metadata = point.sealed.metadata
         keyspace.index = point.keyspace.indexPacks.map {
-            ArchivedIndex(packs: $0, store: chain.store, identities: identities)
+            ArchivedIndex(
+                $0, at: Revision(point.keyspace.revision), in: chain.store, identities: identities)
         }
         keys = shard(in: point.sealed.metadata.shardMap)?.keys ?? .everything
     }

@@ -61,6 +61,7 @@ package struct OfflineRestore {
         }
         if source.keyspaces.contains(where: { $0.holds.marks > 0 || $0.holds.separates })
             || restored?.lockedSubjects.isEmpty == false
+            || scope.keyspaces.contains(where: { $0.id.isFHIR && $0.rowCount > 0 })
         {
             level = .five
         }

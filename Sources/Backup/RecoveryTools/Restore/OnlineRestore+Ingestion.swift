@@ -43,7 +43,9 @@ extension OnlineRestore {
             for each in setting.disagreements { counts[each.value, default: 0] += 1 }
             for (zone, count) in counts where 2 * count > members { settings.values[name] = zone }
         }
-        let builder = GroupBuilder(source, settings: settings, meter: meter, workspace)
+        let level: ClusterLevel = try await client.upgradeStatus().level >= 5 ? .five : .four
+        let builder = GroupBuilder(
+            source, settings: settings, level: level, meter: meter, workspace)
         for keyspace in large { try await ingest(keyspace, from: builder) }
         return jobs.filter { $0.0.rowCount < least }
     }
@@ -53,8 +55,7 @@ extension OnlineRestore {
             let sender = PartSender(client, keyspace: keyspace.id, restoreID: id, workspace)
             do {
                 try await sender.begin()
-                try await builder.stream(
-                    keyspace,
+                try await builder.begin(keyspace).stream(
                     adding: { loader, tally in
                         loader.stateRows(restoreID: "", tally).filter {
                             $0.0.first == Table.derived.rawValue

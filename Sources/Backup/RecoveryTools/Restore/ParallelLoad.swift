@@ -6,17 +6,20 @@ import RecordStore
 import StorageEngine
 import Threading
 
-/// Fills the engine of an offline restore. Table files are written in parallel, and a group begins while the one before
-/// it is being finished.
-struct ParallelLoad {
+/// Fills the engine of an offline restore. Table files are written in parallel, and a group begins while earlier ones
+/// get their sorted rows and their index.
+final class ParallelLoad {
     /// One merge keeps about this many threads writing.
     private static let writersMax = min(GroupBuild.jobsMax - 1, 4)
+    /// Groups that are finished at once. Each has its own sorters' files and memory.
+    private static let groupsMax = min(GroupBuild.jobsMax - 1, 4)
 
     private let builder: GroupBuilder
     private let restoreID: String
     private let engine: any StorageEngine
     private let directory: RestoredDirectory?
     private let batchBytes: Int
+    private var finishing: [Task<Void, any Error>] = []
 
     /// - Parameter directory: keeps the checkpoints.
     init(
@@ -26,7 +29,7 @@ struct ParallelLoad {
         (self.restoreID, self.engine) = (restoreID, engine)
         (self.directory, self.batchBytes) = (directory, batchBytes)
         builder = GroupBuilder(
-            source, settings: source.settings,
+            source, settings: source.settings, level: .latest,
             meter: RestoreMeter(source.keyspaces, workspace: workspace), workspace)
     }
 
@@ -34,7 +37,13 @@ struct ParallelLoad {
     func run(_ keyspaces: [RestoredKeyspace]) async throws {
         try await OrderedJobs.run { jobs in
             for keyspace in keyspaces { try await load(keyspace, jobs) }
+            try await settle(jobs)
         }
+    }
+
+    private func settle(_ jobs: OrderedJobs) async throws {
+        try await jobs.collect(leaving: 0)
+        while !finishing.isEmpty { try await finishing.removeFirst().cancellableValue }
     }
 
     private func load(_ keyspace: RestoredKeyspace, _ jobs: OrderedJobs) async throws {
@@ -55,19 +64,23 @@ struct ParallelLoad {
                 last = batch.upper
             }
         }
-        let batches = RowBatches(
-            try builder.source.rows(of: keyspace.id, skippingThrough: resumed), after: resumed,
-            bytesTarget: bytes)
+        let batches = try build.batches(after: resumed, bytesTarget: bytes)
         while let batch = try await next(of: batches, jobs) {
             try await build.start(batch, in: jobs) { [loader = build.loader, engine] _ in
                 try loader.ingest(batch, into: engine)
-            } then: { [upper = batch.upper] in
+            } then: { [directory, upper = batch.upper] in
                 try directory?.setCheckpoint(upper, of: keyspace.id)
             }
         }
-        jobs.append {
-            let task = try finish(build)
-            jobs.append { try await task.cancellableValue }
+        jobs.append { [self] in
+            try build.check(advice: directory.map { "; delete \($0.path)" } ?? "")
+            if finishing.count == Self.groupsMax {
+                try await finishing.removeFirst().cancellableValue
+            }
+            finishing.append(
+                TaskScope.spawn { [restoreID, engine] in
+                    try await Self.finish(build, as: restoreID, in: engine, fileBytes: 2 * bytes)
+                })
         }
         try await jobs.collect(leaving: GroupBuild.jobsMax - 1)
     }
@@ -77,28 +90,40 @@ struct ParallelLoad {
     {
         do { return try await batches.next() } catch {
             // The next run continues after the batches that were read.
-            try await jobs.collect(leaving: 0)
+            try await settle(jobs)
             throw error
         }
     }
 
-    private func finish(_ build: GroupBuild) throws -> Task<Void, any Error> {
-        try build.check(advice: directory.map { "; delete \($0.path)" } ?? "")
-        let state = build.loader.stateRows(restoreID: restoreID, build.tally)
-        let sorted = try build.sorted(adding: state)
-        return TaskScope.spawn { [loader = build.loader, engine, batchBytes] in
-            try await OrderedJobs.run { writers in
-                var lower: Bytes = []
-                try await sorted.forEachPiece(bytesTarget: 2 * batchBytes) { piece in
-                    // The ranges cover whatever an interrupted run has left. RocksDB would merge files that touch.
-                    let range = KeySpan(
-                        lower: lower, upper: piece.nextKey == nil ? [0xFF] : piece.lastKey + [0])
-                    lower = piece.nextKey == range.upper ? range.upper : range.upper + [0]
-                    try await writers.collect(leaving: Self.writersMax - 1)
-                    writers.start { try loader.install(piece.rows, in: range, of: engine) }
+    /// - Parameter fileBytes: of the rows that one writer takes.
+    private static func finish(
+        _ build: GroupBuild, as restoreID: String, in engine: any StorageEngine, fileBytes: Int
+    ) async throws {
+        let loader = build.loader
+        var digest: UInt64 = 0
+        try await OrderedJobs.run { writers in
+            var (lower, pieces, bytes) = (Bytes(), [PackedRows](), 0)
+            // The ranges cover whatever an interrupted run has left. RocksDB would merge files that touch.
+            func install(below upper: Bytes) async throws {
+                try await writers.collect(leaving: writersMax - 1)
+                writers.start { [pieces, range = KeySpan(lower: lower, upper: upper)] in
+                    try loader.install(pieces, in: range, of: engine)
                 }
+                (pieces, bytes) = ([], 0)
             }
-            try await offload { try loader.complete(state, in: engine) }
+            let state = loader.stateRows(restoreID: restoreID, build.tally)
+            digest = try await build.streamRest(adding: state) { piece in
+                if bytes >= fileBytes, let last = try pieces.last?.keys.last {
+                    let upper: Bytes = last + [0]
+                    try await install(below: upper)
+                    lower = try piece.keys.first == upper ? upper : upper + [0]
+                }
+                pieces.append(piece)
+                bytes += piece.bytes.count
+            }
+            try await install(below: [0xFF])
         }
+        let state = loader.stateRows(restoreID: restoreID, build.tally, entriesDigest: digest)
+        try await offload { try loader.complete(state, in: engine) }
     }
 }

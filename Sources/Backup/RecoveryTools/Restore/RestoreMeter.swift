@@ -4,6 +4,7 @@ import Synchronization
 /// Reports how far a restore has got in all keyspaces, and estimates the time left from the rate so far.
 final class RestoreMeter: Sendable {
     private let workspace: Workspace
+    private let activity: String
     private let total: UInt64
     private let began = ContinuousClock.now
     private let state = Mutex<(done: UInt64, resumed: UInt64)>((0, 0))
@@ -11,7 +12,11 @@ final class RestoreMeter: Sendable {
     /// By group, the count that `observed` last had.
     private let counts: Mutex<[KeyspaceID: UInt64?]>
 
-    init(_ keyspaces: [RestoredKeyspace], workspace: Workspace) {
+    init(
+        _ keyspaces: [RestoredKeyspace], _ activity: String = "restoring the versions",
+        workspace: Workspace
+    ) {
+        self.activity = activity
         total = keyspaces.reduce(0) { $0 &+ $1.rowCount }
         self.workspace = workspace
         counts = Mutex(Dictionary(keyspaces.map { ($0.id, nil) }) { $1 })
@@ -35,7 +40,7 @@ final class RestoreMeter: Sendable {
         }
         let reached = min(done &+ resumed, total)
         workspace.progress(
-            "restoring the versions", reached, of: total,
+            activity, reached, of: total,
             left: done == 0
                 ? nil
                 : (.now - began) * min(Double(total - reached) / Double(done), 1e6)

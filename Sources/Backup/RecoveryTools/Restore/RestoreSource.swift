@@ -167,7 +167,7 @@ package final class DirectorySource: RestoreSource {
                     historyFloor: keyspace.historyFloor, skippedRevisions: keyspace.skippedRevisions
                 ),
                 metadata: keyspace.metadata, rowCount: keyspace.rowCount, digest: keyspace.digest,
-                replicas: keyspace.replicas)
+                replicas: keyspace.replicas, index: ArchivedIndex(of: keyspace, in: reader))
         }
     }
 

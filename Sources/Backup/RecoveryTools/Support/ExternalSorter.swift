@@ -34,6 +34,7 @@ final class ExternalSorter: @unchecked Sendable {
     }
 
     func add(_ rows: PackedRows) throws {
+        guard !rows.bytes.isEmpty else { return }
         try add(bytes: rows.bytes.count) { $0.bytes += rows.bytes }
     }
 
@@ -60,10 +61,22 @@ final class ExternalSorter: @unchecked Sendable {
             })
     }
 
+    /// Writes rows that are in order already. They are no part of `cursor`.
+    ///
+    /// - Returns: the run for `Cursor.init`.
+    func store(run blocks: [PackedRows]) throws -> (ScratchFile?, Range<Int>) {
+        guard !blocks.isEmpty else { return (nil, 0..<0) }
+        var rest = blocks[...]
+        let run = try write { rest.popFirst() }
+        return (file, run)
+    }
+
     private func spill() throws {
         guard !slots.isEmpty else { return }
         let run = try arena.bytes.withUnsafeBytes { raw in
-            slots.withUnsafeMutableBufferPointer { SortSlot.sort($0, in: raw) }
+            slots.withUnsafeMutableBufferPointer {
+                SortSlot.sort($0, in: raw, seed: .random(in: 0 ... .max))
+            }
             let sorted = slots
             var index = 0
             return try write {

@@ -16,13 +16,17 @@ package struct PackedRows: Sendable {
 
     /// A key, or the value of the key before it.
     package mutating func append(field: Raw) {
-        var length = field.count
-        while length >= 0x80 {
-            bytes.append(UInt8(truncatingIfNeeded: length) | 0x80)
-            length >>= 7
-        }
-        bytes.append(UInt8(truncatingIfNeeded: length))
+        append(varint: UInt64(field.count))
         append(encoded: field)
+    }
+
+    mutating func append(varint: UInt64) {
+        var rest = varint
+        while rest >= 0x80 {
+            bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        bytes.append(UInt8(truncatingIfNeeded: rest))
     }
 
     /// Whole rows of another buffer.
@@ -41,6 +45,21 @@ package struct PackedRows: Sendable {
         }
     }
 
+    /// The first and the last key; both empty without rows.
+    package var keys: (first: Bytes, last: Bytes) {
+        get throws {
+            try bytes.withUnsafeBytes { raw in
+                var (offset, first, last) = (0, Raw?.none, Raw(start: nil, count: 0))
+                while offset < raw.count {
+                    last = try Self.field(in: raw, at: &offset)
+                    first = first ?? last
+                    _ = try Self.field(in: raw, at: &offset)
+                }
+                return (Bytes(first ?? last), Bytes(last))
+            }
+        }
+    }
+
     /// Reads a length and that many bytes, and moves `offset` past them.
     package static func field(in raw: Raw, at offset: inout Int) throws(DecodingFailure) -> Raw {
         let length = try varint(in: raw, at: &offset)
@@ -49,6 +68,13 @@ package struct PackedRows: Sendable {
         }
         defer { offset += Int(length) }
         return Raw(start: raw.baseAddress?.advanced(by: offset), count: Int(length))
+    }
+
+    /// Negative, zero or positive, in the order of unsigned bytes.
+    static func compare(_ one: Raw, _ other: Raw) -> Int {
+        let shared = PostingBlock.commonPrefix(one, other)
+        guard shared < one.count, shared < other.count else { return one.count - other.count }
+        return Int(one[shared]) - Int(other[shared])
     }
 
     static func varint(in raw: Raw, at offset: inout Int) throws(DecodingFailure) -> UInt64 {

@@ -55,8 +55,9 @@ extension ShardLoader {
 
     /// Replaces a range of the other tables, except those of `complete`.
     ///
-    /// - Parameter rows: of `derive` and `stateRows`, ascending within the range.
-    package func install(_ rows: PackedRows, in range: KeySpan, of engine: any StorageEngine) throws
+    /// - Parameter rows: ascending within the range.
+    package func install(_ rows: [PackedRows], in range: KeySpan, of engine: any StorageEngine)
+        throws
     {
         let loaded = [layout.currentRange.lower, layout.historyRange.lower]
         let spans: [KeySpan] = layout.replacedSpans.compactMap { span in
@@ -67,11 +68,13 @@ extension ShardLoader {
         }
         guard !spans.isEmpty else { return }
         let replacement = try engine.makeReplacement(of: spans)
-        try rows.forEach { key, value in
-            guard !Self.completes(key[0]) else { return }
-            let key = key.assumingMemoryBound(to: UInt8.self)
-            let value = value.assumingMemoryBound(to: UInt8.self)
-            try replacement.add(key: key.span, value: value.span)
+        for piece in rows {
+            try piece.forEach { key, value in
+                guard !Self.completes(key[0]) else { return }
+                let key = key.assumingMemoryBound(to: UInt8.self)
+                let value = value.assumingMemoryBound(to: UInt8.self)
+                try replacement.add(key: key.span, value: value.span)
+            }
         }
         try replacement.install()
     }

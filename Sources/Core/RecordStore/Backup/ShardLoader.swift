@@ -4,8 +4,8 @@ import RecordModel
 /// Computes the engine rows of a restored shard from its versions.
 ///
 /// For each batch, `versionRows` gives the rows of `current` and `history` in order, and `derive` checks the versions and
-/// gives their rows of every other table, unsorted. Several threads may work on different batches. `stateRows` then adds
-/// the shard's own rows.
+/// gives their other rows, unsorted. Several threads may work on different batches. `stateRows` then adds the shard's own
+/// rows. `ShardLoader+Index` builds the derived index.
 package struct ShardLoader: Sendable {
     /// Starts the ID of a restore that the cluster activates by itself.
     package static let restoreIDPrefix = "offline:"
@@ -16,12 +16,59 @@ package struct ShardLoader: Sendable {
         package let generation: UInt64
         let definition: Bytes
         package let terms: @Sendable (Record) -> DerivedTerms
+        /// Whether a term depends on more than its record. A point's entry with such a term is not used.
+        package let isTransient: @Sendable (PackedRows.Raw) -> Bool
+        /// `derive` computes the terms of the versions above this revision, and leaves the others for later.
+        package var derivedAfter = Revision.none
+        /// Set if a point's entries may be used. The cluster then derives them again.
+        package var sample: Sample?
 
         package init(
             generation: UInt64, definition: Bytes,
-            terms: @escaping @Sendable (Record) -> DerivedTerms
+            terms: @escaping @Sendable (Record) -> DerivedTerms,
+            isTransient: @escaping @Sendable (PackedRows.Raw) -> Bool
         ) {
             (self.generation, self.definition, self.terms) = (generation, definition, terms)
+            self.isTransient = isTransient
+        }
+    }
+
+    /// The versions whose archived entries are compared with their records.
+    package struct Sample: Sendable {
+        private let hash: KeyedHash
+        private let limit: UInt64?
+
+        /// Takes about `count` of `total` versions, which the hash's key chooses.
+        package init(_ count: UInt64, of total: UInt64, by hash: KeyedHash) {
+            self.hash = hash
+            limit = count < total ? UInt64.max / total * count : nil
+        }
+
+        func contains(_ position: VersionPosition) -> Bool {
+            limit.map { hash.of(position) < $0 } ?? true
+        }
+    }
+
+    /// Unsorted rows, by the sort that they need.
+    package struct Output: Sendable {
+        /// Engine rows of the tables other than `current`, `history` and `derived`.
+        package var tables = PackedRows()
+        /// By `VersionPosition.sortKey`: the live versions that need an archived entry, for `join`.
+        package var awaiting = PackedRows()
+        /// By `VersionPosition.sortKey`: entries that have been derived, for `entryRows`.
+        package var entries = PackedRows()
+        /// Engine rows.
+        package var oversized = PackedRows()
+
+        var bytes: Int {
+            tables.bytes.count + awaiting.bytes.count + entries.bytes.count + oversized.bytes.count
+        }
+
+        mutating func removeAll() {
+            tables.bytes.removeAll(keepingCapacity: true)
+            awaiting.bytes.removeAll(keepingCapacity: true)
+            entries.bytes.removeAll(keepingCapacity: true)
+            oversized.bytes.removeAll(keepingCapacity: true)
         }
     }
 
@@ -75,8 +122,6 @@ package struct ShardLoader: Sendable {
         package fileprivate(set) var rowCount: UInt64 = 0
         package fileprivate(set) var digest = LogicalDigest()
         package fileprivate(set) var records: UInt64 = 0
-        /// Records whose terms came from an archived entry.
-        package fileprivate(set) var reused: UInt64 = 0
         fileprivate(set) var newest = HybridTimestamp.zero
         fileprivate(set) var last: RestoreState.Position?
 
@@ -85,7 +130,6 @@ package struct ShardLoader: Sendable {
         /// - Parameter next: of the following keys.
         package mutating func append(_ next: Tally) {
             (rowCount, records) = (rowCount + next.rowCount, records + next.records)
-            reused += next.reused
             digest.add(next.digest)
             (newest, last) = (max(newest, next.newest), next.last ?? last)
         }
@@ -96,6 +140,8 @@ package struct ShardLoader: Sendable {
     let metadata: KeyspaceMetadata
     private let leases: Set<LeaseID>
     package var index: Index?
+    /// Postings go into blocks, and record terms that the index covers get no rows. It needs cluster level 5.
+    package var isPacked = false
 
     package init(
         keyspace: KeyspaceID, point: RestoreCommand.Point,
@@ -119,15 +165,15 @@ package struct ShardLoader: Sendable {
         }
     }
 
-    /// - Parameter archived: finds a live version's entry of the index's generation. Other versions' terms are derived.
+    static let outputBytesTarget = 64 << 10
+
     package func derive(
-        _ batch: Batch, archived: (RowView) throws -> ExportedEntry? = { _ in nil },
-        progress: (UInt64) -> Void = { _ in }, emit: (PackedRows) throws -> Void
+        _ batch: Batch, progress: (UInt64) -> Void = { _ in }, emit: (Output) throws -> Void
     ) throws -> Tally {
-        var (restore, tally, rows) = (RestoreState("", to: point), Tally(), PackedRows())
+        var (restore, tally, rows) = (RestoreState("", to: point), Tally(), Output())
         func flush() throws {
             try emit(rows)
-            rows.bytes.removeAll(keepingCapacity: true)
+            rows.removeAll()
             progress(restore.progress.rowCount - tally.rowCount)
             tally.rowCount = restore.progress.rowCount
         }
@@ -138,15 +184,13 @@ package struct ShardLoader: Sendable {
             if let fault = restore.fault(in: version, skipped: point.skippedRevisions) {
                 throw RecordStoreError.inconsistent("a row of the backup: \(fault)")
             }
-            addChange(version, after: restore.last, to: &rows)
+            addChange(version, after: restore.last, to: &rows.tables)
             restore.take(version)
             if isCurrent, let record = version.record {
-                let entry = try archived(row)
-                try addLive(record, row, entry, to: &rows)
+                addLive(record, at: version.position, to: &rows)
                 tally.records += 1
-                if entry != nil { tally.reused += 1 }
             }
-            if rows.bytes.count >= 64 << 10 { try flush() }
+            if rows.bytes >= Self.outputBytesTarget { try flush() }
         }
         try flush()
         for piece in batch.pieces { tally.digest.add(rows: piece) }
@@ -155,7 +199,10 @@ package struct ShardLoader: Sendable {
     }
 
     /// - Parameter tally: of all keys.
-    package func stateRows(restoreID: String, _ tally: Tally) -> [(Bytes, Bytes)] {
+    /// - Parameter entriesDigest: the sum of those of `entryRows`.
+    package func stateRows(restoreID: String, _ tally: Tally, entriesDigest: UInt64 = 0)
+        -> [(Bytes, Bytes)]
+    {
         var restore = RestoreState(restoreID, to: point)
         (restore.progress.rowCount, restore.progress.digest) = (tally.rowCount, tally.digest)
         (restore.newestTimestamp, restore.last) = (tally.newest, tally.last)
@@ -167,9 +214,11 @@ package struct ShardLoader: Sendable {
         var rows = layout.rows(of: metadata, in: state)
         if let index {
             let (stateRow, definitionRow) = (layout.derived(.state), layout.derived(.definition))
-            let complete = DerivedIndexState(
-                generation: index.generation, pass: state.appliedIndex.rawValue, cursor: nil,
-                visited: tally.records)
+            let pass = state.appliedIndex.rawValue
+            var complete = DerivedIndexState(
+                generation: index.generation, pass: pass, cursor: nil, visited: tally.records,
+                packing: isPacked ? .restored(through: point.revision, pass: pass) : nil)
+            if index.sample != nil { complete.verification = .init() }
             rows.append((stateRow, complete.encode(under: stateRow)))
             rows.append(
                 (
@@ -178,8 +227,11 @@ package struct ShardLoader: Sendable {
                         $0.writeLengthPrefixed(index.definition)
                     }
                 ))
-            // A replica that another release has restored without the index must not pass for the same.
+            // A replica with another index must not pass for the same: another release may have restored it, or only
+            // one of two runs may have noticed a forged entry.
             state.digest.add(index.definition)
+            state.digest.add(complete.encode(under: stateRow))
+            state.digest.add(entriesDigest)
         }
         // With the mark, the log starts after index 1, so a member without this state gets a group snapshot.
         let mark = InstallationMark(index: state.appliedIndex, term: state.appliedTerm)
@@ -199,56 +251,34 @@ package struct ShardLoader: Sendable {
         if let late = layout.late(version) { rows.append(late.row, late.value) }
     }
 
-    private func addLive(
-        _ record: Record, _ row: RowView, _ entry: ExportedEntry?, to rows: inout PackedRows
-    ) throws {
+    private func addLive(_ record: Record, at position: VersionPosition, to rows: inout Output) {
+        let cover = cover(of: record.key)
+        var coverable: [IndexTerm] = []
         for term in record.terms {
-            rows.append(layout.index(term, record.key), StoredIndexEntry.value)
-        }
-        if record.lease != 0, leases.contains(LeaseID(record.lease)) {
-            rows.append(layout.leaseKey(LeaseID(record.lease), record.key), StoredLeaseKey.value)
-        }
-        guard let index else { return }
-        if let entry { return try addDerived(entry.terms, of: row, to: &rows) }
-        guard let terms = index.terms(record).terms else {
-            return rows.append(layout.derived(.oversized, key: record.key), StoredIndexEntry.value)
-        }
-        var list = ByteWriter(reserving: 1_024)
-        list.writeList(terms) { $0.writeLengthPrefixed($1) }
-        try list.bytes.withUnsafeBytes { try addDerived($0, of: row, to: &rows) }
-    }
-
-    /// The rows of `KeyLayout.derivedRow` and `derived(term:_:)`, without an allocation per term.
-    private func addDerived(_ terms: PackedRows.Raw, of row: RowView, to rows: inout PackedRows)
-        throws
-    {
-        let entry = layout.derived(
-            entry: VersionPosition(revision: row.modRevision, subRevision: row.subRevision))
-        let value = DerivedValue.encode(under: entry) {
-            $0.writeLengthPrefixed(row.key)
-            $0.writeVarint(row.microseconds)
-            $0.writeRaw(terms.assumingMemoryBound(to: UInt8.self))
-        }
-        rows.append(entry, value)
-        let start = KeyLayout.derivedPrefixBytes
-        let tail: Bytes = [OrderedBytes.escape, OrderedBytes.terminator] + entry[start...]
-        // Escaping at most doubles a term.
-        let key = UnsafeMutablePointer<UInt8>.allocate(
-            capacity: start + 2 * terms.count + tail.count)
-        defer { key.deallocate() }
-        key.initialize(from: layout.derived(.term), count: start)
-        try StoredIndexEntry.value.withUnsafeBytes { present in
-            try ExportedEntry.forEach(of: terms) { term in
-                var (read, end) = (0, start)
-                while read < term.count {
-                    let byte = term[read]
-                    (key[end], key[end + 1]) = (byte, OrderedBytes.escapedZero)
-                    (read, end) = (read + 1, end + (byte == OrderedBytes.escape ? 2 : 1))
-                }
-                (key + end).initialize(from: tail, count: tail.count)
-                rows.append(field: PackedRows.Raw(start: key, count: end + tail.count))
-                rows.append(field: present)
+            switch cover?.claim(of: term) ?? .row {
+            case .row: rows.tables.append(layout.index(term, record.key), StoredIndexEntry.value)
+            case .key: break
+            case .entry:
+                coverable.reserveCapacity(record.terms.count)
+                coverable.append(term)
             }
         }
+        if record.lease != 0, leases.contains(LeaseID(record.lease)) {
+            rows.tables.append(
+                layout.leaseKey(LeaseID(record.lease), record.key), StoredLeaseKey.value)
+        }
+        guard let index else { return }
+        if position.revision > index.derivedAfter {
+            addEntry(of: record, at: position, index, to: &rows)
+        } else if let sample = index.sample {
+            addAwaiting(
+                record, at: position, coverable,
+                expecting: sample.contains(position) ? index.terms(record) : nil, to: &rows)
+        }
+    }
+
+    /// nil if every term of the record gets a row.
+    func cover(of key: Bytes) -> TermCover? {
+        isPacked && index != nil ? TermCover(key: key, in: layout.keyspace) : nil
     }
 }

@@ -24,6 +24,11 @@ struct StagedRowCheck {
     /// Live records in table `derived`: by key, and by key and position. Only entries state a position.
     private var indexed: (keys: UInt64, positions: UInt64?) = (0, 0)
     private var postings: UInt64 = 0
+    /// Record terms that the derived index may cover, minus their rows. Only an index with `coversTerms` leaves those out.
+    private var coverable = 0
+    private var index: DerivedIndexState?
+    /// The last posting of the blocks so far.
+    private var lastPosting: Bytes = []
     /// A bit for each `KeyLayout.DerivedRow` that has come.
     private var derivedKinds: UInt16 = 0
 
@@ -62,6 +67,9 @@ struct StagedRowCheck {
         case .leaseKeys:
             try layout.check(row, value)
             _ = try layout.key(ofLeaseKey: row)
+        case .index where try isCoverable(row):
+            try layout.check(row, value)
+            coverable -= 1
         default:
             try layout.check(row, value)
             lookups &-= Self.hash(row)
@@ -76,13 +84,18 @@ struct StagedRowCheck {
             rowCount == stated && digest == expected,
             "\(rowCount) versions with digest \(digest) were received, but the archive has \(stated) with \(expected)"
         )
-        try require(lookups == 0, "the rows of changes and terms do not match the versions")
+        try require(
+            lookups == 0 && (coverable == 0 || index?.coversTerms == true),
+            "the rows of changes and terms do not match the versions")
         // Without an index, the leader builds one.
         guard derivedKinds != 0 else { return }
         let heading = Self.bit(.state) | Self.bit(.definition)
+        // During a pass, records may lack their entries.
+        let hasAll: Bool =
+            index?.cursor != nil || indexed.keys == 0 && (indexed.positions ?? 0) == 0
         try require(
-            derivedKinds & heading == heading && indexed.keys == 0 && postings == 0
-                && (indexed.positions ?? 0) == 0, "the search index does not match the records")
+            derivedKinds & heading == heading && hasAll && postings == 0,
+            "the search index does not match the records")
     }
 
     private mutating func takeCurrent(_ row: Bytes, _ value: Bytes) throws {
@@ -93,9 +106,29 @@ struct StagedRowCheck {
         if let fault = restore.boundsFault(in: version, skipped: skipped) {
             try require(false, fault)
         }
-        for term in record.terms { lookups &+= Self.hash(layout.index(term, record.key)) }
+        let cover = TermCover(key: record.key, in: layout.keyspace)
+        for term in record.terms {
+            if cover?.claim(of: term) ?? .row == .row {
+                lookups &+= Self.hash(layout.index(term, record.key))
+            } else {
+                coverable += 1
+            }
+        }
         indexed.keys &+= Self.hash(record.key)
         indexed.positions? &+= Self.hash(record.key, version.position)
+    }
+
+    /// - Parameter row: of table `index`.
+    private func isCoverable(_ row: Bytes) throws -> Bool {
+        guard layout.keyspace.isFHIR else { return false }
+        var offset = KeyLayout.prefixBytes
+        guard let name = OrderedBytes.read(row, at: &offset),
+            let value = OrderedBytes.read(row, at: &offset),
+            let key = OrderedBytes.read(row, at: &offset), offset == row.count
+        else { throw RecordStoreError.corruptRow(table: "index", nil) }
+        let claim = TermCover(key: key, in: layout.keyspace)?.claim(
+            of: IndexTerm(name: name, value: value))
+        return claim ?? .row != .row
     }
 
     private mutating func takeVersion(_ key: Bytes, _ value: Bytes, in table: Table) throws
@@ -126,12 +159,16 @@ struct StagedRowCheck {
         else { throw RecordStoreError.corruptRow(table: "derived", nil) }
         derivedKinds |= Self.bit(kind)
         switch kind {
-        case .state, .definition:
+        case .state:
+            let state = try DerivedIndexState(decoding: value, under: row)
+            let isSettled: Bool =
+                state.packing.map { $0.cursor == nil && $0.boundary >= restore.revision } ?? true
+            try require(row.count == start && isSettled, "the search index has an invalid state")
+            index = state
+        case .definition:
             try require(row.count == start, "the search index has an unknown row")
             try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in
-                guard kind == .state else { return _ = try reader.readLengthPrefixed("definition") }
-                _ = (try reader.read(UInt64.self, "generation"), try reader.readVarint("pass"))
-                _ = (try reader.readOptional("cursor"), try reader.readVarint("visited"))
+                _ = try reader.readLengthPrefixed("definition")
             }
         case .entry:
             let position = try KeyLayout.position(in: row.span, from: start)
@@ -148,19 +185,20 @@ struct StagedRowCheck {
             indexed.positions? &-= Self.hash(key, position)
             postings &+= UInt64(terms) &* Self.hash([], position)
         case .term:
-            var end = start
-            while end + 1 < row.count {
-                guard row[end] == OrderedBytes.escape else {
-                    end += 1
-                    continue
-                }
-                if row[end + 1] == OrderedBytes.terminator { break }
-                try require(row[end + 1] == OrderedBytes.escapedZero, "a term is malformed")
-                end += 2
-            }
-            postings &-= Self.hash([], try KeyLayout.position(in: row.span, from: end + 2))
+            try require(index?.packing == nil, "the search index has an unknown row")
+            let termBytes = try row[start...].withUnsafeBytes { try PostingBlock.termBytes(of: $0) }
+            postings &-= Self.hash(
+                [], try KeyLayout.position(in: row.span, from: start + termBytes))
         case .block:
-            try KeyLayout.forEachPosting(inBlock: row, value) { postings &-= Self.hash([], $2) }
+            var (sum, follows) = (UInt64(0), Bool?.none)
+            let before = lastPosting
+            try KeyLayout.forEachPosting(inBlock: row, value) { posting, _, position in
+                if follows == nil { follows = before.lexicographicallyPrecedes(posting) }
+                sum &+= Self.hash([], position)
+            }
+            try require(
+                index?.packing != nil && follows == true, "the search index has a misplaced block")
+            (postings, lastPosting) = (postings &- sum, Bytes(row[start...]))
         case .loose, .retired, .overtaken: try require(false, "the search index has an unknown row")
         case .pending, .oversized:
             indexed = (indexed.keys &- Self.hash(Bytes(row[start...])), nil)

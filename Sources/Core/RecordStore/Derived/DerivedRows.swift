@@ -67,6 +67,11 @@ extension DerivedIndexState {
             writer.writeOptional(packing.cursor)
             writer.write(restoring != nil)
             restoring?.encode(into: &writer)
+            writer.write(verification != nil)
+            if let verification {
+                writer.writeOptional(verification.cursor)
+                writer.writeVarint(verification.repaired)
+            }
         } else if coversTerms {
             writer.writeVarint(0)
         }
@@ -94,6 +99,11 @@ extension DerivedIndexState {
             if try reader.readBool("isRestoring") {
                 state.restoring = try RestoredIndex(decoding: &reader)
             }
+            if try reader.readBool("hasVerification") {
+                state.verification = Verification(
+                    cursor: try reader.readOptional("verification.cursor"),
+                    repaired: try reader.readVarint("repaired"))
+            }
             return state
         }
     }
@@ -101,7 +111,7 @@ extension DerivedIndexState {
 
 /// The frame of the values in table `derived`: a format version, the fields and a row checksum.
 enum DerivedValue {
-    private static let formatVersion: UInt8 = 1
+    static let formatVersion: UInt8 = 1
 
     static func encode(under row: Bytes, _ fields: (inout ByteWriter) -> Void) -> Bytes {
         var writer = ByteWriter(reserving: 256)

@@ -46,11 +46,23 @@ extension ShardWriter {
                 packing: index?.packing)
             begun.coversTerms = index?.coversTerms == true
             begun.restoring = index?.restoring.map { abandon($0, at: timestamp) }
+            // The pass may visit only some records.
+            if index?.verification?.cursor != nil { begun.verification = index?.verification }
             store(begun)
         case .step(let pass, let entries, let advance):
             guard let index, index.pass == pass else { break }
             try reading { () throws(RecordStoreError) in
                 try step(index, entries, advance, at: timestamp)
+            }
+        case .verify(let pass, let repairs, let advance):
+            guard var index, index.pass == pass, let before = index.verification,
+                before.cursor == advance.from
+            else { break }
+            index.verification = .init(
+                cursor: advance.to, repaired: before.repaired &+ UInt64(repairs.count))
+            store(index)
+            try reading { () throws(RecordStoreError) in
+                try step(index, repairs, nil, at: timestamp)
             }
         case .pack(epoch: 0, _):
             guard var index, !index.coversTerms else { break }

@@ -26,6 +26,7 @@ package struct FHIRIndexer: Sendable {
         let isPacking = Atomic(false)
         /// The last part of a restore's index, and when this replica first saw it.
         let restoredPart = Mutex<(microseconds: UInt64, seen: ContinuousClock.Instant)?>(nil)
+        let verification = Mutex<DerivedIndexState.Verification?>(nil)
     }
 
     /// This replica's share of `faultyParameters`, and the index generation for which it was counted.
@@ -47,6 +48,7 @@ package struct FHIRIndexer: Sendable {
         var reviewed = 0 { didSet { metrics.groupsWithReviews.add(reviewed - oldValue) } }
         defer { (held, reviewed) = (0, 0) }
         defer { report(faults: 0, in: nil) }
+        defer { report(verification: nil) }
         while !Task.isCancelled {
             let status = records.status
             // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
@@ -68,6 +70,17 @@ package struct FHIRIndexer: Sendable {
         faults.counted.withLock {
             partition.db.settings.metrics.faultyParameters.add(count - $0.count)
             $0 = (count, generation)
+        }
+    }
+
+    private func report(verification new: DerivedIndexState.Verification?) {
+        let metrics: DatabaseMetrics = partition.db.settings.metrics
+        marks.verification.withLock { old in
+            metrics.unverifiedIndexes.add(
+                (new?.cursor == nil ? 0 : 1) - (old?.cursor == nil ? 0 : 1))
+            metrics.repairedIndexEntries.add(
+                Int(clamping: new?.repaired ?? 0) - Int(clamping: old?.repaired ?? 0))
+            old = new
         }
     }
 
@@ -123,6 +136,7 @@ package struct FHIRIndexer: Sendable {
         let status = partition.records.status
         let command: DerivedCommand? = try await partition.withView(linearizable: false) {
             try noteMarks(in: $0.reader)
+            report(verification: $0.indexState?.verification)
             if $0.isIndexed, $0.traits.isAllLocal {
                 try partition.caches.uniqueParameters(in: $0, rereading: true)
             }
@@ -150,7 +164,9 @@ package struct FHIRIndexer: Sendable {
                 }
                 try await partition.tidyHoldMarker()
             }
-            return try await status.isLeader && status.clusterLevel >= .five ? pack() : false
+            guard status.isLeader, status.clusterLevel >= .five else { return false }
+            if try await pack() { return true }
+            return try await verify(recordsMax: recordsMax)
         }
         _ = try await partition.submit(command)
         switch command {
@@ -160,8 +176,25 @@ package struct FHIRIndexer: Sendable {
                 "FHIR indexing started", metadata: ["types": .string(types.joined(separator: ","))])
         case .step(_, _, let advance?) where advance.to == nil:
             logger.info("FHIR indexing finished")
-        case .step, .txn, .pack: break
+        case .step, .txn, .pack, .verify: break
         }
+        return true
+    }
+
+    /// Proposes one step that compares a restored index with its records.
+    private func verify(recordsMax: Int) async throws(FHIRFailure) -> Bool {
+        guard marks.verification.withLock({ $0?.cursor != nil }) else { return false }
+        let command = try await partition.withView(linearizable: false) {
+            try Reindexing.nextVerification($0, recordsMax: recordsMax)
+        }
+        guard let command, case .verify(_, let repairs, let advance) = command else { return false }
+        _ = try await partition.submit(command)
+        if !repairs.isEmpty {
+            logger.error(
+                "the restored FHIR index was forged or damaged; entries that differed from their resources were repaired",
+                metadata: ["entries": "\(repairs.count)"])
+        }
+        if advance.to == nil { logger.info("FHIR index verification finished") }
         return true
     }
 

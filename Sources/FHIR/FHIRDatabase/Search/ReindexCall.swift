@@ -54,7 +54,10 @@ struct ReindexCall: PartitionCall {
             return IndexProgress(
                 isStarted: view.indexState != nil, isComplete: isComplete,
                 isSearchable: view.isIndexed, visited: visited,
-                records: isPartial ? max(counted, least) : counted, isCounting: isPartial)
+                records: isPartial ? max(counted, least) : counted, isCounting: isPartial,
+                verification: view.indexState?.verification.map {
+                    .init(isFinished: $0.cursor == nil, repaired: Int(clamping: $0.repaired))
+                })
         }
     }
 
@@ -82,7 +85,8 @@ extension ReindexCall {
 extension IndexProgress {
     func write(to wire: inout ByteWriter) {
         wire.put(isStarted, isComplete, isSearchable, visited, records)
-        if isCounting { wire.put(true) }
+        if isCounting || verification != nil { wire.put(isCounting) }
+        if let verification { wire.put(verification.isFinished, verification.repaired) }
     }
 
     init(from wire: inout ByteReader) throws {
@@ -90,6 +94,9 @@ extension IndexProgress {
             isStarted: try wire.take(), isComplete: try wire.take(), isSearchable: try wire.take(),
             visited: try wire.take(), records: try wire.take(),
             isCounting: try wire.remaining > 0 && Bool(from: &wire))
+        if wire.remaining > 0 {
+            verification = Verification(isFinished: try wire.take(), repaired: try wire.take())
+        }
     }
 }
 
@@ -103,6 +110,13 @@ package struct IndexProgress: WireValue {
     package var records: Int
     /// `records` may be too low. From cluster level 4.
     package var isCounting: Bool
+    /// Of an index that a restore took from a recovery point. From cluster level 5.
+    package var verification: Verification?
+
+    package struct Verification: Sendable {
+        package var isFinished: Bool
+        package var repaired: Int
+    }
 }
 
 extension Database {

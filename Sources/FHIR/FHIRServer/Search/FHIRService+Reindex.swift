@@ -23,6 +23,13 @@ extension FHIRService {
         if parts.contains(where: \.isCounting) {
             progress.append(["name": "counting", "valueBoolean": .bool(true)])
         }
+        if case let restored = parts.compactMap(\.verification), !restored.isEmpty {
+            let repaired: Int = restored.map(\.repaired).reduce(0, +)
+            progress.append([
+                "name": "verified", "valueBoolean": .bool(restored.allSatisfy(\.isFinished)),
+            ])
+            progress.append(["name": "repaired", "valueDecimal": .number("\(repaired)")])
+        }
         if parts.allSatisfy(\.isSearchable) {
             for fault in try await db.withView({ try $0.parameterFaults() }) {
                 progress.append(["name": "faulty-parameter", "valueString": .string(fault)])

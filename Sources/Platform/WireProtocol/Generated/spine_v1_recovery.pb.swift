@@ -42,6 +42,9 @@ package nonisolated struct Spine_V1_CreateSnapshotRequest: Sendable {
   /// From cluster level 4, send each FHIR group's index rows before its KeyspaceEnd.
   package var withIndex: Bool = false
 
+  /// From cluster level 5, send those rows with the postings, also without with_index.
+  package var withPostings: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -516,7 +519,7 @@ fileprivate nonisolated let _protobuf_package = "spine.v1"
 
 nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0\u{3}with_index\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0\u{3}with_index\0\u{3}with_postings\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -528,6 +531,7 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
       case 2: try { try decoder.decodeSingularBoolField(value: &self.confirm) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.withMetadata) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.withIndex) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.withPostings) }()
       default: break
       }
     }
@@ -546,6 +550,9 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if self.withIndex != false {
       try visitor.visitSingularBoolField(value: self.withIndex, fieldNumber: 4)
     }
+    if self.withPostings != false {
+      try visitor.visitSingularBoolField(value: self.withPostings, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -554,6 +561,7 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if lhs.confirm != rhs.confirm {return false}
     if lhs.withMetadata != rhs.withMetadata {return false}
     if lhs.withIndex != rhs.withIndex {return false}
+    if lhs.withPostings != rhs.withPostings {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

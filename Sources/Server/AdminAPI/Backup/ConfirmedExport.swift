@@ -147,8 +147,10 @@ final class ConfirmedExport: @unchecked Sendable {
 
     /// - Parameter holds: of all keyspaces of the point, which this export renews; empty to confirm nothing.
     /// - Parameter isPaced: back off in favour of client requests.
+    /// - Parameter withPostings: the index includes them, from cluster level 5.
     init(
-        _ reader: RecordReader, holds: [PointHold], isPaced: Bool = true, _ store: any Store,
+        _ reader: RecordReader, holds: [PointHold], isPaced: Bool = true, withPostings: Bool = true,
+        _ store: any Store,
         _ context: RequestContext
     )
         throws
@@ -159,7 +161,9 @@ final class ConfirmedExport: @unchecked Sendable {
         self.isPaced = isPaced
         export = try reader.exportRows()
         if store.clusterLevel >= .four {
-            index = try? store.reporting(reader) { try IndexExport(reader) }
+            index = try? store.reporting(reader) {
+                try IndexExport(reader, withPostings: withPostings && store.clusterLevel >= .five)
+            }
         }
         piece = KeyPiece(
             after: [], through: [], revision: reader.revision,

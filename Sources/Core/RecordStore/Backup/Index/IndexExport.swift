@@ -2,21 +2,26 @@ import Primitives
 import RecordModel
 
 /// A group's derived index for a recovery point (docs/formats/repository.md, "Index packs"): its definition under the
-/// empty key, then each entry under its record's key.
+/// empty key, each entry under its record's key, then the blocks of postings and an end mark under the empty key.
 package struct IndexExport: Sendable {
     private let reader: RecordReader
     private var definition: Bytes?
     private var rest: RawRange
     private let parked = ParkedCursor()
+    /// nil once the end mark has been given.
+    private var postings: PostingExport?
 
     /// nil without a complete index: during a pass, the entries are of several generations.
-    package init?(_ reader: RecordReader) throws(RecordStoreError) {
+    ///
+    /// - Parameter withPostings: needs cluster level 5.
+    package init?(_ reader: RecordReader, withPostings: Bool) throws(RecordStoreError) {
         let shard = reader.uncheckedShard
         guard let state = try shard.derivedState(), state.cursor == nil,
             let definition = try shard.derivedDefinition()
         else { return nil }
         (self.reader, self.definition) = (reader, definition)
         rest = RawRange(lower: reader.layout.derived(.entry), upper: reader.layout.derived(.term))
+        if withPostings { postings = PostingExport(reader) }
     }
 
     /// nil after the last rows.
@@ -37,43 +42,14 @@ package struct IndexExport: Sendable {
             try cursor.advance()
         }
         rest = parked.park(cursor, within: rest)
-        return rows.bytes.isEmpty ? nil : rows
-    }
-}
-
-/// The value of an entry that `IndexExport` wrote. It borrows its bytes.
-package struct ExportedEntry {
-    private let revision, subRevision, microseconds: UInt64
-    /// Their count, then each with its length.
-    let terms: PackedRows.Raw
-
-    package init(_ value: PackedRows.Raw) throws(DecodingFailure) {
-        var offset = 0
-        revision = try PackedRows.varint(in: value, at: &offset)
-        subRevision = try PackedRows.varint(in: value, at: &offset)
-        microseconds = try PackedRows.varint(in: value, at: &offset)
-        terms = PackedRows.Raw(rebasing: value[offset...])
-    }
-
-    /// - Parameter row: has the entry's key.
-    package func describes(_ row: RowView) -> Bool {
-        revision == UInt64(bitPattern: row.modRevision.rawValue)
-            && subRevision == UInt64(row.subRevision) && microseconds == row.microseconds
-    }
-
-    package func forEachTerm(_ body: (PackedRows.Raw) -> Void) throws(DecodingFailure) {
-        try Self.forEach(of: terms, body)
-    }
-
-    static func forEach(of terms: PackedRows.Raw, _ body: (PackedRows.Raw) -> Void)
-        throws(DecodingFailure)
-    {
-        var offset = 0
-        var left = try PackedRows.varint(in: terms, at: &offset)
-        while left > 0 {
-            body(try PackedRows.field(in: terms, at: &offset))
-            left -= 1
+        guard rows.bytes.isEmpty else { return rows }
+        guard postings != nil else { return nil }
+        if let blocks = try postings?.next(bytesTarget: bytesTarget) {
+            for block in blocks { rows.append([], block.body) }
+        } else {
+            rows.append([], [])
+            postings = nil
         }
-        guard offset == terms.count else { throw .invalid(field: "terms", offset: offset) }
+        return rows
     }
 }

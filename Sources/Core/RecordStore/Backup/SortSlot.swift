@@ -1,7 +1,5 @@
-import RecordStore
-
 /// The offsets of a row in a buffer of `PackedRows`.
-struct SortSlot {
+package struct SortSlot {
     private static let digitBytes = 7
     /// The depth at which equal keys are ordered by their offsets.
     private static let byOffset = -1
@@ -10,7 +8,9 @@ struct SortSlot {
     private var digit: UInt64
     private let start, keyStart, keyEnd, end: UInt32
 
-    static func append(rowsOf raw: PackedRows.Raw, from first: Int, to slots: inout [SortSlot])
+    package static func append(
+        rowsOf raw: PackedRows.Raw, from first: Int, to slots: inout [SortSlot]
+    )
         throws
     {
         var offset = first
@@ -26,7 +26,7 @@ struct SortSlot {
         }
     }
 
-    func row(in raw: PackedRows.Raw) -> PackedRows.Raw {
+    package func row(in raw: PackedRows.Raw) -> PackedRows.Raw {
         PackedRows.Raw(start: raw.baseAddress?.advanced(by: Int(start)), count: Int(end - start))
     }
 
@@ -48,11 +48,17 @@ struct SortSlot {
     }
 
     /// A multikey quicksort. Index keys share long prefixes, which it reads once instead of in every comparison.
-    static func sort(_ buffer: UnsafeMutableBufferPointer<SortSlot>, in rows: PackedRows.Raw) {
-        guard let slots = buffer.baseAddress, let raw = rows.baseAddress else { return }
+    /// Rows with equal keys keep their order.
+    ///
+    /// - Parameter seed: random, so that no order of the input takes quadratic time.
+    package static func sort(
+        _ buffer: UnsafeMutableBufferPointer<SortSlot>, in rows: PackedRows.Raw, seed: UInt64
+    ) {
+        guard let slots = buffer.baseAddress, let raw = rows.baseAddress, !buffer.isEmpty else {
+            return
+        }
         var work = [(lower: 0, upper: buffer.count, depth: 0, isLoaded: false)]
-        // Random pivots, so that no order of the input takes quadratic time.
-        var random = UInt64.random(in: 0 ... .max)
+        var random = seed
         while let (lower, upper, depth, isLoaded) = work.popLast() {
             var index = lower
             while !isLoaded, index < upper {

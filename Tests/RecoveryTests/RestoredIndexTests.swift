@@ -1,0 +1,282 @@
+import AccessModel
+import Cryptography
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+import StorageEngine
+import StoreAPI
+import Synchronization
+import Testing
+
+@testable import BackupRepository
+@testable import RecoveryTools
+
+/// Whatever a point's index packs hold, a restore writes the rows that deriving every record gives.
+@Suite struct RestoredIndexTests {
+    /// The versions of a FHIR base.
+    private final class Base: RestoreSource {
+        private final class Stream: RowStream {
+            var rows: Bytes?
+
+            init(_ rows: Bytes) { self.rows = rows }
+            func next() -> Bytes? { rows.take() }
+        }
+
+        let id = "base"
+        let cluster: ClusterID? = nil
+        let policy: Policy? = nil
+        let settings: ClusterSettings? = nil
+        var index: ArchivedIndex?
+        private(set) var revision = Revision.initial
+        private(set) var versions: [Bytes: [RecordVersion]] = [:]
+        private(set) var passes = 0
+
+        private var sorted: [RecordVersion] {
+            versions.sorted { $0.key.lexicographicallyPrecedes($1.key) }.flatMap(\.value)
+        }
+
+        var keyspaces: [RestoredKeyspace] {
+            var digest = LogicalDigest()
+            let count = digest.add(rows: Bytes(sorted.flatMap { VersionRow.encode($0) })[...])
+            return [
+                RestoredKeyspace(
+                    id: .fhir, point: .init(revision: revision, compactRevision: .none),
+                    metadata: KeyspaceMetadata(), rowCount: count, digest: digest, index: index)
+            ]
+        }
+
+        func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) -> any RowStream {
+            passes += 1
+            return Stream(sorted.flatMap { VersionRow.encode($0) })
+        }
+
+        /// One revision of puts, deletions and erasures.
+        func change(_ random: inout SeededGenerator) {
+            revision = revision.next
+            let time = HybridTimestamp(microseconds: epoch.microseconds + UInt64(revision.rawValue))
+            let numbers = Set((0..<3).map { _ in Int.random(in: 0..<40, using: &random) })
+            for (sub, number) in numbers.sorted().enumerated() {
+                let key = Bytes("Patient/p\(number)".utf8)
+                let (old, chance) = (versions[key]?.last?.content, random.next() % 8)
+                if old != nil, chance == 0 {
+                    versions[key] = nil
+                    continue
+                }
+                let family = "f\(random.next() % 12)"
+                let json =
+                    #"{"resourceType":"Patient","id":"p\#(number)","name":[{"family":"\#(family)"}]}"#
+                // The entry covers the first term, and not the second.
+                let terms = [family, "other"].map {
+                    IndexTerm(name: Bytes("Patient.family".utf8), value: Bytes($0.utf8))
+                }
+                let record = Record(
+                    key: key, value: Bytes(json.utf8),
+                    createRevision: old?.createRevision ?? revision,
+                    modRevision: revision, version: (old?.version ?? 0) + 1, timestamp: time,
+                    terms: terms)
+                versions[key, default: []].append(
+                    RecordVersion(
+                        key: key, modRevision: revision, subRevision: UInt32(sub), timestamp: time,
+                        kind: old != nil && chance == 1 ? .deletion : .put(record)))
+            }
+        }
+    }
+
+    private final class Messages: Sendable {
+        let lines = Mutex<[String]>([])
+
+        func has(_ text: String) -> Bool { lines.withLock { $0.contains { $0.contains(text) } } }
+    }
+
+    private let base = Base()
+    private let identity: AgeIdentity
+
+    init() throws { identity = try AgeIdentity(secret: Bytes(repeating: 7, count: 32)) }
+
+    /// Fills the base, and returns the rows of its index in small packs.
+    private func point(_ random: inout SeededGenerator, withPostings: Bool = true) async throws
+        -> [Bytes]
+    {
+        for _ in 0..<30 { base.change(&random) }
+        let reader = try await load(base).store.makeReader()
+        var (export, packs) = (try IndexExport(reader, withPostings: withPostings), [Bytes]())
+        while let rows = try export?.next(bytesTarget: 300) { packs.append(rows.bytes) }
+        return packs
+    }
+
+    /// - Parameter lost: the number of a pack to leave out of the store.
+    private func archive(_ packs: [Bytes], at revision: Revision, lost: Int? = nil) throws
+        -> ArchivedIndex
+    {
+        let bucket = MemoryBucket()
+        let sealed: [Pack] = try packs.enumerated().map { number, rows in
+            var count = 0
+            try? PackedRows(rows).forEach { _, _ in count += 1 }
+            let (pack, file) = try Pack.seal(rows, count: count, to: [identity.recipient])
+            if number != lost { bucket.overlay(pack.key, file) }
+            return pack
+        }
+        return ArchivedIndex(sealed, at: revision, in: bucket, identities: [identity])
+    }
+
+    /// The engine rows without the index's state, and the restore's messages.
+    private func restore(
+        with index: ArchivedIndex?, level: ClusterLevel = .five, sample: UInt64? = nil,
+        inTwoPhases: Bool = false
+    ) async throws -> (rows: [[Bytes]], said: Messages) {
+        base.index = index
+        let said = Messages()
+        let workspace = Workspace { line in said.lines.withLock { $0.append(line) } }
+        let build = try await GroupBuilder(
+            base, settings: nil, level: level, meter: RestoreMeter([], workspace: quiet), workspace
+        ).begin(base.keyspaces[0], defersTerms: inTwoPhases, sample: sample)
+        var rows: [[Bytes]] = []
+        let take: GroupBuild.Emit = { try $0.forEach { rows.append([Bytes($0), Bytes($1)]) } }
+        guard inTwoPhases else {
+            try await build.stream(adding: { _, _ in [] }, to: take)
+            return (rows, said)
+        }
+        try await build.streamRecords(adding: { _, _ in [] }, to: take)
+        try await build.streamIndex(to: take)
+        return (rows.sorted { $0[0].lexicographicallyPrecedes($1[0]) }, said)
+    }
+
+    @Test(arguments: 1...6 as ClosedRange<UInt64>)
+    func laterChangesGiveTheRowsOfDerivingEverything(seed: UInt64) async throws {
+        var random = SeededGenerator(seed: seed)
+        let packs = try await point(&random, withPostings: seed % 3 != 0)
+        let index = try archive(packs, at: base.revision)
+        for _ in 0..<2 * (seed - 1) { base.change(&random) }
+        let expected = try await restore(with: nil).rows
+        for inTwoPhases in [false, true] {
+            let (rows, said) = try await restore(with: index, inTwoPhases: inTwoPhases)
+            #expect(rows == expected)
+            #expect(
+                said.has("search index covers") && !said.has("covers 0") && !said.has("warning"))
+        }
+    }
+
+    @Test func theRestoredPostingsAreTheTermsOfTheLiveRecords() async throws {
+        var random = SeededGenerator(seed: 9)
+        base.index = try archive(try await point(&random), at: base.revision)
+        for _ in 0..<5 { base.change(&random) }
+        let before = base.passes
+        let reader = try await load(base).store.makeReader()
+        #expect(base.passes - before == 2, "one for the SearchParameters, and one for the records")
+        var (expected, found) = (Set<[Bytes]>(), Set<[Bytes]>())
+        let derive = Reindexing.index(restoring: []).terms
+        for record in base.versions.values.compactMap(\.last?.content) {
+            for term in derive(record).terms ?? [] { expected.insert([term, record.key]) }
+        }
+        let postings = try reader.postings(in: TermRange(lower: [], upper: [0xFF]))
+        while let posting = try postings.next() {
+            found.insert([posting.term, try reader.derivedEntry(at: posting.position).key])
+        }
+        #expect(found == expected && expected.count > 100)
+        #expect(try reader.derivedState()?.verification == .init())
+    }
+
+    @Test func aLostPackCostsOnlyTime() async throws {
+        var random = SeededGenerator(seed: 2)
+        let (packs, revision) = (try await point(&random), base.revision)
+        base.change(&random)
+        let expected = try await restore(with: nil).rows
+        for lost in packs.indices {
+            let (rows, said) = try await restore(with: try archive(packs, at: revision, lost: lost))
+            #expect(
+                rows == expected && said.has("cannot be read") && !said.has("FORGED"),
+                "pack \(lost)")
+        }
+    }
+
+    @Test func changedBytesAndMovedPacksNeverReachTheIndex() async throws {
+        var random = SeededGenerator(seed: 3)
+        let packs = try await point(&random)
+        let expected = try await restore(with: nil).rows
+        var alarms = 0
+        for round in 0..<60 {
+            var changed = packs
+            // A changed definition may be that of another valid index.
+            let (one, other) = (
+                Int.random(in: 1..<packs.count, using: &random),
+                Int.random(in: 1..<packs.count, using: &random)
+            )
+            switch round % 6 {
+            case 0: changed.swapAt(one, other)
+            case 1: changed.insert(packs[one], at: other)
+            case 2: changed.remove(at: one)
+            default:
+                let offset = Int.random(in: packs[one].indices, using: &random)
+                changed[one][offset] ^= 1 << UInt8.random(in: 0..<8, using: &random)
+            }
+            let (rows, said) = try await restore(with: try archive(changed, at: base.revision))
+            #expect(rows == expected, "round \(round)")
+            if said.has("FORGED") { alarms += 1 }
+        }
+        #expect(alarms > 20)
+    }
+
+    @Test func aForgeryOfOneSideIsFoundWithoutASample() async throws {
+        var random = SeededGenerator(seed: 4)
+        let packs = try await point(&random)
+        let expected = try await restore(with: nil).rows
+        // The last byte of a pack of entries is in a term, and that of a pack of blocks in a position.
+        for number in [1, packs.count - 2] {
+            var changed = packs
+            changed[number][packs[number].count - 1] &+= 1
+            let (rows, said) = try await restore(
+                with: try archive(changed, at: base.revision), sample: 0)
+            #expect(rows == expected && said.has("warning"), "pack \(number)")
+        }
+    }
+
+    @Test(arguments: [ClusterLevel.four, .five]) func aReplicaAcceptsTheRowsAndMissesNone(
+        level: ClusterLevel
+    )
+        async throws
+    {
+        var random = SeededGenerator(seed: 5)
+        base.index = try archive(try await point(&random), at: base.revision)
+        let keyspace = base.keyspaces[0]
+        var rows: [(key: Bytes, value: Bytes)] = []
+        try await GroupBuilder(
+            base, settings: nil, level: level, meter: RestoreMeter([], workspace: quiet), quiet
+        ).begin(keyspace).stream(
+            adding: {
+                $0.stateRows(restoreID: "", $1).filter { $0.0[0] == Table.derived.rawValue }
+            },
+            to: { try $0.forEach { rows.append((Bytes($0), Bytes($1))) } })
+        let shard = try Shard(keyspace: .fhir)
+        try shard.run(.restore(.begin(restoreID: "r", keyspace.point, keepsOtherRestore: false)))
+        try shard.run(.restore(.stage(restoreID: "r")))
+        func stage(without skipped: Int?) throws {
+            var packed = PackedRows()
+            for number in rows.indices where number != skipped {
+                packed.append(rows[number].key, rows[number].value)
+            }
+            let staged = try StagedRestore(into: shard.store, attempt: LogIndex(2))
+            try staged?.check(packed).write()
+            _ = try staged?.seal(rowCount: keyspace.rowCount, digest: keyspace.digest)
+        }
+        try stage(without: nil)
+        let derived = rows.indices.filter { rows[$0].key[0] == Table.derived.rawValue }
+        #expect(Set(derived.map { rows[$0].key[5] }) == [1, 2, 3, level == .five ? 7 : 4])
+        let terms = rows.indices.filter { rows[$0].key[0] == Table.index.rawValue }
+        let live: Int = base.versions.values.count { $0.last?.content != nil }
+        #expect(terms.count == (level == .five ? live : 2 * live))
+        for number in derived.prefix(4) + derived.suffix(2)
+            + (level == .five ? [] : terms.prefix(1))
+        {
+            #expect(throws: RecordStoreError.self) { try stage(without: number) }
+        }
+    }
+
+    /// The values are CPython's `hash` of these bytes with PYTHONHASHSEED=0.
+    @Test func theHashIsSipHash13() {
+        let hashes = [7, 8, 15].map { count in
+            Bytes(0..<UInt8(count)).withUnsafeBytes { KeyedHash(0, 0).of($0) }
+        }
+        #expect(hashes == [0x2F09_8AB0_C751_325A, 0xEAD4_11E6_7EBE_2EEA, 0xF30E_B725_BB91_C9EA])
+    }
+}
