@@ -321,7 +321,7 @@ let package = Package(
                 "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "NHSRecords", "RocksDBEngine", "StorageEngine", nioCore, nioHTTP1,
-                log,
+                "FHIRSearch", log,
             ],
             swiftSettings: strict),
         .target(

@@ -129,6 +129,7 @@ fhir-http2                -       apart  Tests/FHIR/http2_test.py
 fhir-index-size           -       apart  Tests/FHIR/index_size_test.py
 fhir-load                 -       apart  Tests/FHIR/load_test.py
 fhir-migrate              -       apart  Tests/FHIR/migrate_test.py
+fhir-migrate              -       apart  Tests/FHIR/whole_migration_test.py
 fhir-operations           -       apart  Tests/FHIR/operations_test.py
 questionnaires            -       apart  Tests/FHIR/questionnaire_test.py
 fhir-upgrade              -       apart  Tests/FHIR/index_upgrade_test.py

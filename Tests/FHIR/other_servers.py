@@ -1,12 +1,19 @@
-"""Mocks of the histories and exports of HAPI, Microsoft's server and Blaze, and an independent check of a migration."""
+"""Mocks of HAPI, Microsoft's server, Medplum and Blaze, and an independent check of a migration.
 
+They follow HAPI's BinaryStorageInterceptor and BinaryAccessProvider, Microsoft's BundleFactory and DeletionService, and Medplum's
+repo.ts, search.ts, rewrite.ts and response.ts.
+"""
+
+import base64
+import hashlib
 import http.server
 import json
 import re
 import threading
+import uuid
 from collections import defaultdict
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta, timezone
 from email.utils import formatdate
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
@@ -14,6 +21,18 @@ from lib.cluster import HOST
 
 ORIGIN = "urn:spine:migration"
 SOFT_DELETED = {"url": "http://azurehealthcareapis.com/data-extensions/deleted-state", "valueString": "soft-deleted"}
+EXTERNALIZED = "http://hapifhir.io/fhir/StructureDefinition/externalized-binary-"
+
+
+class Refusal(Exception):
+    def __init__(self, status: int, text: str) -> None:
+        self.status, self.outcome = status, {"resourceType": "OperationOutcome", "issue": [{"severity": "error", "details": {"text": text}}]}
+
+
+def objects(value: object) -> list[dict]:
+    if isinstance(value, dict):
+        return [value, *objects(list(value.values()))]
+    return [found for item in value for found in objects(item)] if isinstance(value, list) else []
 
 
 @dataclass
@@ -22,6 +41,8 @@ class Version:
     id: str
     seconds: int
     content: dict | None
+    # Microsoft's server has no verb for the writes of $bulk-delete and other jobs.
+    by_job: bool = False
 
     @property
     def time(self):
@@ -38,8 +59,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.requests.append((self.path, self.headers["Authorization"]))
         url = urlsplit(self.path)
-        body = json.dumps(self.server.reply(url.path.removeprefix("/fhir").strip("/"), dict(parse_qsl(url.query)))).encode()
-        self.send_response_only(200)
+        try:
+            status, body = 200, self.server.reply(url.path.removeprefix("/fhir").strip("/"), dict(parse_qsl(url.query)), self.headers["Accept"])
+        except Refusal as refusal:
+            status, body = refusal.status, refusal.outcome
+        body = body if isinstance(body, bytes) else json.dumps(body).encode()
+        self.send_response_only(status)
         self.send_header("Date", formatdate(self.server.now, usegmt=True))
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -49,27 +74,36 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class OtherServer(http.server.ThreadingHTTPServer):
-    """Pages go by offset, so writes shift them. The system's history leaves out `skipped`, as HAPI's has done for equal times."""
+    """Pages go by offset, so writes shift them. The system's history leaves out `skipped`, as HAPI's has done for equal times.
+
+    `unrecorded` versions are in no history, `garbled` ones have other content there, and `lost` content is not in HAPI's storage.
+    """
 
     def __init__(self, product):
         super().__init__((HOST, 0), Handler)
         self.product, self.versions, self.skipped, self.requests = product, [], set(), []
+        self.unrecorded, self.garbled, self.lost = set(), {}, set()
+        self.types = ["Patient", "Observation", *(["DocumentReference", "Binary", "Bundle"] if product == "Medplum" else [])]
+        self.inflated_max, self.has_binary_access, self.pages_histories = 10 << 20, True, True
         self.now, self.commits = 1_500_000_000, 0
         self.url = self.public = f"http://{HOST}:{self.server_port}/fhir"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def next_id(self, name):
+        if self.product == "Medplum":
+            return str(uuid.uuid5(uuid.NAMESPACE_URL, f"{name} {self.commits}"))
         return str(1 + (self.commits if self.product == "Blaze" else sum(v.name == name for v in self.versions)))
 
-    def commit(self, writes, after=1, late=0):
+    def commit(self, writes, after=1, late=0, by_job=False):
         """`writes` has the content, or None to delete, by name. Returns the first's versioned reference."""
         self.now += after
-        made = [Version(name, self.next_id(name), self.now - late, content) for name, content in writes.items()]
+        made = [Version(name, self.next_id(name), self.now - late, content, by_job) for name, content in writes.items()]
         self.versions += made
         self.commits += 1
         return f"{made[0].name}/_history/{made[0].id}"
 
     def entry(self, version):
+        """With all content, and a request that says what happened."""
         versioned = f"{version.name}/_history/{version.id}"
         entry = {"fullUrl": f"{self.public}/{versioned if self.product == 'Microsoft' else version.name}",
                  "request": {"method": "DELETE" if version.content is None else "PUT",
@@ -84,25 +118,93 @@ class OtherServer(http.server.ThreadingHTTPServer):
         """Microsoft's, with history and deletions."""
         return [v.resource(extension=[SOFT_DELETED]) if v.content is None else v.resource() for v in self.versions]
 
-    def reply(self, path, query):
+    def history_entry(self, version: Version) -> dict:
+        entry, versioned = self.entry(version), f"{version.name}/_history/{version.id}"
+        if versioned in self.garbled:
+            entry["resource"] |= self.garbled[versioned]
+        if version.by_job:
+            del entry["request"], entry["response"]
+        if self.product == "Medplum":
+            entry |= {"request": {"method": "GET", "url": versioned}, "response": {"status": "200"}}
+            if version.content is None:
+                local = datetime.fromtimestamp(version.seconds, timezone(-timedelta(hours=3, minutes=30)))
+                text = local.strftime("Deleted on %a %b %d %Y %H:%M:%S GMT%z (Newfoundland Standard Time)")
+                entry["response"] = {"status": "410", "outcome": Refusal(410, text).outcome}
+        return entry
+
+    def shown(self, response: dict) -> dict:
+        """HAPI fills in content until a response has its allowance. Medplum shows none, and signs each link to a Binary anew."""
+        response, inflated = json.loads(json.dumps(response)), 0
+        for item in objects(response):
+            if self.product == "HAPI" and "data" in item:
+                data = base64.b64decode(item["data"])
+                digest = hashlib.sha256(data).hexdigest()
+                item["_data"] = {"extension": [{"url": EXTERNALIZED + "id", "valueString": digest[:20]},
+                                               {"url": EXTERNALIZED + "hash-sha256", "valueString": digest}]}
+                if inflated + len(data) < self.inflated_max:
+                    inflated += len(data)
+                else:
+                    del item["data"]
+            elif self.product == "Medplum" and item.get("resourceType") == "Binary":
+                item.pop("data", None)
+            elif self.product == "Medplum" and "method" not in item and (binary := self.current().get(item.get("url"))):
+                item["url"] = f"{self.url.removesuffix('fhir')}storage/{binary.name[7:]}/{binary.id}?Expires={len(self.requests)}&Signature=x"
+        return response
+
+    def current(self) -> dict[str, Version]:
+        return {version.name: version for version in self.versions}
+
+    def read(self, steps: list[str], query: dict, accept: str) -> dict | bytes:
+        name, operation = "/".join(steps[:2]), steps.pop() if steps[-1].startswith("$") else None
+        found = [v for v in self.versions if v.name == name and steps[3:] in ([], [v.id])]
+        if not found or found[-1].content is None:
+            raise Refusal(410 if found else 404, "Not found")
+        if not operation and (self.product != "Medplum" or accept.startswith("application/fhir+json")):
+            return self.shown(found[-1].resource())
+        if operation and not self.has_binary_access:
+            raise Refusal(400, "HAPI-0302: The FHIR endpoint on this server does not know how to handle this operation")
+        holder = found[-1].content
+        for element, index in re.findall(r"\.(\w+)(?:\[(\d+)])?", query.get("path", "")):
+            if element.endswith("Attachment"):
+                raise Refusal(400, "HAPI-1335: Unable to find content at this path")
+            holder = holder.get(element) or holder[element + "Attachment"]
+            holder = holder[int(index)] if index else holder
+        if holder["data"] in self.lost:
+            raise Refusal(400, "HAPI-1331: Can not find the requested binary content. It may have been deleted.")
+        return base64.b64decode(holder["data"])
+
+    def reply(self, path, query, accept="application/fhir+json"):
         path = query.pop("_getpages", path)
+        steps, is_medplum = path.split("/"), self.product == "Medplum"
         if path == "metadata":
-            types = [{"type": kind, "interaction": [{"code": "search-type"}]} for kind in ("Patient", "Observation")]
-            return {"fhirVersion": "4.0.1", "software": {"name": self.product}, "rest": [{"resource": types}]}
-        since = datetime.fromisoformat(query.get("_since", "2000-01-01T00:00:00Z")).timestamp()
-        found = sorted((v for v in self.versions if v.seconds >= since), key=lambda v: -v.seconds)
-        if path == "_history":
-            found = [v for v in found if f"{v.name}/_history/{v.id}" not in self.skipped]
-        elif path.endswith("/_history"):
-            found = [v for v in found if path == f"{v.name}/_history"]
+            types = [{"type": kind, "interaction": [{"code": "search-type"}]} for kind in self.types]
+            return {"fhirVersion": "4.0.1", "software": {"name": "medplum" if is_medplum else self.product}, "rest": [{"resource": types}]}
+        if len(steps) > 1 and steps[-1] != "_history":
+            return self.read(steps, query, accept)
+        if is_medplum and path in ("_history", "Binary"):
+            raise Refusal(400, "Cannot search on Binary resource type" if path == "Binary" else "Unknown resource type")
+        since = datetime.fromisoformat(query.get("_since", query.get("_lastUpdated", "ge2000-01-01T00:00:00Z")).removeprefix("ge")).timestamp()
+        start, count = int(query.get("_offset", query.get("_cursor", 0))), int(query.get("_count", 20))
+        if steps[-1] == "_history":
+            hidden = self.unrecorded | (self.skipped if path == "_history" else set())
+            found = [v for v in sorted(self.versions[::-1] if is_medplum else self.versions, key=lambda v: -v.seconds)
+                     if path in ("_history", f"{v.name}/_history") and f"{v.name}/_history/{v.id}" not in hidden and v.seconds >= since]
+            if is_medplum and not self.pages_histories:
+                return self.shown({"resourceType": "Bundle", "type": "history", "entry": [self.history_entry(v) for v in found[:100]]})
+            entries, total = [self.history_entry(v) for v in found[start:start + count]], len(found)
         else:
-            found = [v for v in {v.name: v for v in self.versions}.values() if v.name.startswith(f"{path}/") and v.content is not None]
-        start = int(query.get("_offset", 0))
-        end = start + int(query.get("_count", 20))
+            found = [v for v in self.current().values() if v.name.startswith(f"{path}/") and v.content is not None and v.seconds >= since]
+            found, total = [v for v in found if v.name not in self.skipped], len(found)
+            entries = [{"resource": Version(v.name, v.id, v.seconds, {}).resource()} for v in found[start:start + count]]
+        # Medplum links no pages of a history, and limits offsets: to 10,000, or here to 20.
+        has_cursor = is_medplum and query.get("_sort") == "_lastUpdated" and count >= 20
+        if is_medplum and len(steps) == 1 and int(query.get("_offset", 0)) > 20:
+            raise Refusal(400, "Search offset exceeds maximum")
         route = f"?_getpages={path}&" if self.product == "HAPI" else f"/{path}?"
-        link = {"relation": "next", "url": self.public + route + urlencode(query | {"_offset": end})}
-        return {"resourceType": "Bundle", "type": "history" if "_history" in path else "searchset", "total": len(found),
-                "link": [link] * (end < len(found)), "entry": [self.entry(v) for v in found[start:end]]}
+        link = {"relation": "next", "url": self.public + route + urlencode(query | {"_cursor" if has_cursor else "_offset": start + count})}
+        has_link = start + count < len(found) and not (is_medplum and len(steps) > 1)
+        return self.shown({"resourceType": "Bundle", "type": "history" if "_history" in path else "searchset", "total": total,
+                           "link": [link] * has_link, "entry": entries})
 
 
 def history(server, path="_history"):
@@ -141,14 +243,17 @@ def assert_migrated(source_entries, source_url, target):
         deletions[note["target"][0]["identifier"]["value"]].append(origin(note))
     rebuilt, original = defaultdict(list), {}
     for name, versions in stored.items():
-        deletions[name].sort(key=lambda parts: int(parts["versionId"]))
+        deletions[name].sort(key=lambda parts: int(parts["versionId"]) if parts["versionId"].isdigit() else parts["lastUpdated"])
         for number, _, resource in versions:
             parts = origin(resource["meta"]) if resource else deletions[name].pop(0)
             if "status" in parts:
-                assert resource["status"] == "off"
+                assert resource["status"] == ("off" if name.startswith("Subscription/") else "draft")
                 resource["status"] = parts.pop("status")
             if resource:
                 resource["meta"] |= parts
+            elif not parts["versionId"].isdigit():
+                # Medplum tells only the second of a deletion.
+                parts["lastUpdated"] = parts["lastUpdated"].replace(".999Z", ".000+00:00")
             original[f"{name}/_history/{number}"] = f"{name}/_history/{parts['versionId']}"
             rebuilt[name].append((parts["versionId"], parts.get("lastUpdated"), resource))
     assert not any(deletions.values())

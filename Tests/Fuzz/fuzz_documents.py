@@ -21,6 +21,10 @@ PHARMACY = "FA001,A,Y1,QAA,1 ROAD,,,,,LS1 1AA,20100101,,A,1,P001,20100101,,0113,
 VERSION = {"resourceType": "Patient", "id": "a", "meta": {"versionId": "1", "lastUpdated": "2024-01-01T09:00:00.5+01:00"}}
 DELETION = {"fullUrl": "http://old.example/fhir/Patient/a", "request": {"method": "DELETE", "url": "Patient/a/_history/2"},
             "response": {"etag": 'W/"2"', "lastModified": "2024-02-01T00:00:00Z"}}
+GONE = {"request": {"method": "GET", "url": "Patient/a/_history/x"}, "response": {"status": "410", "outcome": {
+    "issue": [{"details": {"text": "Deleted on Mon Jan 04 2027 13:04:38 GMT-0330 (NST)"}}]}}}
+PARTIAL = VERSION | {"managingOrganization": {"reference": "Organization?identifier=a|b"},
+                     "photo": [{"_data": {"extension": [{"url": "urn:spine:content", "valueString": "00"}]}}]}
 LINES = f"{json.dumps(VERSION)}\r\n{PATIENT}\n"
 
 # The position of a target is the first byte of its inputs.
@@ -28,7 +32,7 @@ SEEDS = {
     "signature": [SIGNATURE, json.dumps(RX.order())],
     "directory": [PHARMACY, '"' + PHARMACY.replace(",", '","') + '"\r\n', PHARMACY.replace(",", ";"), "name:contains=road&active=true&_count=5",
                   "eventType=pds-change-of-gp-1 AND registeredgpodscode=Y99999"],
-    "history": [LINES, json.dumps({"resourceType": "Bundle", "type": "history", "entry": [DELETION, {"resource": VERSION}]}, indent=1),
+    "history": [LINES, json.dumps({"resourceType": "Bundle", "type": "history", "entry": [DELETION, {"resource": VERSION}, GONE, {"resource": PARTIAL}]}, indent=1),
                 json.dumps({"resourceType": "Binary", "contentType": "application/fhir+ndjson", "data": base64.b64encode(LINES.encode()).decode()})],
     "questionnaire": [json.dumps(FORMS["pair"]("urn:q:1", form, response)) for form, *cases in FORMS["RULES"] for response, _ in cases],
 }

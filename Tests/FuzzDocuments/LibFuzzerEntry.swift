@@ -57,9 +57,17 @@ private func fuzzHistory(_ bytes: [UInt8]) throws {
         guard case .document(let outer) = item else { return }
         try outer.unwrap(notify: { _ in }) { document in
             for entry in document.value["entry"]?.array ?? [["resource": document.value]] {
-                guard let version = try? SourceVersion(entry: entry) else { continue }
+                guard let version = try? SourceVersion(entry: entry, inHistory: true) else {
+                    continue
+                }
                 precondition(version.name.utf8.count { $0 == 0x2F } == 1, "A name is not Type/id")
                 _ = version.resource.map(MigratedForm.comparable)
+                if let resource = version.resource {
+                    _ = AttachmentGaps.problem(of: resource)
+                    let storable = UnresolvedReferences(in: resource).resource
+                    precondition(
+                        UnresolvedReferences(in: storable).texts.isEmpty, "A reference is left")
+                }
                 labels.append(version.label)
             }
         }

@@ -7,19 +7,35 @@ import Synchronization
 /// The response to a direct request, for a dedicated thread. The body is read only as fast as the caller takes it.
 /// Releasing it cancels an unfinished request.
 package final class BlockingResponse {
+    /// Returns the next part of a request's body, and an empty one at its end. It runs on an event loop.
+    package typealias Chunks = @Sendable () throws -> [UInt8]
+
     private let client: OutgoingClient
     private let inbox: Inbox
     private let task: HTTPClient.Task<Void>
 
+    /// Of a streamed body.
+    package var sentBytes: Int { inbox.sentBytes.load(ordering: .relaxed) }
+
     /// Starts the request.
+    ///
+    /// - Parameter chunks: a body to stream in place of `body`.
     package init(
         to method: HTTPMethod, _ url: String, headers: HTTPHeaders, body: [UInt8],
-        on client: OutgoingClient
+        chunks: Chunks? = nil, on client: OutgoingClient
     ) throws {
-        let request = try HTTPClient.Request(
-            url: url, method: method, headers: headers,
-            body: body.isEmpty ? nil : .byteBuffer(ByteBuffer(bytes: body)))
         let inbox = Inbox()
+        var content: HTTPClient.Body? = body.isEmpty ? nil : .byteBuffer(ByteBuffer(bytes: body))
+        if let chunks {
+            let loop = client.direct.eventLoopGroup.any()
+            content = .stream { writer in
+                let done = loop.makePromise(of: Void.self)
+                inbox.send(chunks, to: writer, done)
+                return done.futureResult
+            }
+        }
+        let request = try HTTPClient.Request(
+            url: url, method: method, headers: headers, body: content)
         (self.client, self.inbox) = (client, inbox)
         task = client.direct.execute(request: request, delegate: inbox)
         task.futureResult.whenComplete { inbox.add($0.map { .end(nil) }) }
@@ -51,6 +67,27 @@ private final class Inbox: HTTPClientResponseDelegate, Sendable {
     let state = Mutex((entries: [Entry](), isClosed: false))
     /// Counts the entries.
     let available = DispatchSemaphore(value: 0)
+
+    let sentBytes = Atomic(0)
+
+    /// Each chunk is a task of its own, so that the stack does not grow with the body.
+    func send(
+        _ chunks: @escaping BlockingResponse.Chunks, to writer: HTTPClient.Body.StreamWriter,
+        _ done: EventLoopPromise<Void>
+    ) {
+        done.futureResult.eventLoop.execute {
+            do {
+                let chunk = try chunks()
+                guard !chunk.isEmpty else { return done.succeed() }
+                self.sentBytes.add(chunk.count, ordering: .relaxed)
+                let written = writer.write(.byteBuffer(ByteBuffer(bytes: chunk)))
+                written.cascadeFailure(to: done)
+                written.whenSuccess { self.send(chunks, to: writer, done) }
+            } catch {
+                done.fail(error)
+            }
+        }
+    }
 
     func didReceiveHead(task: HTTPClient.Task<Void>, _ head: HTTPResponseHead) -> EventLoopFuture<
         Void

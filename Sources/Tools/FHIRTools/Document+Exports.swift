@@ -45,3 +45,23 @@ extension Document {
         }
     }
 }
+
+/// Skips the lines of the `log.ndjson` that bulk export clients write beside the resources.
+struct ExportLog {
+    private(set) var hasEvents = false
+
+    /// Whether the document is an event of a log. Reports the first event, and each one that records a failure.
+    mutating func takes(_ document: Document, notify: NoticeHandler) -> Bool {
+        let value = document.value
+        guard value["resourceType"] == nil, value["exportId"] != nil,
+            let event = value["eventId"]?.string
+        else { return false }
+        if !hasEvents { notify(Notice(.skipped, document.origin, "an export's log")) }
+        hasEvents = true
+        if event.hasSuffix("_error") {
+            let text = "the export's log has a \(event.prefix(40)), so resources may be missing"
+            notify(Notice(.warning, document.origin, text))
+        }
+        return true
+    }
+}

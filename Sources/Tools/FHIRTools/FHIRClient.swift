@@ -65,10 +65,11 @@ final class FHIRClient {
     ///
     /// - Parameter path: relative to the base, and already percent-encoded. It is evaluated for each attempt.
     ///   A new value means that a download has made progress, so the timeout starts again.
+    /// - Parameter chunks: in place of `body`, starts a streamed body for each attempt.
     func send(
         _ method: HTTPMethod, _ path: @autoclosure () -> String, headers: HTTPHeaders = [:],
         body: [UInt8] = [], isRead: Bool = false,
-        sink: Sink? = nil
+        sink: Sink? = nil, chunks: (() throws -> BlockingResponse.Chunks)? = nil
     ) throws -> Response {
         var failingSince: ContinuousClock.Instant?
         var (attempts, handshakeFailures, mayBeApplied) = (0, 0, false)
@@ -80,11 +81,12 @@ final class FHIRClient {
                 headers.replaceOrAdd(name: "Authorization", value: try token.header())
             }
             let (base, target) = (servers.bases[current], path())
+            let stream = try chunks?()
             var cause: String
             var pause = min(0.05 * Double(1 << min(attempts / servers.bases.count, 6)), 2)
             do {
                 var response = try receive(
-                    start(method, target, base, headers, body), from: base, sink)
+                    start(method, target, base, headers, body, stream), from: base, sink)
                 response.side = servers.side
                 response.secrets = headers["Authorization"].map {
                     String($0.trimmingPrefix("Bearer "))
@@ -132,7 +134,7 @@ final class FHIRClient {
 
     private func start(
         _ method: HTTPMethod, _ path: String, _ base: Servers.Base, _ headers: HTTPHeaders,
-        _ body: [UInt8]
+        _ body: [UInt8], _ chunks: BlockingResponse.Chunks?
     ) throws -> BlockingResponse {
         // Shorter than the wait for a response, so that a write to a silent host is known not to have been sent.
         let client =
@@ -144,22 +146,26 @@ final class FHIRClient {
         if !headers.contains(name: "Accept") {
             headers.add(name: "Accept", value: "application/fhir+json")
         }
-        if !body.isEmpty, !headers.contains(name: "Content-Type") {
+        if !body.isEmpty || chunks != nil, !headers.contains(name: "Content-Type") {
             headers.add(name: "Content-Type", value: "application/fhir+json")
         }
         return try BlockingResponse(
             to: method, path.isEmpty ? base.url : "\(base.url)/\(path)", headers: headers,
-            body: body, on: client)
+            body: body, chunks: chunks, on: client)
     }
 
     private func nextPart(of open: BlockingResponse, from base: Servers.Base) throws
         -> HTTPClientResponsePart
     {
-        let deadline = DispatchTime.now() + servers.timeout
+        var (deadline, sent) = (DispatchTime.now() + servers.timeout, open.sentBytes)
         while true {
             if let part = try open.next(until: min(deadline, .now() + Outage.noticeIntervalSeconds))
             {
                 return part
+            }
+            if open.sentBytes > sent {
+                (deadline, sent) = (.now() + servers.timeout, open.sentBytes)
+                continue
             }
             guard .now() < deadline else {
                 throw ToolError("no response within \(servers.timeout) seconds")

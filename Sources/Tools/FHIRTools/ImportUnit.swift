@@ -113,9 +113,18 @@ struct ImportUnit: Sendable {
 
     /// A malformed entry fails the whole Bundle, since it may supersede another.
     private static func history(_ entries: [JSONValue], _ bundle: Origin) throws -> [ImportUnit] {
-        try entries.indices.filter { !entries[$0].isOutcomeEntry }.map { index in
+        var newer: SourceVersion?
+        return try entries.indices.filter { !entries[$0].isOutcomeEntry }.map { index in
             do {
-                let version = try SourceVersion(entry: entries[index])
+                var version = try SourceVersion(entry: entries[index], inHistory: true)
+                // Its time is rounded up, and must not pass that of a resource's return.
+                if version.isOrderedByPosition, let newer, newer.name == version.name,
+                    let time = newer.label.microseconds,
+                    newer.label.isOlder(than: version.label) != false
+                {
+                    version.label.time = Moment.instant(microseconds: UInt64(clamping: time - 1000))
+                }
+                newer = version
                 guard !version.label.isEmpty else {
                     throw ToolError("it has no version id or time")
                 }

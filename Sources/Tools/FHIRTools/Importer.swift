@@ -69,12 +69,21 @@ package final class Importer: Sendable {
         }
         try run(.first) { add in
             let newest = NewestVersions(notify: notify)
+            var links = VersionedLinks(notify: notify)
+            defer { links.finish() }
             try InputFiles.read(paths, notify: notify) { [notify] outer in
                 try outer.unwrap(notify: notify) { document in
                     let units = try ImportUnit.units(
                         of: document, versions: { try versions(of: $0, for: document.origin) },
                         notify: notify)
-                    for unit in units where try newest.admit(unit) { try add(unit) }
+                    for unit in units where try newest.admit(unit) {
+                        if let problem = try unit.missingContent() {
+                            notify(Notice(.error, unit.origin, problem))
+                            continue
+                        }
+                        try links.check(unit)
+                        try add(unit)
+                    }
                 }
             }
         }

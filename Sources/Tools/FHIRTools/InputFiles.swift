@@ -16,11 +16,16 @@ enum InputFiles {
     static func isDirectory(_ path: String) -> Bool { kind(of: path) == S_IFDIR }
 
     private static func kind(of path: String) -> mode_t? {
-        var status = stat()
-        return path != "-" && stat(path, &status) == 0 ? status.st_mode & S_IFMT : nil
+        status(of: path).map { $0.st_mode & S_IFMT }
     }
 
-    /// Calls `body` for each document of the files, and of the directories in name order.
+    private static func status(of path: String) -> stat? {
+        var status = stat()
+        return path != "-" && stat(path, &status) == 0 ? status : nil
+    }
+
+    /// Calls `body` for each document of the files, and of the directories in name order. A file that has several names is
+    /// read once, and the events of an export's log are skipped.
     ///
     /// - Parameter exclude: the reason to skip a directory entry, given its name.
     /// - Parameter unparsed: as in `DocumentReader`, except for `.json` files, whose lines may need `Document.unwrap`.
@@ -33,23 +38,38 @@ enum InputFiles {
         for path in paths where path != "-" && kind(of: path) == nil {
             throw ToolError.system("cannot read \(path)")
         }
-        var visited: Set<String> = []
+        // By device and inode.
+        var visited: [[UInt64]: String] = [:]
         func skip(_ path: String, _ reason: String) {
             notify(Notice(.skipped, Origin(file: path), reason))
         }
         func visit(_ path: String) throws {
+            if let status = status(of: path) {
+                let identity = [UInt64(status.st_dev), UInt64(status.st_ino)]
+                if let first = visited[identity] {
+                    let kind = isDirectory(path) ? "directory" : "file"
+                    return skip(path, "the \(kind) was already read, as \(first)")
+                }
+                visited[identity] = path
+            }
             guard isDirectory(path) else {
-                var reader = DocumentReader(file: path) { item in
+                var log = ExportLog()
+                let parser = DocumentReader(file: path) { item in
                     switch item {
-                    case .document(let document): try body(document)
+                    case .document(let document):
+                        if !log.takes(document, notify: notify) { try body(document) }
                     case .notice(let notice): notify(notice)
                     }
                 }
-                if format(of: path) != "json" { reader.unparsed = unparsed }
+                var reader = parser
+                if let unparsed, format(of: path) != "json" {
+                    reader.unparsed = { file, line, text in
+                        try log.hasEvents
+                            ? parser.parse(text, line: line) : unparsed(file, line, text)
+                    }
+                }
                 return try reader.read { ByteStream(file: try OpenFile(reading: path)) }
             }
-            guard visited.insert(URL(fileURLWithPath: path).resolvingSymlinksInPath().path).inserted
-            else { return skip(path, "the directory was already read") }
             guard let names = try? FileManager.default.contentsOfDirectory(atPath: path) else {
                 return notify(Notice(.error, Origin(file: path), "cannot list the directory"))
             }

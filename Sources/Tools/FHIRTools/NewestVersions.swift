@@ -11,7 +11,6 @@ final class NewestVersions {
     private var store: ScratchStore?
     private var directory: URL?
     private var hasWarned = false
-    private var hasVersionedLink = false
 
     init(notify: @escaping NoticeHandler) { self.notify = notify }
 
@@ -23,7 +22,6 @@ final class NewestVersions {
     /// Whether to write the unit. Reports it otherwise.
     func admit(_ unit: ImportUnit) throws -> Bool {
         guard let label = unit.label, let name = unit.targets.first else { return true }
-        if !hasVersionedLink { checkLinks(of: unit) }
         if let newest = try newest(of: name), newest != label {
             if !hasWarned {
                 let text =
@@ -46,17 +44,6 @@ final class NewestVersions {
         recent[name] = label
         if recent.count >= Self.inMemoryMax { try spill() }
         return true
-    }
-
-    private func checkLinks(of unit: ImportUnit) {
-        let bytes = unit.entries
-        hasVersionedLink = bytes.indices.contains {
-            bytes[$0] == UInt8(ascii: "_") && bytes[$0...].starts(with: "_history/".utf8)
-        }
-        guard hasVersionedLink else { return }
-        let text =
-            "import gives new version ids, so links to the source's versions will be wrong; `spinectl fhir migrate` rewrites them"
-        notify(Notice(.warning, unit.origin, text))
     }
 
     private func newest(of name: String) throws -> VersionLabel? {

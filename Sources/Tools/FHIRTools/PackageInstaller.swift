@@ -69,8 +69,9 @@ package struct PackageInstaller {
                         }
                     } catch let error as Rejection
                         where error.cause.contains("cannot be active: a path selects nothing")
+                        || error.cause.contains("cannot be active: R4 defines")
                     {
-                        // Published packages have such faults, and only their publishers can correct them.
+                        // Published packages have such faults and copies of R4's parameters, which only their publishers can change.
                         try store(value.setting("status", to: "draft"), type, key, name, &summary)
                         notify(
                             Notice(

@@ -34,6 +34,9 @@ package final class ResourceBatches {
     private var batch: [Input] = []
     private var bytes = 0, number = 0
 
+    /// The batches so far.
+    package var count: Int { number }
+
     /// - Parameter handle: receives each batch with its number, from 0. An error ends the reading.
     package init(
         notify: @escaping NoticeHandler, handle: @escaping @Sendable (Int, [Item]) throws -> Void
@@ -79,11 +82,12 @@ package final class ResourceBatches {
 
     private static func items(of batch: [Input], _ notify: @escaping NoticeHandler) throws -> [Item]
     {
-        var items: [Item] = []
+        var (items, log) = ([Item](), ExportLog())
         func take(_ read: DocumentReader.Item) {
             switch read {
             case .notice(let notice): notify(notice)
             case .document(let document):
+                if log.takes(document, notify: notify) { return }
                 do { items.append(try item(document)) } catch {
                     notify(Notice(.error, document.origin, "\(error)"))
                 }
@@ -104,6 +108,12 @@ package final class ResourceBatches {
             throw ToolError(
                 "a load takes single resources, not \(document.carrierType.map { "a \($0) Bundle" } ?? "a deletion"); use `spinectl fhir import` for it afterwards"
             )
+        }
+        // A search of the text is quicker than a walk through the resource.
+        if document.lineText.isEmpty || document.lineText.contains(text: "_data"),
+            let problem = AttachmentGaps.problem(of: document.value)
+        {
+            throw ToolError(problem)
         }
         let (type, id, resource) = try ImportUnit.identified(document.value)
         return Item(

@@ -1,5 +1,6 @@
 import FHIRCore
 import JSON
+import OutgoingHTTP
 
 /// The version id and time that a server gave to a version. Either may be empty.
 struct VersionLabel: Equatable, Sendable {
@@ -10,6 +11,8 @@ struct VersionLabel: Equatable, Sendable {
     /// Microsoft's server gives negative ids to old versions that it imported late, so only positive ids have an order.
     var number: Int? { Int(id).flatMap { $0 > 0 ? $0 : nil } }
     var microseconds: Int? { DateInterval(time).map { Int($0.lower) } }
+
+    func path(of name: String) -> String { id.isEmpty ? name : "\(name)/_history/\(id)" }
 
     /// Nil if the labels do not tell.
     func isOlder(than other: VersionLabel) -> Bool? {
@@ -44,6 +47,8 @@ struct SourceVersion {
     var label: VersionLabel
     /// Nil for a deletion.
     var resource: JSONValue?
+    /// A deletion whose label is too coarse to order it: it follows the next entry of its history.
+    private(set) var isOrderedByPosition = false
 
     /// Microsoft's exports mark a deletion with an extension.
     static func isDeletionMarker(_ resource: JSONValue?) -> Bool {
@@ -53,14 +58,46 @@ struct SourceVersion {
         }
     }
 
-    /// Reads a `Bundle.entry`. For a deletion, HAPI has the version in the URL and no time, and Microsoft's server has a
-    /// resource without content.
-    init(entry: JSONValue) throws {
-        let sent = entry["resource"]
-        let isDeletion = entry["request"]?["method"] == "DELETE" || Self.isDeletionMarker(sent)
-        guard isDeletion || sent != nil else { throw ToolError("the entry has no resource") }
+    /// Whether the entry may be a deletion that does not say so. Microsoft's `$bulk-delete` leaves a resource without
+    /// content, in an entry without a request.
+    static func isBare(_ entry: JSONValue) -> Bool {
+        guard let resource = entry["resource"]?.object, entry["request"]?["method"] != "DELETE"
+        else { return false }
+        let meta = resource["meta"]?.object?.members ?? []
+        return resource.members.allSatisfy { ["resourceType", "id", "meta"].contains($0.name) }
+            && meta.allSatisfy { ["versionId", "lastUpdated"].contains($0.name) }
+    }
+
+    static func isUnmarkedDeletion(_ entry: JSONValue) -> Bool {
+        entry["request"]?["method"]?.string == nil && isBare(entry)
+    }
+
+    /// The last millisecond of the second in Medplum's "Deleted on Mon Jan 04 2027 13:04:38 GMT+0100 (…)".
+    private static func deletionTime(in response: JSONValue?) -> String {
+        let text = response?["outcome"]?["issue"]?.array?.first?.diagnostics ?? ""
+        let words = text.trimmingPrefix("Deleted on ").split(separator: " ")
+        guard words.count >= 6, let zone = Int16(words[5].trimmingPrefix("GMT")).map(Int64.init),
+            let local = HTTPDate.parse(
+                "\(words[0]), \(words[2]) \(words[1]) \(words[3]) \(words[4]) GMT")
+        else { return "" }
+        let time = local - (zone / 100 * 60 + zone % 100) * 60_000_000 + 999_000
+        return Moment.instant(microseconds: UInt64(clamping: time))
+    }
+
+    /// Reads a `Bundle.entry`. For a deletion, HAPI has the version in the URL and no time, Microsoft's server has a
+    /// resource without content, and Medplum has a GET with the status 410.
+    init(entry: JSONValue, inHistory: Bool = false) throws {
         let urls: [JSONValue?] = [entry["request"]?["url"], entry["fullUrl"]]
         let links = urls.compactMap { $0?.string }.compactMap { ResourceAddress($0) }
+        let isGone = entry["response"]?["status"]?.string?.hasPrefix("410") == true
+        let isDeletion =
+            isGone || entry["request"]?["method"] == "DELETE"
+            || Self.isDeletionMarker(entry["resource"])
+            || inHistory && Self.isUnmarkedDeletion(entry)
+        // Microsoft's server shows a stored OperationOutcome as the entry's outcome.
+        let isOutcome = !isDeletion && links.first?.name.hasPrefix("OperationOutcome/") == true
+        let sent = entry["resource"] ?? (isOutcome ? entry["response"]?["outcome"] : nil)
+        guard isDeletion || sent != nil else { throw ToolError("the entry has no resource") }
         if let type = sent?["resourceType"]?.string, let id = sent?["id"]?.string {
             guard ResourceType.exists(type), ResourceID.isValid(id) else {
                 throw ToolError("'\(type.prefix(64))/\(id.prefix(80))' is not a type and id of R4")
@@ -79,6 +116,9 @@ struct SourceVersion {
         label = VersionLabel(
             id: ids.first { !$0.isEmpty } ?? "",
             time: labels.map(\.time).first { !$0.isEmpty } ?? "")
+        if isGone, !label.id.isEmpty, label.number == nil, label.time.isEmpty {
+            (label.time, isOrderedByPosition) = (Self.deletionTime(in: entry["response"]), true)
+        }
         guard label.id.isEmpty || ResourceID.isValid(label.id),
             label.time.isEmpty || label.microseconds != nil
         else { throw ToolError("\(name) has a malformed version id or time") }

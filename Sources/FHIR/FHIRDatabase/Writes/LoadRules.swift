@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRPath
 import FHIRProfiles
+import FHIRSchema
 import FHIRSearch
 import FHIRTerminology
 import FHIRValidation
@@ -31,6 +32,11 @@ package struct LoadRules: Sendable {
         )
     }
 
+    /// The resource has conditional references, which need the rest of the input.
+    package struct Unresolved: Error {
+        package let links: [IdentifierLink]
+    }
+
     package typealias PatientWarnings = @Sendable (_ id: String, JSONObject) -> [String]
 
     private let mode: ValidationMode
@@ -56,15 +62,17 @@ package struct LoadRules: Sendable {
 
     /// The record that a PUT would store.
     ///
-    /// - Throws: `FHIRFailure`.
-    package func record(of sent: JSONValue, type: String, id: String, warn: (Warning) -> Void)
-        throws -> (put: PutRequest, filing: Filing)
-    {
+    /// - Parameter resolved: `Type/id` by the text of a conditional reference.
+    /// - Throws: `FHIRFailure` or `Unresolved`.
+    package func record(
+        of sent: JSONValue, type: String, id: String, resolved: [String: String],
+        warn: (Warning) -> Void
+    ) throws -> (put: PutRequest, filing: Filing) {
         var resource = try KeptResource(sent, type: type, id: id, method: .put)
         try refuseSpecial(resource)
         try resource.checkWhole(replacing: nil)
         if let failure = resource.mistypedLabel { throw failure }
-        let changes = try links.changes(to: resource) { text in
+        var changes = try links.changes(to: resource) { text in
             if ReferenceResolver.unversioned(text) != text { warn(.versionedLink) }
             if text.hasPrefix("http"), text.contains("/\(mount)/"),
                 !links.bases.contains(where: text.hasPrefix)
@@ -72,7 +80,9 @@ package struct LoadRules: Sendable {
                 warn(.absoluteLink)
             }
         }
-        guard changes.conditional.isEmpty else { throw Self.refusal("a conditional reference") }
+        let open = changes.conditional.filter { resolved[$0.text] == nil }
+        guard open.isEmpty else { throw Unresolved(links: try open.map(Self.link)) }
+        changes.references.merge(resolved) { $1 }
         changes.apply(to: &resource)
         if mode != .off { try validate(.object(resource.tree), warn) }
         if type == "Patient" {
@@ -82,6 +92,16 @@ package struct LoadRules: Sendable {
         guard put.terms.reduce(put.value.count, { $0 + $1.name.count + $1.value.count }) <= bytesMax
         else { throw Self.refusal("a resource of more than \(bytesMax >> 20) MiB") }
         return (put, resource.filing)
+    }
+
+    private static func link(_ text: String, _ local: String) throws -> IdentifierLink {
+        let target = try RequestTarget(local)
+        guard target.query.count == 1, target.query[0].name == "identifier",
+            let type = Schema.r4.resourceType(named: target.path[0]),
+            Schema.r4.searchParameter(code: "identifier", of: type) != nil,
+            let link = IdentifierLink(text, type: type.name, token: target.query[0].value)
+        else { throw refusal("a conditional reference by other criteria than one identifier") }
+        return link
     }
 
     private func refuseSpecial(_ resource: KeptResource) throws {

@@ -64,11 +64,44 @@ struct BundlePages {
         }
     }
 
-    /// Newest first. A resource that never existed has no entries.
-    func history(of name: String, count: Int, _ body: (JSONValue) throws -> Void) throws {
-        do {
-            try read("\(name)/_history?_count=\(count)") { try $0.entries.forEach(body) }
-        } catch let refusal as Refusal where refusal.status == 404 || refusal.status == 410 {}
+    /// Newest first. A resource that never existed has no entries. Medplum gives no link to the next page, so this goes on
+    /// by `_offset` while the total promises more.
+    ///
+    /// - Parameter mayStopSilently: a full page without a total may not be the last.
+    /// - Returns: false if the server has further entries, and does not give them.
+    @discardableResult
+    func history(
+        of name: String, count: Int, mayStopSilently: Bool = false,
+        _ body: (JSONValue) throws -> Void
+    ) throws -> Bool {
+        var (offset, newest) = (0, VersionLabel?.none)
+        while true {
+            let start = offset
+            var (total, isRepeat) = (Int?.none, false)
+            do {
+                try read(
+                    "\(name)/_history?_count=\(count)" + (start > 0 ? "&_offset=\(start)" : "")
+                ) { page in
+                    total = total ?? page.total
+                    if offset == start, let first = page.entries.first {
+                        let label = try SourceVersion(entry: first).label
+                        (isRepeat, newest) = (label == newest, newest ?? label)
+                    }
+                    guard !isRepeat else { return }
+                    try page.entries.forEach(body)
+                    offset += page.entries.count
+                }
+            } catch let refusal as Refusal
+                where (start == 0 ? [404, 410] : [400]).contains(refusal.status)
+            {
+                return start == 0
+            }
+            if isRepeat { return false }
+            guard total.map({ $0 > offset }) ?? (mayStopSilently && offset - start == count) else {
+                return true
+            }
+            if offset == start { return false }
+        }
     }
 
     /// HAPI's links can have a query directly after the base.

@@ -1,3 +1,5 @@
+import FHIRSchema
+import FHIRSearch
 import JSON
 
 /// How the target stores a version of the source (docs/operations/migrate.md).
@@ -10,7 +12,8 @@ enum MigratedForm {
         version: (ResourceAddress) -> String?
     ) -> JSONValue {
         var parts: [JSONValue] = []
-        var resource = ResourceAddress.rewrite(source) { link in
+        let storable = UnresolvedReferences(in: AttachmentGaps.withoutMarkers(source)).resource
+        var resource = ResourceAddress.rewrite(storable) { link in
             guard state.isLocal(link) else { return link.text }
             if link.version != nil {
                 if let id = version(link) { return "\(link.name)/_history/\(id)\(link.fragment)" }
@@ -25,6 +28,10 @@ enum MigratedForm {
                 $0.hasSuffix("********") ? nil : $0
             }
         }
+        if inactiveParameter(source) != nil {
+            parts.append(part("status", "active"))
+            resource = resource.setting("status", to: "draft")
+        }
         var meta = resource["meta"]?.object ?? JSONObject()
         // With `versionId`, the replaced version's labels are not inherited. With `lastUpdated`, the origin would be dropped.
         meta["versionId"] = "0"
@@ -33,8 +40,30 @@ enum MigratedForm {
         return resource.setting("meta", to: .object(meta))
     }
 
+    /// Why the target stores an active SearchParameter as a draft; nil if it does not.
+    static func inactiveParameter(_ resource: JSONValue) -> (MigrationReport.Finding, String)? {
+        guard resource["resourceType"] == "SearchParameter", resource["status"] == "active",
+            let problem = Parameter.problem(withDefinition: resource)
+        else { return nil }
+        let origin = String(resource["derivedFrom"]?.string?.prefix { $0 != "|" } ?? "")
+        guard let standard = Schema.r4.searchParameter(url: origin),
+            standard.code == resource["code"]?.string,
+            standard.kind.rawValue == resource["type"]?.string,
+            (resource["base"]?.strings ?? []).allSatisfy({
+                standard.bases.contains($0) || standard.bases.contains("Resource")
+            }),
+            !(resource["extension"]?.array ?? []).contains(where: {
+                $0["url"]?.string?.hasSuffix("sp-unique") == true
+            })
+        else {
+            return (.deviation, "it is a draft in the target, which cannot apply it: \(problem)")
+        }
+        return (.remark, "it is a draft in the target, where R4's own parameter has its code")
+    }
+
     /// Without the parts that a server sets or hides.
-    static func comparable(_ resource: JSONValue) -> JSONValue {
+    static func comparable(_ sent: JSONValue) -> JSONValue {
+        let resource = AttachmentGaps.withoutMarkers(sent)
         let meta = resource["meta"]?.setting("versionId", to: nil).setting("lastUpdated", to: nil)
         return withHeaders(resource.setting("meta", to: meta)) { String($0.prefix { $0 != ":" }) }
             .sorted

@@ -55,11 +55,13 @@ package final class Migration {
         }
         let source = try SourceServer(servers, state, target.options, report)
         defer { try? state.rows.flush() }
-        try follow(source)
+        let check = SourceCheck(content: source.content, report: report)
+        try follow(source, check)
         try source.readAll()
         writer.forgetRefusals()
         try writer.writePending()
         try MigrationComparison(target: target, report: report, isReadingComplete: true).run()
+        try check.run()
         let before = state.added
         try source.readChanges()
         if state.added > before {
@@ -69,15 +71,20 @@ package final class Migration {
         }
     }
 
-    private func follow(_ source: SourceServer) throws {
+    private func follow(_ source: SourceServer, _ check: SourceCheck) throws {
         let cutover = state.directory + "/cutover"
-        var handled: Int?
+        var (handled, isPrepared) = (Int?.none, false)
         while true {
             let isLast = !target.options.follows || access(cutover, F_OK) == 0
             try source.readChanges()
             if handled != state.added {
                 try source.fillGaps()
                 let pending = try writer.writePending()
+                if !isLast, !isPrepared {
+                    try check.prepare()
+                    isPrepared = true
+                    continue
+                }
                 handled = state.added
                 if !isLast { try reportRound(pending: pending, cutover) }
             }

@@ -40,7 +40,8 @@ struct MigrationComparison {
         try state.save(row)
         let unversioned = MigratedForm.recorded("link", in: stored.resource)
         let found = Set(ResourceAddress.all(in: stored.resource ?? .null).map(\.text))
-        let expected = try state.body(row).map { body in
+        let body = try state.body(row)
+        let expected = try body.map { body in
             let named = try state.versions(namedIn: body)
             return MigratedForm.resource(body, row.label, state) { link in
                 let version = named[link.text]?.target ?? ""
@@ -50,9 +51,16 @@ struct MigrationComparison {
                 return unversioned.contains(link.text) && !isKept ? nil : version
             }
         }
-        if expected.map(MigratedForm.comparable) != stored.resource.map(MigratedForm.comparable) {
+        let actual = try stored.resource.map { try LargeBinaries.aligning($0, with: body ?? .null) }
+        if expected.map(MigratedForm.comparable) != actual.map(MigratedForm.comparable) {
             report.add(
                 .difference, row.title, "the target's version \(row.target) has other content")
+        }
+        for text in body.map({ UnresolvedReferences(in: $0).texts }) ?? [] {
+            report.add(
+                .deviation, row.title,
+                "its reference \(text.prefix(200)) names no resource, and has moved to an extension"
+            )
         }
         for link in unversioned {
             report.add(.deviation, row.title, "its link to \(link) now names no version")
@@ -116,6 +124,10 @@ struct MigrationComparison {
                 .remark, row.name,
                 "it is off in the target; after the cutover, its owner must write it as `requested`, with its headers"
             )
+        } else if isNewest, row.name.hasPrefix("SearchParameter/"),
+            let (finding, text) = try state.body(row).flatMap(MigratedForm.inactiveParameter)
+        {
+            report.add(finding, row.name, text)
         }
     }
 }

@@ -30,7 +30,7 @@ struct VersionRow {
 
     var key: String { "\(name) \(order)" }
     var queueKey: String { "queue \(Self.padded(moment)) \(key)" }
-    var title: String { label.id.isEmpty ? name : "\(name)/_history/\(label.id)" }
+    var title: String { label.path(of: name) }
 
     static func padded(_ number: Int) -> String {
         let digits = String(max(number, 0))

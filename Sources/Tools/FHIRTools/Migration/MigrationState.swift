@@ -14,11 +14,13 @@ import StorageEngine
 /// | `note NAME` | The last comparison that found this Provenance |
 /// | `tentative KEY` | The rows to delete if the input is refused |
 /// | `unplaced …`, `placed …` | Deletions without a version id |
-/// | `fetched NAME`, `listed NAME`, `checked KEY` | The progress of `SourceServer`'s checks |
+/// | `fetched NAME`, `listed NAME`, `checked KEY`, `confirmed KEY` | The progress of `SourceServer` and `SourceCheck` |
+/// | `partial NAME` | Its history has not been read to the end: true if the source cuts it short |
 /// | `urls SIDE`, `bases`, `since`, `page` | The two servers, the source's names, and the position in its history |
 final class MigrationState {
     let directory: String
     let rows: ScratchStore
+    let binaries: LargeBinaries
     /// The base URLs under which links mean the source.
     private(set) var bases: Set<String>
     /// Identifies the current reading of the source.
@@ -28,6 +30,8 @@ final class MigrationState {
     var seen = 0
     /// New versions are forgotten at the next start, unless all of the input turns out to be readable.
     var isTentative = false
+    /// A deletion that follows the next version to be added, if that is of the same resource.
+    private var floating: VersionRow?
     private var lastFlush = ContinuousClock.now
 
     static func newID() -> Int { Int.random(in: 1 ... .max) }
@@ -35,7 +39,9 @@ final class MigrationState {
     init(directory: String) throws {
         self.directory = directory
         let store = directory + "/versions-1"
-        for path in [directory, store] where mkdir(path, 0o700) != 0 && errno != EEXIST {
+        binaries = LargeBinaries(directory: directory + "/content")
+        for path in [directory, store, binaries.directory]
+        where mkdir(path, 0o700) != 0 && errno != EEXIST {
             throw ToolError.system("cannot create \(path)")
         }
         do {
@@ -143,6 +149,11 @@ final class MigrationState {
         let row = VersionRow(
             name: version.name, order: VersionRow.order(of: label), label: label,
             moment: label.microseconds ?? moment, isDeletion: version.resource == nil)
+        try placeFloating(after: version.isOrderedByPosition ? nil : row)
+        if version.isOrderedByPosition {
+            floating = row
+            return
+        }
         if row.isDeletion, label.id.isEmpty, file != nil || !label.isEmpty {
             let key = "\(row.name) \(label.isEmpty ? file ?? "" : label.time)"
             guard try rows.value("placed \(key)") == nil else { return }
@@ -166,12 +177,33 @@ final class MigrationState {
                     "two versions of \(row.name) have one time and no number to order them")
             }
         }
-        try insert(row, version.resource, mayChange: file == nil)
+        try insert(row, version.resource.map(binaries.storing), mayChange: file == nil)
     }
 
     /// Call it once the versions that the deletions may follow have been added.
     func placeDeletions() throws {
+        try placeFloating(after: nil)
         try rows.forEach("unplaced ") { try place(VersionRow($1), $0) }
+    }
+
+    private func placeFloating(after older: VersionRow?) throws {
+        guard var row = floating else { return }
+        floating = nil
+        if let older, older.name == row.name {
+            (row.order, row.moment) = (older.order + "+", older.moment)
+            // Its time is the end of a second, in which the resource may have been created again.
+            row.moment = max(row.moment, (row.label.microseconds ?? 0) - 999_000)
+            return try insert(row, nil, mayChange: false)
+        }
+        if let known = try version(of: row.name, id: row.label.id) {
+            return try insert(known, nil, mayChange: false)
+        }
+        guard !row.label.time.isEmpty else {
+            throw ToolError(
+                "the deletion \(row.title) has no time, and no older version follows it")
+        }
+        try addTentative(["unplaced \(row.name) \(row.label.time)"])
+        try rows.set("unplaced \(row.name) \(row.label.time)", row.json)
     }
 
     /// A deletion without a version id follows the newest version before its time, or else the newest read so far.
@@ -189,8 +221,9 @@ final class MigrationState {
         try rows.write([("unplaced \(key)", nil), ("placed \(key)", row.label.isEmpty ? 1 : nil)])
     }
 
-    private func insert(_ new: VersionRow, _ resource: JSONValue?, mayChange: Bool) throws {
+    private func insert(_ new: VersionRow, _ sent: JSONValue?, mayChange: Bool) throws {
         let known = try version(new.key)
+        var resource = sent
         var row = known ?? new
         let isRepeat = row.seen == reading
         if !isRepeat { seen += 1 }
@@ -198,16 +231,22 @@ final class MigrationState {
         var changes: [(String, JSONValue?)] = []
         if known != nil {
             let stored = try body(row)
+            resource = sent.map { AttachmentGaps.filling($0, from: stored) }
             if stored == resource
                 || stored.map(MigratedForm.comparable) == resource.map(MigratedForm.comparable)
             {
                 if !isRepeat { try save(row) }
                 return
             }
-            guard mayChange || !isRepeat else {
+            let filled = stored.map { AttachmentGaps.filling($0, from: resource) }
+            guard
+                mayChange || !isRepeat
+                    || filled.map(MigratedForm.comparable) == resource.map(MigratedForm.comparable)
+            else {
                 throw ToolError("the input has \(row.title) twice, with different content")
             }
             (row.isDeletion, row.blockedIn) = (new.isDeletion, 0)
+            changes.append(("confirmed \(row.key)", nil))
         } else if try row.order < head(row.name).order {
             row.status = .late
         } else {
@@ -215,6 +254,7 @@ final class MigrationState {
         }
         added += 1
         row.bytes = resource?.serialized().count ?? 0
+        if let content = try binaries.content(of: resource) { row.bytes += content.count / 3 * 4 }
         for link in ResourceAddress.all(in: resource ?? .null) {
             changes.append(("referrer \(link.name) \(row.key)", 1))
         }

@@ -15,6 +15,25 @@ struct MigrationTarget {
             .POST, "", headers: ["Prefer": "return=minimal"], body: bundle.serialized())
     }
 
+    /// One transaction. A large Binary is alone, and is streamed in a request of its own, whose response gets the same form.
+    func write(_ entries: [JSONValue]) throws -> FHIRClient.Response {
+        guard entries.count == 1, let request = entries[0]["request"],
+            let resource = entries[0]["resource"],
+            let content = try state.binaries.content(of: resource)
+        else { return try post("transaction", entries) }
+        let condition =
+            request["ifMatch"]?.string.map { ("If-Match", $0) } ?? ("If-None-Match", "*")
+        var response = try pages.client.send(
+            .PUT, request["url"]?.string ?? "",
+            headers: HTTPHeaders([condition, ("Prefer", "return=minimal")]),
+            chunks: { LargeBinaries.chunks(of: resource, content: content) })
+        if response.isSuccess, let tag = response.headers.first(name: "ETag") {
+            let bundle: JSONValue = ["entry": [["response": ["etag": .string(tag)]]]]
+            response.body = bundle.serialized()
+        }
+        return response
+    }
+
     static func results(_ response: FHIRClient.Response, count: Int) throws -> [JSONValue] {
         guard response.isSuccess, let entries = response.json?["entry"]?.array,
             entries.count == count

@@ -110,11 +110,15 @@ final class MigrationWriter {
                 effort: effort)
             for row in group { try plan.add(row) }
             if plan.needsOption { needsOperator = true }
+            for (row, problem) in plan.incomplete.values where try !skip(row, problem) {
+                try block(row, in: run, problem)
+            }
+            if !plan.incomplete.isEmpty { continue }
             let names = plan.versions.map(\.name)
             guard !names.isEmpty else { return nil }
             // `If-None-Match` also holds for a resource that was created and deleted meanwhile.
             if try catchUp(names.filter { try !state.head($0).exists }) { continue }
-            let response = try target.post("transaction", plan.entries())
+            let response = try target.write(plan.entries())
             // The client may have repeated a request that was applied.
             if response.status == 412, try catchUp(names) { continue }
             if response.isRejection || response.status == 403 && Self.entry(of: response) != nil {
@@ -158,15 +162,22 @@ final class MigrationWriter {
 
     private func handleRefusal(of versions: [VersionRow], _ response: FHIRClient.Response) throws {
         let index = Self.entry(of: response).flatMap { versions.indices.contains($0) ? $0 : nil }
-        var row = versions[index ?? 0]
+        let row = versions[index ?? 0]
         let cause = "the target refused it: " + response.cause(ofEntry: index ?? 0, row.name)
         // Other writes can supply a missing resource, or free a unique value.
         let mayPass =
             response.status == 409 || response.issues.contains { $0["code"] == "not-found" }
-        guard options.skipsRefused, !row.isDeletion, response.status != 403,
-            index != nil || versions.count == 1, !mayPass || isStalled && row.problem == cause,
-            try state.version(of: row.name, after: row.order) != nil, let body = try state.body(row)
+        guard response.status != 403, index != nil || versions.count == 1,
+            !mayPass || isStalled && row.problem == cause, try skip(row, cause)
         else { return try block(row, in: mayPass ? pass : run, cause) }
+    }
+
+    /// Saves an old version in place of writing it, if the operator allows that.
+    private func skip(_ version: VersionRow, _ cause: String) throws -> Bool {
+        var row = version
+        guard options.skipsRefused, try state.version(of: row.name, after: row.order) != nil,
+            let body = try state.body(row)
+        else { return false }
         let path = state.directory + "/skipped.ndjson"
         let descriptor = open(path, O_WRONLY | O_CREAT | O_APPEND | O_SYNC | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw ToolError.system("cannot write \(path)") }
@@ -176,6 +187,7 @@ final class MigrationWriter {
         // The resource's history will not show that this version is done.
         try state.rows.flush()
         hasAdvanced = true
+        return true
     }
 
     private func block(_ version: VersionRow, in scope: Int, _ problem: String) throws {

@@ -21,9 +21,10 @@ final class SourceFiles {
     /// Throws if any part is unreadable, because a version cannot be inserted into a history later.
     func read(_ paths: [String]) throws {
         state.isTentative = true
-        let errors = Counter()
+        let (errors, warnings) = (Counter(), Counter())
         let notify: NoticeHandler = { [notify = report.notify] notice in
             if notice.severity == .error { errors.value.add(1, ordering: .relaxed) }
+            if notice.severity == .warning { warnings.value.add(1, ordering: .relaxed) }
             notify(notice)
         }
         try InputFiles.read(paths, notify: notify) { document in
@@ -40,6 +41,7 @@ final class SourceFiles {
         }
         try state.placeDeletions()
         try state.endTentative(keeping: true)
+        report.summary.deviations += warnings.value.load(ordering: .relaxed)
         try reportOmissions()
     }
 
@@ -88,8 +90,15 @@ final class SourceFiles {
         for (index, entry) in items.enumerated() where !entry.isOutcomeEntry {
             origin.entry = isCarrier ? index : nil
             entries += 1
+            let inHistory = value["type"] == "history"
+            if inHistory, SourceVersion.isUnmarkedDeletion(entry) {
+                report.addOnce(
+                    .remark, "source",
+                    "entries with neither content nor a request were taken as deletions by Microsoft's $bulk-delete"
+                )
+            }
             do {
-                try state.add(entry: entry, near: &moment, file: file.path)
+                try state.add(entry: entry, inHistory: inHistory, near: &moment, file: file.path)
             } catch let error as ToolError {
                 notify(Notice(.error, origin, "\(error)"))
             }
@@ -100,8 +109,8 @@ final class SourceFiles {
 
 extension MigrationState {
     /// - Parameter moment: the time of the last entry that had one.
-    func add(entry: JSONValue, near moment: inout Int, file: String?) throws {
-        let version = try SourceVersion(entry: entry)
+    func add(entry: JSONValue, inHistory: Bool, near moment: inout Int, file: String?) throws {
+        let version = try SourceVersion(entry: entry, inHistory: inHistory)
         moment = version.label.microseconds ?? moment
         // Only a history's entries are sure to be the server's own.
         if entry["response"] != nil,

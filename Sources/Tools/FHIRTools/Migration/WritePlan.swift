@@ -25,6 +25,8 @@ struct WritePlan {
     let effort: Effort
     /// A version waits for an option that the operator has not given.
     private(set) var needsOption = false
+    /// Versions that lack an attachment's content, and so were left out.
+    private(set) var incomplete: [String: (row: VersionRow, problem: String)] = [:]
     private(set) var versions: [VersionRow] = []
     private var bodies: [String: JSONValue] = [:]
     private var keys: Set<String> = []
@@ -75,9 +77,14 @@ struct WritePlan {
         guard !blocked.contains(row.blockedIn), fits(row) else {
             throw Wait(reason: "it waits for \(row.title)")
         }
+        let body = try state.body(row)
+        if let problem = body.flatMap(AttachmentGaps.problem) {
+            incomplete[row.key] = (row, problem)
+            throw Wait(reason: "it waits for \(row.title)")
+        }
         versions.append(row)
         keys.insert(row.key)
-        bodies[row.key] = try state.body(row)
+        bodies[row.key] = body
         bytes += row.bytes
     }
 

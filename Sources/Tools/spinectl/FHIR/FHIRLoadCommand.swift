@@ -95,7 +95,9 @@ struct FHIRLoadCommand: AsyncParsableCommand {
             patientWarnings: LoadedPatient.warnings)
         let report = FHIRReport()
         do {
-            try await offload { [paths] in try Self.read(paths, rules, into: rows, report) }
+            try await offload { [paths] in
+                try Self.read(paths, rules, into: rows, workspace, report)
+            }
         } catch {
             try summarise(report, loaded: 0)
             throw refusal(printable("\(error); nothing was loaded"))
@@ -108,7 +110,8 @@ struct FHIRLoadCommand: AsyncParsableCommand {
     }
 
     private static func read(
-        _ paths: [String], _ rules: LoadRules, into rows: FirstLoad, _ report: FHIRReport
+        _ paths: [String], _ rules: LoadRules, into rows: FirstLoad, _ workspace: Workspace,
+        _ report: FHIRReport
     ) throws {
         @Sendable func stop(atErrors limit: Int) throws {
             guard report.totals.errors >= limit else { return }
@@ -116,34 +119,48 @@ struct FHIRLoadCommand: AsyncParsableCommand {
                 .refused, "the input has \(limit > 1 ? "too many errors to list" : "errors")")
         }
         let warned = Mutex<Set<LoadRules.Warning>>([])
-        let batches = ResourceBatches(
-            notify: { report.add($0) },
-            handle: { batch, items in
-                var accepted: [FirstLoad.Resource] = []
-                for item in items {
-                    func note(_ severity: Notice.Severity, _ text: String) {
-                        report.add(Notice(severity, file: item.file, line: item.line, text))
-                    }
-                    do {
-                        let (put, filing) = try rules.record(
-                            of: item.resource, type: item.type, id: item.id
-                        ) { warning in
-                            guard warned.withLock({ $0.insert(warning).inserted }) else { return }
-                            note(.warning, warning.text + " (reported once)")
-                        }
-                        accepted.append((put, filing, item.file, item.line))
-                    } catch {
-                        note(.error, (error as? FHIRFailure)?.diagnostics ?? "\(error)")
-                    }
+        let links = ConditionalLinks(scratch: workspace.scratch)
+        @Sendable func add(_ items: [ConditionalLinks.Item], batch: Int) throws {
+            var accepted: [FirstLoad.Resource] = []
+            for (index, item) in items.enumerated() {
+                func note(_ severity: Notice.Severity, _ text: String) {
+                    report.add(Notice(severity, file: item.file, line: item.line, text))
                 }
-                try stop(atErrors: errorsMax)
-                try rows.add(accepted, batch: batch)
-            })
-        try batches.read(paths)
-        try rows.finish { position, text in
+                do {
+                    let (put, filing) = try rules.record(
+                        of: item.resource, type: item.type, id: item.id, resolved: item.resolved
+                    ) { warning in
+                        guard warned.withLock({ $0.insert(warning).inserted }) else { return }
+                        note(.warning, warning.text + " (reported once)")
+                    }
+                    accepted.append((put, filing, item.file, item.line))
+                } catch let unresolved as LoadRules.Unresolved {
+                    try links.postpone(item, for: unresolved.links, batch: batch, index: index)
+                } catch {
+                    note(.error, (error as? FHIRFailure)?.diagnostics ?? "\(error)")
+                }
+            }
+            try stop(atErrors: errorsMax)
+            try rows.add(accepted, batch: batch)
+        }
+        func reject(_ position: (file: String, line: Int), _ text: String) throws {
             report.add(Notice(.error, file: position.file, line: position.line, text))
             try stop(atErrors: errorsMax)
         }
+        let batches = ResourceBatches(
+            notify: { report.add($0) },
+            handle: { batch, read in
+                let items = read.map {
+                    ConditionalLinks.Item(
+                        $0.resource, type: $0.type, id: $0.id, file: $0.file, line: $0.line)
+                }
+                try links.noteIdentifiers(of: items)
+                try add(items, batch: batch)
+            })
+        try batches.read(paths)
+        let first = batches.count
+        try links.resolve(reject) { try add($1, batch: first + $0) }
+        try rows.finish(reject)
         try stop(atErrors: 1)
         if rows.resourceCount == 0 { throw BackupProblem(.refused, "the input has no resources") }
     }
