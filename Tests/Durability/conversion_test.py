@@ -5,6 +5,7 @@ import random
 import threading
 from contextlib import closing
 
+import grpc
 from Durability.upgrade_test import make_old, restart_new
 from Harness.calls import eventually
 from Harness.checks import check
@@ -71,7 +72,7 @@ def test_searches_are_complete_throughout_a_conversion(clusters, pytestconfig, r
                 try:
                     check_one_patient(server, client, random.randrange(PATIENTS))
                     rounds.append(1)
-                except Exception as error:
+                except (AssertionError, OSError, grpc.RpcError) as error:
                     return errors.append(error)
 
     def packings():
