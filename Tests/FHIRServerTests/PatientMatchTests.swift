@@ -1,3 +1,5 @@
+import FHIRDatabase
+import FHIRServer
 import JSON
 import Synchronization
 import Testing
@@ -35,6 +37,26 @@ import Testing
             return "\($0["resource"]?["id"]?.string ?? ""):\(grade ?? "")"
         }
         return reply.status == 200 ? found.joined(separator: " ") : "\(reply.status)"
+    }
+
+    @Test(arguments: [nil, 4]) func initials(partitions: Int?) async throws {
+        let cases: [(String, String)] = [
+            (Self.person("A"), "ada:possible twin:possible"),
+            (Self.person("a."), "ada:possible twin:possible"),
+            (Self.person("A.J."), "ada:possible twin:possible"),
+            (Self.person("A", "Ashe"), "ada:possible twin:possible"),
+            ("\(Self.person("A")),\(Self.number(1))", "ada:probable twin:possible"),
+            (Self.person("Émile", "Oak"), "short:possible"), (Self.person("Z"), ""),
+            (Self.person("A", "Birch"), ""), (Self.person("Agnes", "A"), ""),
+        ]
+        try await TestPartitions.$count.withValue(partitions) {
+            try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+                try await fhir.store("\(Self.patients)\nPatient/short \(Self.person("E.", "Oak"))")
+                for (members, expected) in cases {
+                    #expect(try await Self.match(fhir, members) == expected, "\(members)")
+                }
+            }
+        }
     }
 
     @Test(arguments: [false, true]) func grades(isIndexed: Bool) async throws {

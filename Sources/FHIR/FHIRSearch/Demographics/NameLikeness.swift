@@ -20,6 +20,19 @@ package enum NameLikeness {
         return best
     }
 
+    /// Whether one of the names is only initials, such as `j`, `j.` or `j.r.`, and both start with the same letter.
+    static func agreeByInitial(_ a: Bytes, _ b: Bytes) -> Bool {
+        let names: [[Substring]] = [a, b].map { name in
+            String(decoding: NamePunctuation.plain(name), as: UTF8.self).split {
+                " .-".contains($0)
+            }
+        }
+        guard let letter = names[0].first?.first, letter == names[1].first?.first else {
+            return false
+        }
+        return names.contains { words in words.allSatisfy { $0.count == 1 } }
+    }
+
     /// The names in order, without spaces and punctuation.
     package static func letters(of names: [Bytes]) -> Bytes {
         NamePunctuation.plain(Bytes(names.joined())).filter { !" '-.".utf8.contains($0) }

@@ -82,6 +82,7 @@ package struct PatientMatch: Sendable {
         traces = wanted.names.map { name in
             var trace = Trace(birth: Trace.allDays)
             (trace.family, trace.given, trace.isFuzzy) = (name.family, name.given, true)
+            trace.acceptsInitials = true
             return trace
         }
         let names: [String] = (patient["name"]?.array ?? []).compactMap { $0["family"]?.string }

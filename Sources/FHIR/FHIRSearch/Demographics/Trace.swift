@@ -18,6 +18,8 @@ package struct Trace: Sendable {
     package var isFuzzy = false
     /// Match former names, genders, postcodes, telephone numbers and email addresses too.
     package var includesHistory = false
+    /// In a fuzzy trace, a given name also matches its initial, on either side.
+    var acceptsInitials = false
 
     /// The days from the year 1 to the year 9999.
     package static let allDays = -719_162...2_932_896
@@ -34,6 +36,7 @@ package struct Trace: Sendable {
     private static let formerFactor = 0.9
     private static let transposedFactor = 0.9
     private static let middleNameFactor = 0.8
+    private static let initialFactor = 0.7
 
     /// 1 for an exact match, less for a partial one, and nil for none. It is the weighted mean of the details' scores.
     ///
@@ -109,7 +112,9 @@ package struct Trace: Sendable {
         for (index, wanted) in given.enumerated().dropFirst() {
             let middle =
                 isFuzzy
-                ? name.given.dropFirst().compactMap { NameLikeness.score(wanted, $0) }.max() ?? 0
+                ? name.given.dropFirst().compactMap {
+                    NameLikeness.score(wanted, $0) ?? initialScore(wanted, $0)
+                }.max() ?? 0
                 : name.given.dropFirst(index).first.flatMap { Self.literalNameScore(wanted, $0) }
             guard let middle else { return nil }
             score *= 0.9 + 0.1 * middle
@@ -126,10 +131,14 @@ package struct Trace: Sendable {
             (sum, count) = (score, 1)
         }
         if let wanted = given.first {
-            guard let score = test(wanted, first) else { return nil }
+            guard let score = test(wanted, first) ?? initialScore(wanted, first) else { return nil }
             (sum, count) = (sum + score, count + 1)
         }
         return count > 0 ? sum / count : nil
+    }
+
+    private func initialScore(_ wanted: Bytes, _ stored: Bytes) -> Double? {
+        acceptsInitials && NameLikeness.agreeByInitial(wanted, stored) ? Self.initialFactor : nil
     }
 
     private func aged(_ score: Double, isCurrent: Bool) -> Double? {
