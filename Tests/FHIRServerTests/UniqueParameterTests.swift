@@ -25,6 +25,44 @@ import Testing
         "PUT Patient/\(id) \(body(id, values))"
     }
 
+    @Test func aTypeThatDoesNotFitItsPathIsRefused() async throws {
+        func composite(_ expression: String) -> String {
+            let definition = "'definition':'http://hl7.org/fhir/SearchParameter/"
+            return
+                "'type':'composite','expression':'Patient','component':[{\(definition)Patient-identifier','expression':'identifier'},"
+                + "{\(definition)individual-birthdate','expression':'\(expression)'}]"
+        }
+        @Sendable func rule(_ type: String, _ path: String) -> String {
+            "'type':'\(type)','expression':'Patient.\(path)'"
+        }
+        let unfit: [String] = [
+            rule("string", "identifier"), rule("uri", "identifier"),
+            rule("reference", "identifier"),
+            rule("token", "name"), rule("token", "managingOrganization"), rule("string", "telecom"),
+            rule("token", "contact"), rule("string", "active"), composite("name"),
+        ]
+        let fit: [String] = [
+            rule("string", "identifier.value"), rule("uri", "identifier.system"),
+            rule("string", "name"), rule("reference", "managingOrganization"),
+            rule("token", "telecom"), rule("token", "extension"), composite("birthDate"),
+        ]
+        try await withAccess(storing: []) { fhir, _ in
+            for text in unfit {
+                for unique in ["true", "false"] {
+                    let reply = try await fhir.run(Self.define(unique: unique, text))
+                    #expect(reply.status == 422 && reply.says("has no value for"), "\(text)")
+                }
+            }
+            let partly: String = rule("token", "identifier | Patient.name")
+            try await fhir.expect(
+                "422 \(Self.define(partly))\n201 \(Self.define(unique: "false", partly))")
+            try await fhir.expect("422 " + Self.define(unique: "false", rule("date", "gender")))
+            try await fhir.expect(
+                "422 " + Self.define(unique: "false", rule("number", "birthDate")))
+            for text in fit { try await fhir.expect("200 " + Self.define(text)) }
+        }
+    }
+
     @Test(arguments: 1...3) func generatedWritesAgreeWithAModel(seed: Int) async throws {
         // The last two differ only beyond the length of an index term.
         let values = ["1", "2", "3"] + ["a", "b"].map { String(repeating: "x", count: 300) + $0 }

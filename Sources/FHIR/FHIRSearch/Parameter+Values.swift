@@ -133,7 +133,7 @@ extension Parameter {
     }
 
     /// The parts of a HumanName or an Address.
-    private static let stringParts: Set = [
+    fileprivate static let stringParts: Set = [
         "text", "family", "given", "prefix", "suffix", "line", "city", "district", "state",
         "postalCode", "country",
     ]
@@ -291,6 +291,33 @@ extension Parameter {
         let span = NumberSpan(
             low: decimal(json["low"]?["value"]), high: decimal(json["high"]?["value"]))
         return span.low == nil && span.high == nil ? nil : span
+    }
+}
+
+extension Parameter.Kind {
+    /// Whether `Parameter.add` can find a value of this kind in an element of the type.
+    func hasValues(in type: TypeDefinition) -> Bool {
+        if type.isAbstract, type.kind != .resource { return true }
+        let isText: Bool = type.primitive?.jsonKind == .string
+        func hasText(_ name: String) -> Bool {
+            type.element(named: name)?.types.contains { $0.type.primitive?.jsonKind == .string }
+                == true
+        }
+        func isAny(of names: String...) -> Bool { names.contains { type.isSubtype(of: $0) } }
+        switch self {
+        case .string: return isText || Parameter.stringParts.contains(where: hasText)
+        case .token:
+            return type.primitive != nil
+                || isAny(of: "Identifier", "ContactPoint", "CodeableConcept", "Coding")
+        case .reference:
+            return isText || type.kind == .resource || hasText("reference") || hasText("url")
+                || type.element(named: "identifier")?.isRepeating == false
+        case .uri: return isText
+        case .date: return isAny(of: "date", "dateTime", "instant", "Period", "Timing")
+        case .number, .quantity:
+            return type.primitive?.jsonKind == .number || isAny(of: "Quantity", "Money", "Range")
+        case .composite, .special: return true
+        }
     }
 }
 

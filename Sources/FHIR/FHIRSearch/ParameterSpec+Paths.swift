@@ -1,7 +1,8 @@
 import FHIRPath
 import FHIRSchema
 
-/// Finds the paths of a SearchParameter that can never select a value, such as misspelt ones.
+/// Finds the paths of a SearchParameter that can never select a value, such as misspelt ones, and those
+/// whose elements do not fit the parameter's type.
 ///
 /// Only writes are refused for them. A stored definition keeps its other paths, and its index.
 extension ParameterSpec {
@@ -18,9 +19,10 @@ extension ParameterSpec {
                 }
                 inputs.append((base, [base]))
             }
-            let elements = try Self.check(expression, "the expression", on: inputs)
+            let elements = try check(expression, "the expression", as: kind, on: inputs)
             for (number, component) in components.enumerated() {
-                _ = try Self.check(component.expression, "component[\(number)]", on: elements)
+                _ = try check(
+                    component.expression, "component[\(number)]", as: component.kind, on: elements)
             }
             return nil
         } catch {
@@ -30,9 +32,11 @@ extension ParameterSpec {
         }
     }
 
-    /// Each operand of the union must fit a base type, unless it starts with another type. Each base type needs an operand.
-    private static func check(
-        _ text: String, _ place: String, on inputs: [(base: TypeDefinition, types: Types)]
+    /// Each operand of the union must fit a base type, unless it starts with another type. Each base type needs an operand
+    /// that has values of the kind. In a unique parameter every operand must have them, since the others enforce nothing.
+    private func check(
+        _ text: String, _ place: String, as kind: Parameter.Kind,
+        on inputs: [(base: TypeDefinition, types: Types)]
     )
         throws(FHIRPathError) -> [(base: TypeDefinition, types: Types)]
     {
@@ -57,10 +61,21 @@ extension ParameterSpec {
             throw FHIRPathError(
                 .semantic, "no operand of \(place) is for the base \(missed.base.name)")
         }
+        for input in inputs {
+            let found: [Types] = results[input.base.name] ?? []
+            let unfit: [[TypeDefinition]] = found.compactMap(\.self).filter {
+                !$0.flatMap(Self.valueTypes).contains(where: kind.hasValues)
+            }
+            guard let types = unfit.first, isUnique || unfit.count == found.count else { continue }
+            let names: String = types.prefix(4).map(\.name).joined(separator: " or ")
+            throw FHIRPathError(
+                .semantic,
+                "in \(place), \(names) has no value for a parameter of type \(kind.rawValue)")
+        }
         return inputs.map { input in
             let found: [Types] = results[input.base.name] ?? []
             var seen: Set<Int> = []
-            let all: [TypeDefinition] = found.flatMap { $0 ?? [] }.flatMap(valueTypes).filter {
+            let all: [TypeDefinition] = found.flatMap { $0 ?? [] }.flatMap(Self.valueTypes).filter {
                 seen.insert($0.index).inserted
             }
             return (input.base, found.contains { $0 == nil } ? nil : all)
