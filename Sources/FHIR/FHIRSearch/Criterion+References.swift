@@ -252,28 +252,35 @@ extension SearchView {
     /// Matches every form of a reference to the resource: relative, absolute, canonical and by NHS number.
     func referenceTest(_ parameter: Parameter, to target: Resource) throws -> ValueTest {
         let parser = parser(parameter)
-        var tests = [parser.local(LocalReference(type: target.key.type, id: target.key.id))]
+        let local = LocalReference(type: target.key.type, id: target.key.id)
         if target.key.type == "Patient" {
-            tests.append(try patientRecords.numberTest(parser, [target.key.id]))
+            return .any(
+                of: [parser.local(local), try patientRecords.numberTest(parser, [target.key.id])])
         }
-        if Self.isCanonical(target.key.type), let url = target.tree["url"]?.string {
-            var test = parser.url(url, version: nil).inexact
-            test.matches = {
-                guard case .url(let found, let version) = $0 else { return false }
-                return found == url && (version == nil || version == target.tree["version"]?.string)
-            }
-            tests.append(test)
+        guard let canonical = canonicalTest(parser, to: target) else { return parser.local(local) }
+        // If its canonical URL is its address, a link to that with a version must name its version.
+        let isAddress: Bool = target.tree["url"]?.string.flatMap(localReference)?.key == local.key
+        return .any(of: [isAddress ? parser.relative(local) : parser.local(local), canonical])
+    }
+
+    /// nil unless the resource has a canonical URL.
+    func canonicalTest(_ parser: ValueParser, to target: Resource) -> ValueTest? {
+        guard Self.isCanonical(target.key.type), let url = target.tree["url"]?.string else {
+            return nil
         }
-        return .any(of: tests)
+        let own: String? = target.tree["version"]?.string
+        var test = parser.url(url, version: nil).inexact
+        test.matches = {
+            guard case .url(url, let version) = $0 else { return false }
+            return version == nil || version == own
+        }
+        return test
     }
 
     private static let canonicalTypes = Set(
-        Schema.r4.resourceTypes.filter {
-            $0.element(named: "url") != nil && $0.element(named: "publisher") != nil
-        }
-        .map(\.name))
+        Schema.r4.resourceTypes.filter(\.isCanonical).map(\.name))
 
-    private static func isCanonical(_ type: String) -> Bool { canonicalTypes.contains(type) }
+    static func isCanonical(_ type: String) -> Bool { canonicalTypes.contains(type) }
 
     /// The stored resources of some types that a reference or canonical names.
     ///
@@ -282,6 +289,12 @@ extension SearchView {
     {
         if let target = localReference(value) {
             guard types.isEmpty || types.contains(target.type) else { return [] }
+            // A canonical URL under this base need not end with the resource's id.
+            if case .url(let url, let version) = value, Self.isCanonical(target.type),
+                case let named = try canonical(target.type, url: url, version: nil), !named.isEmpty
+            {
+                return named.filter { version == nil || version == $0.tree["version"]?.string }
+            }
             guard versioned, let version = target.version else {
                 return try resource(target.key).map { [$0] } ?? []
             }
@@ -312,15 +325,7 @@ extension SearchView {
     func hierarchy(_ parameter: Parameter, _ value: String, isBelow: Bool) throws -> ValueTest {
         let parser = parser(parameter)
         let parts = parser.parts(value)
-        if parts.count == 2 {
-            var test = parser.url(parts[0], version: nil).inexact
-            test.matches = {
-                guard case .url(parts[0], let version?) = $0 else { return false }
-                let (longer, shorter) = isBelow ? (version, parts[1]) : (parts[1], version)
-                return longer == shorter || longer.hasPrefix(shorter + ".")
-            }
-            return test
-        }
+        if parts.count == 2 { return parser.versions(of: parts[0], parts[1], isBelow: isBelow) }
         let onlyType =
             parameter.targets.count == 1 && ResourceID.isValid(parts[0])
             ? parameter.targets[0] : nil

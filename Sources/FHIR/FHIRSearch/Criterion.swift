@@ -1,6 +1,8 @@
 import FHIRCore
+import FHIRPath
 import FHIRSchema
 import FHIRValidation
+import JSON
 import Primitives
 import RecordModel
 import RecordStore
@@ -82,11 +84,18 @@ extension SearchView {
     }
 
     func criterion(_ parameter: Parameter, _ test: ValueTest) -> Criterion {
-        Criterion(
-            matches: { [zone] in
-                parameter.values(in: $0.node, zone: zone).contains(where: test.matches)
-            },
-            filters: isIndexed(parameter) ? test.filters : nil)
+        let filters: [TermFilter]? = isIndexed(parameter) ? test.filters : nil
+        guard parameter.isOwnURL else {
+            return Criterion(
+                matches: { [zone] in
+                    parameter.values(in: $0.node, zone: zone).contains(where: test.matches)
+                }, filters: filters)
+        }
+        return Criterion(
+            matches: {
+                guard let url = $0.node.json["url"]?.string else { return false }
+                return test.matches(.url(url, version: $0.node.json["version"]?.string))
+            }, filters: filters)
     }
 
     /// For a standard token or uri parameter.
@@ -174,6 +183,14 @@ extension SearchView {
         case (.token, "in"): return try codeTest(.valueSet(SearchValue.unescape(value)), parser)
         case (.token, "below"), (.token, "above"):
             return try subsumption(parameter, value, isBelow: modifier == "below")
+        case (.uri, nil) where parameter.isOwnURL:
+            var test = try parser.parse(value, as: .uri, nil)
+            // The term has no version.
+            let parts = parser.parts(value)
+            if parts.count == 2 {
+                test.filters? += parser.url(parts[0], version: nil).inexact.filters ?? []
+            }
+            return test
         case (.reference, "below"), (.reference, "above"):
             return try hierarchy(parameter, value, isBelow: modifier == "below")
         case (.reference, nil), (.reference, "Patient"):

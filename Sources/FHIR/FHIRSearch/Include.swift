@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRPath
 import FHIRSchema
 import Primitives
 import RecordModel
@@ -58,18 +59,21 @@ extension SearchView {
         var seen = Set(matches.map(\.position))
         var (added, bytes) = ([Resource](), 0)
         var (frontier, applicable) = (matches, includes)
+        func add(_ found: Resource) throws {
+            guard seen.insert(found.position).inserted else { return }
+            added.append(found)
+            bytes += found.record.value.count
+            guard added.count <= limits.includesMax, bytes <= limits.includedBytesMax else {
+                throw tooManyIncludes
+            }
+        }
         while !frontier.isEmpty, !applicable.isEmpty {
             let before = added.count
             for resource in frontier {
-                for include in applicable {
-                    try forEachRelated(to: resource, include) { found in
-                        guard seen.insert(found.position).inserted else { return }
-                        added.append(found)
-                        bytes += found.record.value.count
-                        guard added.count <= limits.includesMax, bytes <= limits.includedBytesMax
-                        else { throw tooManyIncludes }
-                    }
-                }
+                for include in applicable { try forEachRelated(to: resource, include, add) }
+            }
+            if applicable.contains(where: { $0.isReverse && $0.source == nil }) {
+                try forEachLogicalReferrer(of: frontier, add)
             }
             (frontier, applicable) = (Array(added[before...]), includes.filter(\.iterates))
         }
@@ -93,7 +97,13 @@ extension SearchView {
         to resource: Resource, _ include: Include, _ body: (Resource) throws -> Void
     ) throws {
         guard !include.isReverse else {
-            for hit in try sources(of: resource, include) { try body(hit.resource(in: self)) }
+            for hit in try sources(of: resource, include) {
+                // A search has screened its hits, and `referrers` has not.
+                try
+                    (include.source == nil
+                    ? screened(hit.stored(in: self)) : hit.resource(in: self))
+                    .map(body)
+            }
             return
         }
         guard include.source == nil || include.source == resource.key.type else { return }
@@ -119,4 +129,53 @@ extension SearchView {
         guard hits.count < limit else { throw tooManyIncludes }
         return hits
     }
+
+    /// For `_revinclude=*`: the resources that refer to a target by its canonical URL or NHS number, which `referrers`
+    /// does not find. One search of each type serves all the targets.
+    private func forEachLogicalReferrer(of targets: [Resource], _ body: (Resource) throws -> Void)
+        throws
+    {
+        let definitions: [Resource] = targets.filter { Self.isCanonical($0.key.type) }
+        let patients: [String] = try targets.filter { $0.key.type == "Patient" }.flatMap {
+            try patientRecords.linked(to: $0.key.id).sorted()
+        }.filter { try !patientRecords.numbers(of: $0).isEmpty }
+        guard !definitions.isEmpty || !patients.isEmpty else { return }
+        for type in ResourceType.all {
+            var criteria: [Criterion] = []
+            for link in Parameter.standard(of: type) where link.kind == .reference {
+                var tests: [ValueTest] = []
+                if Parameter.canonicalLinks.contains(link.id) {
+                    tests = definitions.filter { link.mayRefer(to: $0.key.type) }.compactMap {
+                        canonicalTest(parser(link), to: $0)
+                    }
+                }
+                // The parameters that file a resource under a patient are always indexed.
+                if !patients.isEmpty, link.mayRefer(to: "Patient"), isIndexed(link) {
+                    tests.append(try patientRecords.numberTest(parser(link), patients))
+                }
+                if !tests.isEmpty { criteria.append(criterion(link, .any(of: tests))) }
+            }
+            guard !criteria.isEmpty else { continue }
+            let limit: Int = limits.includesMax + 1
+            let hits = try find(type, [.any(of: criteria)], limit: limit, workMax: .max).hits
+            guard hits.count < limit else { throw tooManyIncludes }
+            for hit in hits { try body(hit.resource(in: self)) }
+        }
+    }
+}
+
+extension Parameter {
+    fileprivate func mayRefer(to type: String) -> Bool { targets.isEmpty || targets.contains(type) }
+
+    /// The IDs of R4's reference parameters that may select a canonical or a URI.
+    fileprivate static let canonicalLinks: Set<Bytes> = Set(
+        Schema.r4.resourceTypes.flatMap { root in
+            standard(of: root.name).filter { parameter in
+                parameter.kind == .reference
+                    && parameter.paths.contains { path in
+                        let types = try? path.expression.checkPaths(on: [root], in: root)
+                        return types?.contains { $0.primitive != nil } ?? true
+                    }
+            }.map(\.id)
+        })
 }

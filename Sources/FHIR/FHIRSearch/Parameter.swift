@@ -21,6 +21,8 @@ package final class Parameter: Sendable {
     let leadingElements: UInt64
     let components: [(kind: Kind, paths: [Path])]
     let hasReferenceComponent: Bool
+    /// It selects the resource's own canonical URL, whose version is in another element.
+    let isOwnURL: Bool
     let spec: ParameterSpec
 
     init(_ spec: ParameterSpec, id: Bytes) throws(FHIRPathError) {
@@ -38,6 +40,11 @@ package final class Parameter: Sendable {
             root.flatMap(path.expression.leadingElement).map { elements | 1 << $0.position }
                 ?? .max
         }
+        isOwnURL =
+            spec.kind == .uri && paths.count == 1 && root?.isCanonical == true
+            && Path.operands(of: spec.expression).contains {
+                ["\(spec.type).url", "url"].contains($0)
+            }
         // Of several operands, the components are resolved for the first.
         let element = paths.first?.direct?.resultType
         var components: [(Kind, [Path])] = []
@@ -179,6 +186,11 @@ package final class Parameter: Sendable {
             return text
         }
     }
+}
+
+extension TypeDefinition {
+    /// Whether other resources refer to one of this type by its `url` and `version`.
+    var isCanonical: Bool { element(named: "url") != nil && element(named: "publisher") != nil }
 }
 
 /// The definition of a parameter for one type, before it is compiled.

@@ -168,6 +168,17 @@ struct ValueParser {
             }, filters: [version == nil ? .prefix(term) : .exact(term)])
     }
 
+    /// `:below` and `:above` of a canonical's version (R4 "Search", "References and Versions"): 1.2 is below 1.
+    func versions(of canonical: String, _ wanted: String, isBelow: Bool) -> ValueTest {
+        var test = url(canonical, version: nil).inexact
+        test.matches = {
+            guard case .url(canonical, let version?) = $0 else { return false }
+            let (longer, shorter) = isBelow ? (version, wanted) : (wanted, version)
+            return longer == shorter || longer.hasPrefix(shorter + ".")
+        }
+        return test
+    }
+
     private func reference(_ escaped: String, type: String?) throws(SearchError) -> ValueTest {
         let text = SearchValue.unescape(escaped)
         if ResourceID.isValid(text) {
@@ -188,7 +199,9 @@ struct ValueParser {
             return local(LocalReference(type: type, id: id, version: version))
         case .absolute(let base, let type, let id, let version):
             return url("\(base)\(type)/\(id)", version: version)
-        case .opaque:
+        // A canonical URL may be under this base.
+        case .opaque,
+            .malformed where ReferenceTarget(text) == .opaque && text.contains("|"):
             let parts = parts(escaped)
             return url(parts[0], version: parts.count > 1 && parts[1] != "" ? parts[1] : nil)
         case .contained, .conditional, .malformed:
@@ -204,6 +217,13 @@ struct ValueParser {
                 filters: [filter])
         }
         switch modifier {
+        case _? where parts.count == 2 && parts[1] != "":
+            let related = versions(of: parts[0], parts[1], isBelow: modifier == "below")
+            // Other URIs may have a bar of their own.
+            return .any(of: [
+                related,
+                uri(SearchValue.split(escaped, at: "|").joined(separator: "\\|"), modifier),
+            ])
         case "below":
             return test(.prefix(Term.make(id, .url, text.utf8))) { $0.utf8.starts(with: text.utf8) }
         case "above":

@@ -50,7 +50,9 @@ extension PatientRecords {
         return try Parameter.standard(of: resource.key.type).filter { $0.kind == .reference }
             .flatMap { parameter in
                 try parameter.values(in: resource.node).flatMap { value -> [Resource] in
-                    guard case .url = value, view.localReference(value) == nil else { return [] }
+                    guard case .url = value,
+                        view.localReference(value).map({ SearchView.isCanonical($0.type) }) != false
+                    else { return [] }
                     return try view.resolve(value, among: parameter.targets, versioned: true)
                 }
             }
