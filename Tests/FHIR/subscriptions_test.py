@@ -191,6 +191,46 @@ def test_delivery_continues_after_the_leader_is_killed(cluster, receivers):
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("partitioned", [False, True])
+def test_a_topic_keeps_a_copy_and_its_numbers_through_a_failover(cluster, receivers, partitioned):
+    def option(name, **value):
+        return {"extension": [{"url": f"http://hl7.org/fhir/uv/subscriptions-backport/StructureDefinition/backport-{name}"} | value]}
+
+    def events():
+        found = {}
+        for *_, body, status in list(receiver.requests):
+            first, *changes = json.loads(body)["entry"]
+            count = next(p["valueString"] for p in first["resource"]["parameter"] if p["name"] == "events-since-subscription-start")
+            for change in changes if status == 200 else ():
+                event = (change["request"]["method"], change["fullUrl"].rsplit("/", 1)[1])
+                assert found.setdefault(int(count), event) == event
+        return found
+
+    if partitioned:
+        cluster.use_base(PARTITIONED)
+    victim = cluster.nodes[1] if partitioned else cluster.leader("fhir")
+    receiver, server = receivers["good"], fhir.Server(next(node for node in cluster.nodes if node is not victim).fhir)
+    assert server.put("Subscription/copy", {
+        "resourceType": "Subscription", "id": "copy", "status": "requested", "reason": "test", "criteria": "urn:spine:topic:changes",
+        "_criteria": option("filter-criteria", valueString="Patient?family=bello"),
+        "channel": {"type": "rest-hook", "endpoint": receiver.url, "payload": fhir.MEDIA_TYPE,
+                    "_payload": option("payload-content", valueCode="full-resource")}}).status == 201
+    wait_for_status(server, "copy", "active")
+    names = [f"b{i}" for i in range(8)]
+    assert all(write(server, name, "Bello") for name in names) and write(server, "other", "Okafor")
+    processes.wait_until("the creates", lambda: len(events()) == len(names), SECONDS)
+    receiver.status = 503
+    assert all(server.request("DELETE", f"Patient/{name}").status == 204 for name in ["other", *names[1:]])
+    processes.wait_until("a refusal", lambda: receiver.requests[-1][-1] == 503, SECONDS)
+    cluster.kill([victim])
+    receiver.status = 200
+    processes.wait_until("an erasure", lambda: server.post("Patient/b0/$expunge", {"resourceType": "Parameters"}).status in (200, 404), SECONDS)
+    processes.wait_until("the deletions", lambda: len(events()) == 2 * len(names), SECONDS)
+    assert sorted(events()) == list(range(1, 2 * len(names) + 1))
+    assert sorted(events().values()) == [(method, name) for method in ("DELETE", "POST") for name in names]
+
+
+@pytest.mark.full
 def test_partitions_deliver_each_patients_changes_in_order_through_a_failover(cluster, receivers):
     receiver, server = receivers["good"], fhir.Server(cluster.use_base(PARTITIONED).nodes[0].fhir)
     assert subscribe(server, "failover", receiver, "bello").status == 201

@@ -15,7 +15,7 @@ import Synchronization
 import Testing
 
 /// Records every request and opens no connection. Fault model: it responds with the status that was last set.
-private final class MockReceiver: HookClient {
+final class MockReceiver: HookClient {
     private let state = Mutex((response: HookResponse(status: 200), requests: [HookRequest]()))
 
     func respond(with status: UInt, retryAfter: Duration? = nil) {

@@ -32,7 +32,7 @@ package final class Screen {
     /// It may redact people, wherever they are held, and withhold any resource that is labelled `R` or `V`.
     package let redacts: Bool
     /// The prefixes of the keys that it may withhold for other reasons.
-    private let guarded: [Bytes]
+    fileprivate let guarded: [Bytes]
     private let judge: Judge
     /// Set while the base has recovery holds. They are judged first.
     package var holds:
@@ -138,6 +138,12 @@ extension SearchView {
         return try screened(stored).map {
             $0 === stored || version.content == nil ? version : $0.version
         }
+    }
+
+    /// Whether the caller may know of a resource whatever its content was, as is necessary to tell of an erasure.
+    package func showsWithoutContent(_ key: Bytes) -> Bool {
+        ResourceKey(key).map { !isConfined($0.type) } == true
+            && screen?.guarded.contains(where: key.starts(with:)) != true
     }
 
     /// nil if no later version has other content.

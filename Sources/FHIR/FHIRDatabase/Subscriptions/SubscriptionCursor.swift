@@ -19,6 +19,8 @@ package struct SubscriptionCursor: Sendable {
     package let starts: [Revision]
     /// The `createRevision` of the first partition's cursor.
     package let epoch: Revision
+    /// Only the first partition's cursor counts them.
+    package let events: EventCount
 
     package static func key(_ id: String) -> Bytes { prefix + id.utf8 }
 
@@ -28,6 +30,8 @@ package struct SubscriptionCursor: Sendable {
         self.base = base
         starts = (value["starts"]?.array ?? []).compactMap { EntityTag.version($0.string ?? "") }
         epoch = EntityTag.version(value["epoch"]?.string ?? "") ?? record.createRevision
+        guard let events = EventCount(value["events"]) else { return nil }
+        self.events = events
         if value["revision"] == nil {
             position = .first(of: record.modRevision.next)
             return
@@ -40,11 +44,12 @@ package struct SubscriptionCursor: Sendable {
 
     package static func put(
         _ id: String, base: String, position: VersionPosition?, starts: [Revision] = [],
-        epoch: Revision? = nil
+        epoch: Revision? = nil, events: EventCount = EventCount()
     ) -> PutRequest {
         var value = JSONObject(["base": .string(base)])
         if !starts.isEmpty { value["starts"] = .array(starts.map { .string("\($0)") }) }
         if let epoch { value["epoch"] = .string("\(epoch)") }
+        value["events"] = events.json
         if let position {
             value["revision"] = .string(String(position.revision.rawValue))
             value["subRevision"] = .string(String(position.subRevision))

@@ -26,6 +26,7 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case expand = "$expand"
     case validateCode = "$validate-code"
     case lookup = "$lookup"
+    case subscriptionStatus = "$status"
     case reindex = "$reindex"
     case expunge = "$expunge"
     case auditLog = "$log"
@@ -71,7 +72,8 @@ extension FHIRRequest {
         switch interaction {
         case .capabilities, .smartConfiguration: return .isPublic
         case .bundle: return .perEntry
-        case .read, .vread, .instanceHistory, .document: return .some(.read, of: type)
+        case .read, .vread, .instanceHistory, .document, .subscriptionStatus:
+            return .some(.read, of: type)
         case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything, .lastN, .match:
             return .some(.search, of: type)
         case .create:

@@ -128,6 +128,12 @@ struct FHIROperation: Sendable {
             }
         },
         .init(
+            name: "status", types: ["Subscription"], levels: [.instance],
+            definition: ChangeTopic.guide + "OperationDefinition/backport-subscription-status"
+        ) {
+            try await $0.subscriptionStatus($1)
+        },
+        .init(
             name: "log", types: ["AuditEvent"], levels: [.type],
             definition: "urn:spine:operation:log"
         ) {

@@ -116,7 +116,7 @@ extension FHIRService {
             entry["type"] = .string(parameter.kind.rawValue)
             return .object(entry)
         }
-        return [
+        let described: JSONValue = [
             "type": .string(type),
             "interaction": Self.codes([
                 "read", "vread", "update", "patch", "delete", "history-instance", "history-type",
@@ -139,5 +139,16 @@ extension FHIRService {
                 $0.levels != [.system] && $0.types?.contains(type) != false
             },
         ]
+        guard type == "Subscription", db.clusterLevel >= ChangeTopic.level,
+            var extended = described.object
+        else { return described }
+        let definitions: String = ChangeTopic.guide + "StructureDefinition/"
+        let topic: JSONValue = [
+            "url": .string(definitions + "capabilitystatement-subscriptiontopic-canonical"),
+            "valueCanonical": .string(ChangeTopic.url),
+        ]
+        extended["extension"] = [topic]
+        extended["supportedProfile"] = [.string(definitions + "backport-subscription")]
+        return .object(extended)
     }
 }

@@ -14,6 +14,12 @@ extension FHIRService {
                 try checkSubscriber(to: topic, base: view.base)
             } else {
                 try access.require(.some(.search, of: hook.type))
+                if hook.changes != nil, db.clusterLevel < ChangeTopic.level {
+                    throw RestHook.failure(
+                        "criteria",
+                        "this topic needs cluster level \(ChangeTopic.level.rawValue) (spinectl upgrade status)",
+                        .notSupported)
+                }
                 _ = try hook.search(in: view)
             }
         }

@@ -22,8 +22,10 @@ struct RestHook: Sendable {
     let type: String
     /// nil if the criteria are a search.
     let topic: SubscriptionTopic?
+    /// Set if the notifications are those of the backport, which include deletions.
+    let changes: ChangeTopic?
+    let endpoint: Endpoint
     private let filters: [QueryItem]
-    private let endpoint: Endpoint
     private let headers: HTTPHeaders
     /// A media type; nil for notifications without a body.
     private let payload: String?
@@ -48,12 +50,13 @@ struct RestHook: Sendable {
         }
         self.endpoint = endpoint
         headers = try Self.headers(channel?["header"])
-        let criteria = subscription["criteria"]?.string ?? ""
+        changes = try ChangeTopic(subscription)
+        let criteria = changes?.search ?? subscription["criteria"]?.string ?? ""
         topic = try settings.topic(for: criteria)
-        payload =
-            topic == nil
-            ? try Self.payload(channel?["payload"], among: Self.payloadTypes)
-            : try Self.payload(channel?["payload"] ?? .null, among: Self.eventPayloadTypes)
+        let isRequired: Bool = topic != nil || changes != nil
+        payload = try Self.payload(
+            channel?["payload"] ?? (isRequired ? JSONValue.null : JSONValue?.none),
+            among: topic == nil ? Self.payloadTypes : Self.eventPayloadTypes)
         if subscription["end"] != nil, Self.end(of: subscription) == nil {
             throw Self.failure("end", "it must be an instant such as 2030-03-01T09:30:00Z")
         }
@@ -103,27 +106,41 @@ struct RestHook: Sendable {
     func notification(of resource: Resource, _ marks: NotifiedMarks) throws(FHIRFailure)
         -> HookRequest
     {
-        guard let payload else {
-            return HookRequest(method: .POST, endpoint: endpoint, headers: headers, body: [])
-        }
+        if let ping { return ping }
         let path = "\(resource.key.type)/\(resource.key.id)"
-        let shown: JSONValue = marks.added(toResource: resource.rendered)
+        return try request(
+            .PUT, endpoint.appending(path), marks.added(toResource: resource.rendered),
+            about: resource.version)
+    }
+
+    /// - Parameter change: nil for a handshake or a heartbeat.
+    func notification(_ status: SubscriptionStatus, of change: SubscriptionStatus.Change? = nil)
+        throws(FHIRFailure) -> HookRequest
+    {
+        try request(
+            .POST, endpoint, status.notification(of: change, changes?.content ?? .empty),
+            about: change?.version ?? status.subscription.version)
+    }
+
+    private func request(
+        _ method: HTTPMethod, _ endpoint: Endpoint, _ resource: JSONValue,
+        about version: RecordVersion
+    ) throws(FHIRFailure) -> HookRequest {
+        let payload: String = payload ?? Self.payloadTypes[0]
         let body: [UInt8]
         do {
             body =
                 payload.hasSuffix("xml")
-                ? try FHIRXML.write(shown, pretty: false)
-                : shown.serialized()
+                ? try FHIRXML.write(resource, pretty: false) : resource.serialized()
         } catch {
             throw Self.failure(
                 "channel.payload",
-                "\(path)/_history/\(resource.record.modRevision) is invalid and has no XML form; "
+                "\(String(decoding: version.key, as: UTF8.self))/_history/\(version.modRevision) is invalid and has no XML form; "
                     + "change the payload to JSON")
         }
         var headers = headers
         headers.add(name: "Content-Type", value: "\(payload); charset=utf-8")
-        return HookRequest(
-            method: .PUT, endpoint: endpoint.appending(path), headers: headers, body: body)
+        return HookRequest(method: method, endpoint: endpoint, headers: headers, body: body)
     }
 
     /// CloudEvents' HTTP binding, in structured mode.
@@ -176,7 +193,7 @@ struct RestHook: Sendable {
         return type
     }
 
-    private static func failure(
+    static func failure(
         _ element: String, _ reason: String, _ code: FHIRFailure.IssueCode = .value
     ) -> FHIRFailure {
         FHIRFailure(

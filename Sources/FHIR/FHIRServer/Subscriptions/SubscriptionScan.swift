@@ -9,10 +9,16 @@ import RecordStore
 /// One bounded read of the change log, up to the next version that matches a Subscription.
 struct SubscriptionScan: Sendable {
     struct Notification: Sendable {
-        var request: HookRequest
+        enum Content: Sendable {
+            case request(HookRequest)
+            /// Its request needs the event's number.
+            case change(SubscriptionStatus.Change)
+        }
+
+        var content: Content
         /// Of the change that it reports.
         var version: RecordVersion
-        /// The content for the audit event; nil for a deletion.
+        /// The content for the audit event; nil if there is none.
         var tree: JSONObject?
         /// The id of an event, if the same change has a further one.
         var unfinished: String?
@@ -26,8 +32,9 @@ struct SubscriptionScan: Sendable {
     /// The position of the match, or else the first one that was not examined.
     private(set) var position: VersionPosition
     private(set) var notification: Notification?
-    /// The role that the owners need, if the Subscription has a topic.
-    let right: SubscriptionRight?
+    let hook: RestHook
+    /// The URL at which the subscriber knows the base.
+    let base: String
     private(set) var isAtEnd = false
     /// Changes of cursors do not count, or saving one cursor would be the reason to save the next.
     private(set) var hasSkipped = false
@@ -39,7 +46,7 @@ struct SubscriptionScan: Sendable {
         _ hook: RestHook, from start: VersionPosition, delivered: [String], root: String,
         in view: SearchView
     ) throws {
-        (position, right) = (start, hook.topic?.right)
+        (position, self.hook, base) = (start, hook, view.base)
         let reader = try view.reader
         guard start.revision >= reader.historyFloor else { throw Self.erased(from: start.revision) }
         let end = max(start, .first(of: view.revision.next))
@@ -66,25 +73,20 @@ struct SubscriptionScan: Sendable {
                     notification = try events.first.map {
                         let marks = try NotifiedMarks(on: $0.subject ?? change.key, in: view)
                         return Notification(
-                            request: hook.notification(ofEvent: marks.added(toEvent: $0.json)),
+                            content: .request(
+                                hook.notification(ofEvent: marks.added(toEvent: $0.json))),
                             version: version,
                             tree: tree, unfinished: events.count > 1 ? $0.json["id"]?.string : nil,
                             subject: $0.subject)
                     }
-                } else if let record = version.content {
+                } else if version.content != nil || hook.changes != nil {
                     let search =
                         try compiled ?? view.allowingUnindexed { try hook.search(in: view) }
                     compiled = search
-                    if let stored = Resource(record, position: change.position),
-                        let resource = try view.screened(stored),
-                        try search.wouldMatch(resource), try view.shows(version)
-                    {
-                        notification = Notification(
-                            request: try hook.notification(
-                                of: resource, NotifiedMarks(on: resource, in: view)),
-                            version: version,
-                            tree: resource.tree)
-                    }
+                    notification =
+                        try version.content == nil
+                        ? Self.notification(ofDeletion: version, search, in: view)
+                        : Self.notification(of: version, hook, search, in: view)
                 }
                 if notification != nil { return }
             }
@@ -92,6 +94,43 @@ struct SubscriptionScan: Sendable {
         }
         position = end
         isAtEnd = true
+    }
+
+    private static func notification(
+        of version: RecordVersion, _ hook: RestHook, _ search: Search, in view: SearchView
+    ) throws -> Notification? {
+        guard let stored = version.content.flatMap({ Resource($0, position: version.position) }),
+            let resource = try view.screened(stored), try search.wouldMatch(resource),
+            try view.shows(version)
+        else { return nil }
+        let marks = try NotifiedMarks(on: resource, in: view)
+        let content: Notification.Content =
+            hook.changes == nil
+            ? .request(try hook.notification(of: resource, marks))
+            : .change(.init(version: version, resource: marks.added(toResource: resource.rendered)))
+        return Notification(content: content, version: version, tree: resource.tree)
+    }
+
+    /// The filters, the scopes and the policy judge the content that was deleted. If that is erased or damaged, every
+    /// subscriber who may know all resources of the type is told, because any of them may have a copy.
+    private static func notification(
+        ofDeletion version: RecordVersion, _ search: Search, in view: SearchView
+    ) throws -> Notification? {
+        var found = Notification(content: .change(.init(version: version)), version: version)
+        let reader = try view.reader
+        let deleted: Record? = try reader.history(
+            of: version.key, below: version.position, limit: 1, bytesMax: .max
+        ).versions.first?.content
+        if deleted == nil, !version.isExpunge, version.modRevision <= reader.historyFloor {
+            throw erased(from: version.modRevision)
+        }
+        guard deleted?.matchesChecksum == true else {
+            return view.showsWithoutContent(version.key) ? found : nil
+        }
+        guard let resource = try view.resource(deletedBy: version), try search.wouldMatch(resource)
+        else { return nil }
+        found.tree = resource.tree
+        return found
     }
 
     static func erased(from revision: Revision) -> FHIRFailure {

@@ -41,7 +41,7 @@ package struct SubscriptionWorker: Sendable {
 
         static func definition(of subscription: Resource) -> [JSONValue?] {
             let tree = subscription.treeWithSecrets
-            return [tree["criteria"], tree["channel"]]
+            return [tree["criteria"], tree["_criteria"], tree["channel"]]
         }
 
         func applies(to subscription: Resource) -> Bool {
@@ -64,6 +64,9 @@ package struct SubscriptionWorker: Sendable {
         var notice: RestoreNotice?
     }
 
+    /// Only the first partition sends the handshake, and its write wakes no other.
+    private static let handshakePoll: Duration = .milliseconds(250)
+
     private let id: String
     private let replica: Partition
     private let server: FHIRServerSettings
@@ -76,6 +79,10 @@ package struct SubscriptionWorker: Sendable {
     /// A restore is a reason to search, even if nothing has been written since.
     private var owesPing = false
     private var saveAt: ContinuousClock.Instant?
+    /// When the endpoint last accepted a request of this worker; nil if it has not.
+    private var sentAt: ContinuousClock.Instant?
+    /// For a heartbeat, or to see whether another partition has completed the handshake.
+    private var wakeAt: ContinuousClock.Instant?
 
     private var settings: SubscriptionSettings { server.subscriptions }
 
@@ -126,6 +133,7 @@ package struct SubscriptionWorker: Sendable {
         if backoff?.applies(to: subscription) == false { backoff = nil }
 
         var isBusy = false
+        wakeAt = nil
         switch reading.scan {
         case nil: break
         case .failure(let failure)?:
@@ -137,13 +145,15 @@ package struct SubscriptionWorker: Sendable {
             if scan.hasSkipped || isBelowFloor == true {
                 save(by: clock() + settings.skippingSaveInterval)
             }
-            isBusy = try await deliver(scan, subscription, clock)
+            if let cursor = reading.cursor {
+                isBusy = try await deliver(scan, subscription, cursor, clock)
+            }
         }
         if let due = saveAt, due <= clock() { try await saveCursor(reading) }
         if isBusy { return .proceed }
         // An hour at most, because the wall clock may be set meanwhile.
         let end = remaining.map { clock() + min($0, .seconds(3_600)) }
-        return .wait(until: [backoff?.until, saveAt, end].compactMap(\.self).min())
+        return .wait(until: [backoff?.until, saveAt, wakeAt, end].compactMap(\.self).min())
     }
 
     /// - Returns: nil if there is no cursor, or the Subscription is held after a recovery.
@@ -214,21 +224,37 @@ package struct SubscriptionWorker: Sendable {
 
     /// - Returns: whether there may be more to do at once.
     private mutating func deliver(
-        _ scan: SubscriptionScan, _ subscription: Resource,
+        _ scan: SubscriptionScan, _ subscription: Resource, _ cursor: SubscriptionCursor,
         _ clock: @Sendable () -> ContinuousClock.Instant
     ) async throws(FHIRFailure) -> Bool {
+        let status: String? = subscription.tree["status"]?.string
+        let ownStatus = { (kind: SubscriptionStatus.Kind) in
+            SubscriptionStatus(
+                kind: kind, subscription: subscription, events: cursor.events.total, base: scan.base
+            )
+        }
+        if scan.hook.changes != nil, !replica.storesSubscriptions, status == "requested" {
+            if scan.notification != nil || !scan.isAtEnd { wakeAt = clock() + Self.handshakePoll }
+            return false
+        }
+        // A handshake that fails for long leaves the status `error`.
+        if scan.hook.changes != nil, replica.storesSubscriptions,
+            status == "requested" || status == "error" && sentAt == nil && cursor.events.total == 0
+        {
+            guard try await send(ownStatus(.handshake), scan.hook, clock) else { return false }
+            backoff = nil
+            try await setStatus("active", of: subscription)
+            return true
+        }
         if let notification = scan.notification {
             behindSince = notification.version.timestamp
-            if subscription.tree["status"]?.string == "requested" {
+            if status == "requested" {
                 try await setStatus("active", of: subscription)
                 return true
             }
-            if let refusal = try await admit(notification, needing: scan.right, subscription) {
-                try await failed(refusal, subscription, isCertain: true, at: clock())
+            guard try await send(notification, of: scan, subscription, cursor, clock) else {
                 return false
             }
-            guard try await send(notification.request, subscription, clock) else { return false }
-            server.metrics.notificationsDelivered.add()
             owesPing = false
             if let id = notification.unfinished {
                 delivered.append(id)
@@ -241,28 +267,76 @@ package struct SubscriptionWorker: Sendable {
             return true
         } else {
             behindSince = nil
-            if owesPing, let ping = try RestHook(subscription.treeWithSecrets, server).ping {
+            if owesPing, let ping = scan.hook.ping {
                 guard try await send(ping, subscription, clock) else { return false }
             }
             owesPing = false
+            if let period = scan.hook.changes?.heartbeat, replica.storesSubscriptions {
+                if sentAt.map({ $0 + period <= clock() }) != false {
+                    guard try await send(ownStatus(.heartbeat), scan.hook, clock) else {
+                        return false
+                    }
+                }
+                wakeAt = sentAt.map { $0 + period }
+            }
         }
         backoff = nil
         try await setStatus("active", of: subscription)
         return !scan.isAtEnd
     }
 
+    /// - Returns: whether the change has been dealt with.
+    private mutating func send(
+        _ notification: SubscriptionScan.Notification, of scan: SubscriptionScan,
+        _ subscription: Resource, _ cursor: SubscriptionCursor,
+        _ clock: @Sendable () -> ContinuousClock.Instant
+    ) async throws(FHIRFailure) -> Bool {
+        var number: Int?
+        if case .change = notification.content {
+            number = try await replica.eventNumber(at: scan.position, of: id, epoch: cursor.epoch)
+            guard number != nil else { return true }
+        }
+        if let refusal = try await admit(notification, to: scan.hook, subscription) {
+            try await failed(refusal, subscription, isCertain: true, at: clock())
+            return false
+        }
+        let isAccepted: Bool
+        switch notification.content {
+        case .request(let request): isAccepted = try await send(request, subscription, clock)
+        case .change(let change):
+            let status = SubscriptionStatus(
+                kind: .event, subscription: subscription, events: number, base: scan.base)
+            isAccepted = try await send(status, of: change, scan.hook, clock)
+        }
+        if isAccepted { server.metrics.notificationsDelivered.add() }
+        return isAccepted
+    }
+
+    /// - Returns: whether the endpoint accepted the notification.
+    private mutating func send(
+        _ status: SubscriptionStatus, of change: SubscriptionStatus.Change? = nil, _ hook: RestHook,
+        _ clock: @Sendable () -> ContinuousClock.Instant
+    ) async throws(FHIRFailure) -> Bool {
+        let request: HookRequest
+        do throws(FHIRFailure) { request = try hook.notification(status, of: change) } catch {
+            try await failed(error.diagnostics, status.subscription, isCertain: true, at: clock())
+            return false
+        }
+        return try await send(request, status.subscription, clock)
+    }
+
     /// Checks the owners' present rights, and audits the notification before it leaves.
     ///
     /// - Returns: the cause, if it must not be sent.
     private func admit(
-        _ notification: SubscriptionScan.Notification, needing right: SubscriptionRight?,
+        _ notification: SubscriptionScan.Notification, to hook: RestHook,
         _ subscription: Resource
     )
         async throws(FHIRFailure) -> String?
     {
         guard let gatekeeper = server.gatekeeper else { return nil }
         let owners = SubscriptionGrants.owners(of: subscription.record)
-        switch await gatekeeper.admitNotification(for: owners, needing: right) {
+        switch await gatekeeper.admitNotification(for: owners, needing: hook.topic?.right) {
         case .failure(let denial) where denial.kind == .forbidden: return denial.message
         case .failure(let denial): throw FHIRFailure(denial)
         case .success(let admission):
@@ -273,7 +347,7 @@ package struct SubscriptionWorker: Sendable {
             audit.noteRead(subscription)
             let withheld = await audit.flush(
                 "notification", isWrite: false, status: 200,
-                destination: notification.request.endpoint.authority)
+                destination: hook.endpoint.authority)
             if let withheld { throw withheld }
             return nil
         }
@@ -292,7 +366,10 @@ package struct SubscriptionWorker: Sendable {
         var cause: String
         do throws(HookError) {
             let received = try await client.send(request)
-            if (200..<300).contains(received.status) { return true }
+            if (200..<300).contains(received.status) {
+                sentAt = clock()
+                return true
+            }
             response = received
             cause = "The endpoint responded with status \(received.status)"
             if (300..<400).contains(received.status) { cause += "; redirects are not followed" }
