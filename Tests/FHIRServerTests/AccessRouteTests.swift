@@ -69,10 +69,13 @@ import Testing
         ("s", "POST Patient/_search"), ("s", "GET Patient/ada/$everything"),
         ("s", "GET Patient/$meta"),
         ("c", "POST Patient {'resourceType':'Patient'}"),
-        ("cs", "POST Patient If-None-Exist:family=x {'resourceType':'Patient'}"),
-        ("cs", "POST Patient?family=x {'resourceType':'Patient'}"),
+        (
+            "cs",
+            "POST Patient If-None-Exist:family=x {'resourceType':'Patient','name':[{'family':'x'}]}"
+        ),
+        ("cs", "POST Patient?family=x {'resourceType':'Patient','name':[{'family':'x'}]}"),
         ("u", "PUT Patient/new {'resourceType':'Patient','id':'new'}"),
-        ("us", "PUT Patient?family=x {'resourceType':'Patient'}"),
+        ("us", "PUT Patient?family=x {'resourceType':'Patient','name':[{'family':'x'}]}"),
         ("ru", "PATCH Patient/ada [{'op':'add','path':'/active','value':true}]"),
         ("rus", "PATCH Patient?family=ash [{'op':'add','path':'/active','value':true}]"),
         ("d", "DELETE Patient/ada"), ("ds", "DELETE Patient?family=ash"),

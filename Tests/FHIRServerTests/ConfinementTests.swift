@@ -139,8 +139,8 @@ import Testing
                 200 GET Practitioner/gp
                 201 POST Observation \(observationText("x", of: "ada"))
                 200 POST Observation If-None-Exist:code=K \(observationText("x", of: "ada"))
-                201 POST Observation If-None-Exist:code=HIV \(observationText("x", of: "ada"))
-                201 PUT Observation?code=X {'resourceType':'Observation','subject':{'reference':'Patient/ada'}}
+                201 POST Observation If-None-Exist:code=HIV \(observationText("x", of: "ada", ",'code':{'coding':[{'code':'HIV'}]}"))
+                201 PUT Observation?code=X {'resourceType':'Observation','code':{'coding':[{'code':'X'}]},'subject':{'reference':'Patient/ada'}}
                 200 POST / \(bundleText("transaction", "POST Observation \(observationText("x", of: "ada"))"))
                 200 PATCH Patient/ada [{'op':'add','path':'/active','value':true}]
                 412 PUT Observation/a1 If-Match:W/"1" \(observationText("a1", of: "ada"))

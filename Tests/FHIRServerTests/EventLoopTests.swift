@@ -38,7 +38,9 @@ import Testing
             Self.post("/fhir/Patient", Self.small), Self.post("/fhir/Patient", Self.large),
             Self.post("/fhir/Patient", Self.small, isChunked: true),
             Self.post("/fhir", Self.bundle),
-            Self.post("/fhir/Patient", Self.small, header: "If-None-Exist: _id=none\r\n"),
+            Self.post(
+                "/fhir/Patient", Self.small,
+                header: "If-None-Exist: _tag:not=none&_lastUpdated=lt1971\r\n"),
             Self.post("/fhir/Patient", Self.small),
         ]
         try await channel.writeAndFlush(ByteBuffer(string: requests.joined())).get()

@@ -3,6 +3,7 @@ import FHIRSearch
 import FHIRServer
 import HTTPTypes
 import JSON
+import NHSRecords
 import Primitives
 import RecordModel
 import RecordStore
@@ -158,8 +159,10 @@ import Testing
             let put = PutRequest(
                 key: Bytes("Patient/a".utf8),
                 value: patient("a", identifier: ("urn:n", "1")).serialized())
+            try await fhir.store("Patient/b 'identifier':[{'value':'1'}]")
             fhir.service.interfere { _ = try? $0.apply(TxnRequest(success: [.put(put)])) }
-            let existing = try await fhir.get("Observation/o0").body
+            let existing = try await fhir.get("Observation/o0").body.with(
+                "subject", ["reference": "Patient/b"])
             #expect(
                 try await fhir.post(
                     "Observation", existing, ["If-None-Exist": "patient.identifier=1"]
@@ -203,7 +206,10 @@ import Testing
                 "Observation", json(text), ["If-None-Exist": "patient=a"])
             #expect(reply.status == 200 && reply.body["id"] == "o")
             #expect(try await fhir.post("Observation?patient=a", json(text)).status == 200)
-            #expect(try await fhir.post("Observation?patient=b", json(text)).status == 201)
+            #expect(
+                try await fhir.post(
+                    "Observation?patient=b", json(text.replacing("Patient/a", with: "Patient/b"))
+                ).status == 201)
         }
     }
 }

@@ -68,7 +68,8 @@ import Testing
             try await fhir.store(Self.people)
             _ = try await fhir.delete("Patient?family=Berg")
             #expect(try await fhir.get("Patient/van").status == 200)
-            #expect(try await fhir.put("Patient?family=Adams", patient()).status == 201)
+            #expect(
+                try await fhir.put("Patient?family=Adams", patient(family: "Adams")).status == 201)
             let criteria = "family=O'Brien&address-postalcode=LS142XY"
             let same = try await fhir.post("Patient", patient(), ["If-None-Exist": criteria])
             #expect(same.status == 200 && same.body["id"] == "curly")

@@ -297,7 +297,7 @@ extension FHIRReply {
                     "transaction",
                     [
                         entry(
-                            "POST", "Patient", patient(), fullURL: nil,
+                            "POST", "Patient", patient(identifier: ("urn:s", "1")), fullURL: nil,
                             [("ifNoneExist", "identifier=urn:s|1")]),
                         entry("POST", "Patient", patient()),
                     ]))

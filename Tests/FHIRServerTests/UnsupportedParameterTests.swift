@@ -160,7 +160,9 @@ import Testing
         try await withFHIR { fhir in
             _ = try await fhir.put("Patient/p", patient("p"))
             let dropped = ["If-None-Exist": "name=other?_id=p"]
-            #expect(try await fhir.post("Patient", patient(), dropped).status == 201)
+            #expect(
+                try await fhir.post("Patient", patient(family: "other?_id=p"), dropped).status
+                    == 201)
             let prefixed = ["If-None-Exist": "Patient?_id=p"]
             #expect(try await fhir.post("Patient", patient(), prefixed).status == 200)
         }

@@ -57,7 +57,7 @@ import Testing
             try await fhir.expect(
                 """
                 200 GET Observation/\(ids[2])/_history
-                201 POST Observation If-None-Exist:patient=\(id)&code=x \(observationText("x", of: id))
+                201 POST Observation If-None-Exist:patient=\(id)&code=x \(observationText("x", of: id, ",'code':{'coding':[{'code':'x'}]}"))
                 204 DELETE Observation/\(ids[2])
                 503 GET Patient/\(other)
                 503 GET Observation?patient=\(id),\(other)

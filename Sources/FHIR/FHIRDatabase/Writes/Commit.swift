@@ -42,6 +42,9 @@ final class Commit: Sendable {
         assert(
             findings.count == writes.resources.count,
             "\(writes.resources.count) resources have \(findings.count) lists of findings")
+        if !writes.guards.isEmpty {
+            try await OwnCriteriaRule(db, base: base).check(sent, guards: writes.guards)
+        }
         var unique = UniquenessRule(db: unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
@@ -74,7 +77,8 @@ final class Commit: Sendable {
                     result.resources.fillVersions { parts.references[$0] ?? [:] }
                 }
                 if !checked.separations.isEmpty || !checked.mergedInRegistry.isEmpty {
-                    await db.followSeparations(of: checked, result.applied)
+                    result.warning =
+                        await db.followSeparations(of: checked, result.applied) ?? result.warning
                 }
                 return result
             }

@@ -227,4 +227,11 @@ package struct Matches: Sendable {
     package var stillAll: WriteGuard
     /// False if it is known that the record has no recovery hold.
     var mayBeHeld = true
+
+    /// `stillAll`, for the write of the match or of a new resource in its place.
+    package func guarding(_ key: Bytes) -> WriteGuard {
+        var criteria = stillAll
+        criteria.subject = (key, record == nil)
+        return criteria
+    }
 }

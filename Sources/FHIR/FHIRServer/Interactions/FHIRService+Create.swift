@@ -9,23 +9,23 @@ extension FHIRService {
     func create(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         let sent = try request.resource()
         return try await db.transact {
-            var guards: [WriteGuard] = []
-            if let criteria = try request.createCriteria() {
-                let matches = try await matches(type, criteria: criteria, request)
-                if let existing = matches.record {
-                    // Nothing is written, so what the resource holds is not looked at further.
-                    _ = try KeptResource.checked(sent, type: type)
-                    return try found(existing, status: 200, request)
-                }
-                guards = [matches.stillAll]
+            guard let criteria = try request.createCriteria() else {
+                return try await create(sent, type, request, nil)
             }
-            return try await create(sent, type, request, guards)
+            let matches = try await matches(type, criteria: criteria, request)
+            guard let existing = matches.record else {
+                return try await create(sent, type, request, matches)
+            }
+            // Nothing is written, so the resource is not validated.
+            try await OwnCriteriaRule(db, base: request.base).check(
+                try KeptResource.checked(sent, type: type), found: matches)
+            return try found(existing, status: 200, request)
         }
     }
 
     /// nil when the new id was taken, by a client that chose it, or a guard did not hold.
     func create(
-        _ sent: JSONValue, _ type: String, _ request: FHIRRequest, _ guards: [WriteGuard]
+        _ sent: JSONValue, _ type: String, _ request: FHIRRequest, _ matches: Matches?
     ) async throws(FHIRFailure) -> FHIRAnswer? {
         var resource = try KeptResource(
             sent, type: type, id: db.newIDs(for: [sent]).next(), method: request.method)
@@ -33,7 +33,7 @@ extension FHIRService {
         let committed = try await commit(
             WriteSet(
                 compares: Precondition.absent.compares(resource.key), resources: [resource],
-                guards: guards), request)
+                guards: matches.map { [$0.guarding(resource.key)] } ?? []), request)
         return committed.succeeded ? written(201, committed, request) : nil
     }
 

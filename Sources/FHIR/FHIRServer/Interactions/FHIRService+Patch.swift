@@ -91,7 +91,7 @@ extension FHIRService {
             } else {
                 audit?.noteRead(match)
             }
-            (target, guards) = (match, [matches.stillAll])
+            (target, guards) = (match, [matches.guarding(match.key)])
         }
         let precondition = try Precondition(request)
         guard precondition.isMet(by: target) else {

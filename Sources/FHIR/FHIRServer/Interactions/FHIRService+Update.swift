@@ -67,7 +67,7 @@ extension FHIRService {
                 try precondition.checkWithoutMatch(type)
                 // Without a match the client's id is used when it gave one.
                 guard let named else {
-                    return try await create(sent, type, request, [matches.stillAll])
+                    return try await create(sent, type, request, matches)
                 }
                 let resource = try KeptResource(sent, type: type, id: named, method: .put)
                 if try await db.recordInScope(type, named, asOf: matches.stillAll, for: .update)
@@ -79,7 +79,7 @@ extension FHIRService {
                 let committed = try await commit(
                     WriteSet(
                         compares: Precondition.absent.compares(resource.key),
-                        resources: [resource], guards: [matches.stillAll]), request)
+                        resources: [resource], guards: [matches.guarding(resource.key)]), request)
                 if committed.succeeded { return written(201, committed, request) }
                 return nil
             }
@@ -89,7 +89,7 @@ extension FHIRService {
             let committed = try await commit(
                 WriteSet(
                     compares: Precondition.version(match.modRevision).compares(resource.key),
-                    resources: [resource], guards: [matches.stillAll]), request)
+                    resources: [resource], guards: [matches.guarding(resource.key)]), request)
             if committed.succeeded { return written(200, committed, request) }
             return nil
         }

@@ -192,14 +192,18 @@ extension FHIRService {
         switch (request.route, request.method) {
         case (.type(let type), .post):
             let sent = try request.resource()
-            _ = try KeptResource.checked(sent, type: type)
+            let tree = try KeptResource.checked(sent, type: type)
             step.action = .put(sent)
             step.hasNewID = true
             step.compares = Precondition.absent.compares(KeptResource.key(type, newID))
             guard let criteria = try request.createCriteria() else { return step }
             let matches = try await matches(type, criteria: criteria, request)
+            guard let match = matches.record else {
+                step.guards = [matches.guarding(KeptResource.key(type, newID))]
+                return step
+            }
+            try await OwnCriteriaRule(db, base: request.base).check(tree, found: matches)
             step.guards = [matches.stillAll]
-            guard let match = matches.record else { return step }
             step.id = try Self.identity(match, type: type, agreesWith: nil)
             step.action = .keep(match)
             step.compares = Precondition.version(match.modRevision).compares(match.key)
@@ -251,7 +255,6 @@ extension FHIRService {
         if let named { _ = try FHIRRoute([type, named]) }
         let precondition = try Precondition(request)
         let matches = try await matches(type, criteria: request.query, request)
-        step.guards = [matches.stillAll]
         step.action = .put(sent)
         if let match = matches.record {
             step.id = try Self.identity(match, type: type, agreesWith: named)
@@ -273,6 +276,7 @@ extension FHIRService {
             }
             step.compares = Precondition.absent.compares(key)
         }
+        step.guards = [matches.guarding(KeptResource.key(type, step.id))]
     }
 
     /// The compares of a write with If-Match or If-None-Match. A precondition that is not met
