@@ -214,7 +214,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["invalidation", "notice"])
+    @Test(arguments: ["invalidation", "notice", "unchecked"])
     func aNoticeThatIsWrittenBackIsNotStored(code: String) async throws {
         try await withFHIR { fhir in
             try await fhir.store(
@@ -222,6 +222,23 @@ import Testing
             )
             let stored = try await fhir.get("Flag/f")
             #expect(stored.says("own") && !stored.says(code))
+        }
+    }
+
+    @Test(arguments: [ServiceLayout.separate, .partitioned])
+    func aReadThatCannotCheckTheNumberSaysSo(layout: ServiceLayout) async throws {
+        try await withEPS(layout) { eps, _, bases in
+            try await eps.order(1)
+            let task = "\(bases.records)Task/\(PrescriptionClient.id(1).taskID)"
+            for isLost in [true, false] {
+                bases.isPDSLost.withLock { $0 = isLost }
+                for path in [task, task + "/_history"] {
+                    let reply = try await eps.admin.get(path)
+                    #expect(
+                        reply.status == 200 && reply.says("could not be checked") == isLost,
+                        "\(path)")
+                }
+            }
         }
     }
 

@@ -269,6 +269,42 @@ private final class Receiver: HookClient {
         }
     }
 
+    @Test func anErasureFailsWhileItsPatientCannotBeLookedUp() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            try await fhir.store("Patient/a\nPatient/b")
+            try await fhir.expect(
+                "200 POST Patient/$merge?source-patient=Patient/a&target-patient=Patient/b")
+            try await fhir.store("Flag/f 'subject':{'reference':'Patient/b'}")
+            let db = Database(records: fhir.service, settings: fhir.settings.database)
+            fhir.service.fail(.unavailable(reason: "no leader"))
+            let failure = await #expect(throws: FHIRFailure.self) {
+                try await db.expunge("Patient", "a")
+            }
+            #expect(failure?.status == 503)
+            try await fhir.expect("200 GET Patient/a")
+            #expect(try await db.expunge("Patient", "a") == 2)
+            #expect(try await fhir.get("Flag/f").isDoubtful)
+        }
+    }
+
+    @Test func aWriteThatCannotRuleOutASeparationWarns() async throws {
+        try await withServices(.separate) { admin, _, bases in
+            _ = try await Story(admin, bases)
+            let db = Database(records: bases.stores[0], settings: bases.replicas[0].1.database)
+            var writes = WriteSet(resources: [
+                try KeptResource(["resourceType": "Flag"], type: "Flag", id: "late", method: .put)
+            ])
+            writes.mergedInRegistry = [survivor, source]
+            for isLost in [false, true] {
+                bases.isPDSLost.withLock { $0 = isLost }
+                let committed = try await db.commit(
+                    writes, base: "",
+                    subscriptions: SubscriptionRules(countMax: 0, countPerCallerMax: 0) { _, _ in })
+                #expect(committed.succeeded && (committed.warning != nil) == isLost)
+            }
+        }
+    }
+
     @Test func aWriteThatASeparationOvertakesIsMarked() async throws {
         try await withServices(.separate) { admin, _, bases in
             let story = try await Story(admin, bases)

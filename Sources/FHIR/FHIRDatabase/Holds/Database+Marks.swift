@@ -33,15 +33,16 @@ extension Database {
     package func marks(on key: Bytes, shownAs trees: @Sendable () -> [JSONObject]) async
         -> [RecoveryHold.Reason]
     {
-        let hasHolds: Bool? = try? await anonymous.withView(linearizable: false) { view in
+        let metHolds: Bool? = try? await anonymous.withView(linearizable: false) { view in
             _ = try view.lastVersion(of: key)
             return view.holdReads != nil
         }
-        guard hasHolds == true || isServiceRecord(key) else { return [] }
+        let hasHolds: Bool = metHolds ?? true
+        guard hasHolds || isServiceRecord(key) else { return [] }
         var names: Set<String> = Set(trees().flatMap(Self.patients))
         if let own = ResourceKey(key), own.type == "Patient" { names.insert(own.id) }
         let found = isServiceRecord(key) ? await invalidation(of: names) : []
-        return hasHolds == true ? await found + marks(on: names) : found
+        return hasHolds ? await found + marks(on: names) : found
     }
 
     /// Whether it may be a prescription, a summary or a pointer. Only their reads look the patient up, which would double
@@ -52,15 +53,15 @@ extension Database {
         }
     }
 
-    /// `.invalidation` if one of the patients has an invalidated NHS number. Any base may be asked. A service gives its own
-    /// notice, and a base that cannot reach the registry gives none.
+    /// `.invalidation` if one of the patients has an invalidated NHS number, and `.unchecked` if the lookup fails. Any base
+    /// may be asked. A service gives its own notice.
     private func invalidation(of names: Set<String>) async -> [RecoveryHold.Reason] {
         guard !names.isEmpty, holdMode == .enforced else { return [] }
         let isFound: Bool? = try? await anonymous.withView { view in
             try names.filter { ResourceID.isValid($0) }.map(view.patientRecords.isInvalidated)
                 .contains(true)
         }
-        return isFound == true ? [.invalidation] : []
+        return isFound.map { $0 ? [.invalidation] : [] } ?? [.unchecked]
     }
 
     /// Those of the patients that a search names, even if it has found nothing, and of the patients of its matches.

@@ -132,20 +132,30 @@ extension Database {
     /// What follows a write that separates Patients, or that the registry's merge has led to a patient.
     ///
     /// It cannot fail the write, which is committed. After a failure, the leader finishes the list.
-    func followSeparations(of writes: WriteSet, _ applied: AppliedTxn) async {
+    ///
+    /// - Returns: a warning for the writer, if the registry could not be asked.
+    func followSeparations(of writes: WriteSet, _ applied: AppliedTxn) async -> String? {
         for pending in writes.separations {
-            do { try await listWrites(for: pending) } catch { return }
+            do { try await listWrites(for: pending) } catch { return nil }
         }
         // The registry's base cannot stop this write, so a separation may have overtaken it and listed the records already.
         guard let name = writes.mergedInRegistry.first, let key = writes.resources.first?.key,
-            let registry = services.remoteRegistry, clusterLevel >= .five,
-            let person = try? await anonymous.identity(of: name),
-            !Set(person.ids).isSuperset(of: writes.mergedInRegistry)
-        else { return }
-        let marks: [RecoveryHold] = pendingMarks(
-            on: Set(writes.mergedInRegistry), since: applied.timestamp.microseconds, for: key,
-            at: applied.revision)
-        _ = try? await send(.mark(marks), to: registry.base)
+            let registry = services.remoteRegistry, clusterLevel >= .five
+        else { return nil }
+        do throws(FHIRFailure) {
+            guard let person = try await anonymous.identity(of: name),
+                !Set(person.ids).isSuperset(of: writes.mergedInRegistry)
+            else { return nil }
+            let marks: [RecoveryHold] = pendingMarks(
+                on: Set(writes.mergedInRegistry), since: applied.timestamp.microseconds, for: key,
+                at: applied.revision)
+            _ = try await send(.mark(marks), to: registry.base)
+            return nil
+        } catch {
+            return
+                "This was stored for a patient with merged records, and \(registry.owner.name) could not confirm afterwards that "
+                + "they are still merged. Trace the patient again. If they were separated, check that it is filed under the right person"
+        }
     }
 }
 

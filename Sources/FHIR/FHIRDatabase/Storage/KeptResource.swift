@@ -81,7 +81,8 @@ package struct KeptResource: Sendable {
             let tags = members["tag"]?.array ?? []
             let kept = tags.filter {
                 $0["system"] != "urn:spine:recovery"
-                    || !["held", "invalidation", "notice"].contains($0["code"]?.string ?? "")
+                    || !["held", "invalidation", "notice", "unchecked"].contains(
+                        $0["code"]?.string ?? "")
                         && RecoveryHold.Reason(rawValue: $0["code"]?.string ?? "")?.isMark != true
             }
             if kept.count < tags.count { members["tag"] = kept.isEmpty ? nil : .array(kept) }

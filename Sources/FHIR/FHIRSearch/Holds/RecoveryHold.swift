@@ -26,6 +26,8 @@ package struct RecoveryHold: Hashable, Sendable {
         case mergePending = "merge-pending"
         case mergeReview = "merge-review"
         case mergeWrite = "merge-write"
+        /// Never stored: a read could not look its patient up.
+        case unchecked
     }
 
     /// The most that one call lists, places or clears.
@@ -79,7 +81,9 @@ package struct RecoveryHold: Hashable, Sendable {
         let named = (json["reasons"]?.array ?? []).map {
             $0.string.flatMap(Reason.init) ?? .erasure
         }
-        reasons = named.isEmpty ? [.erasure] : Set(named.map { $0.isMark ? .erasure : $0 })
+        reasons =
+            named.isEmpty
+            ? [.erasure] : Set(named.map { $0.isMark || $0 == .unchecked ? .erasure : $0 })
         if let marked { (resource, reasons) = (marked.resource, [marked.reason]) }
     }
 

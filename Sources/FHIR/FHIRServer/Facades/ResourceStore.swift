@@ -264,6 +264,8 @@ package struct ResourceStore: Sendable {
     package func commit(_ changes: Changes) async throws(FHIRFailure) -> Revision? {
         let committed = try await service.db.commit(
             changes.writes, base: base, subscriptions: service.subscriptionRules)
-        return committed.succeeded ? committed.applied.revision : nil
+        guard committed.succeeded else { return nil }
+        if let text = committed.warning { warn(text) }
+        return committed.applied.revision
     }
 }
