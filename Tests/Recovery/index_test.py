@@ -1,4 +1,4 @@
-"""The search index in sealed points: when a restore uses it, and that it never changes what a search finds."""
+"""The search index in recovery points: when a restore uses it, and that it never changes what a search finds."""
 
 import hashlib
 import json
@@ -69,6 +69,30 @@ def index_bytes(site, repository):
                     for pack in index_packs(repository))
 
 
+def forge(site, point, count=-1):
+    """Replaces a name in the index of a sealed point, and signs the point again. Entries come before blocks."""
+    def pipe(script, argument, data):
+        return subprocess.check_output(["sh", "-c", script, "sh", argument], input=data)
+
+    rows = pipe('age -d -i "$1" | zstd -d', site.identity_file, index_packs(point)[0].read_bytes())
+    sealed = pipe(f'zstd --stream-size={len(rows)} | age -r "$1"', site.recipient, rows.replace(b"okafor", b"okafos", count))
+    manifest, key, name = content(manifests(point)[0]), Ed25519PrivateKey.generate(), hashlib.sha256(sealed).hexdigest()
+    (point / "packs" / f"{name}.age").write_bytes(sealed)
+    manifest["keyspaces"][1]["indexPacks"][0].update(sha256=name, bytes=len(sealed))
+    manifests(point)[0].write_text(json.dumps({
+        "content": manifest, "signer": "ed25519:" + key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw).hex(),
+        "signature": key.sign(json.dumps(manifest, separators=(",", ":")).encode()).hex()}))
+
+
+def repaired(cluster):
+    """Waits for the verification of a restored index."""
+    def progress():
+        return {one.pop("name"): next(iter(one.values())) for one in send(cluster, "GET", "/$reindex")["parameter"]}
+
+    processes.wait_until("the verification", lambda: progress()["verified"], PATIENCE)
+    return progress()["repaired"]
+
+
 def filled(site):
     source = site.cluster(flags=LONDON)
     wait_indexed(source)
@@ -93,6 +117,7 @@ def test_a_restore_uses_the_entries_of_unchanged_records(site):
     with check("the index is in the cluster's time zone, and later writes remove its rows"):
         restored, said = restore(site, repository, *target)
         assert "covers 9 of 13 records" in said and searches(restored) == expected
+        assert repaired(restored) == 0
         write(restored, [0], "Other")
         assert searches(restored)[0] == expected[0][1:]
         assert "FHIR indexing started" not in log(restored.nodes[0])
@@ -110,6 +135,87 @@ def test_a_restore_uses_the_entries_of_unchanged_records(site):
     with check("a repair brings it back"):
         assert site.ctl.json("backup", "repair", "--repository", repository, "--from", live)["packs"] == 1
         site.ctl.ok("snapshot", "verify", repository, *site.identity)
+
+
+@pytest.mark.parametrize("online", [False, pytest.param(True, marks=pytest.mark.full)], ids=["offline", "online"])
+def test_a_forged_index_is_found_without_a_drill(site, monkeypatch, online):
+    def restored():
+        if not online:
+            return restore(site, point)
+        cluster = site.cluster(flags=LONDON)
+        return cluster, cluster.ctl().ok("snapshot", "restore", point, *site.identity).stderr
+
+    def is_reported():
+        return "differed from their resources" in cluster.run("doctor", "--output", "json").stdout
+
+    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+    source, point = filled(site)
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    expected = searches(source)
+    source.kill()
+    forge(site, point)
+    with check("the sample finds it before the base opens"):
+        cluster, said = restored()
+        assert "FORGED OR DAMAGED: 12 of 12 entries" in said and repaired(cluster) == 0 and searches(cluster) == expected
+        cluster.kill()
+    with check("the cluster repairs and reports what the sample has missed"):
+        monkeypatch.setenv("SPINE_INDEX_SAMPLE", "0")
+        cluster, said = restored()
+        assert "covers 12 of 12" in said and repaired(cluster) == 12
+        assert searches(cluster, [*QUERIES, "family=okafos"]) == [*expected, []]
+        assert send(cluster, "GET", "/Patient?family=okafos&_summary=count")["total"] == 0
+        assert "was forged or damaged" in log(cluster.nodes[0])
+        processes.wait_until("the finding", is_reported, PATIENCE, 0.2)
+    with check("a new pass clears the finding"):
+        assert http("POST", f"{cluster.nodes[0].fhir}/$reindex")[0] == 202
+        processes.wait_until("the end of the finding", lambda: not is_reported(), PATIENCE, 0.2)
+
+
+def test_a_clear_text_point_has_the_index(site):
+    def packs_of(folder):
+        return [folder / "packs" / f"{pack['sha256']}.pack" for group in json.loads((folder / "manifest.json").read_text())["keyspaces"]
+                for pack in group.get("indexPacks", [])]
+
+    def restored(folder):
+        cluster = site.clusters.new(nodes=1)
+        said = site.ctl.ok("snapshot", "restore", folder, "--data-dir", cluster.nodes[0].data).stderr
+        cluster.start()
+        cluster.wait_serving()
+        assert searches(cluster) == expected
+        cluster.stop()
+        return cluster.nodes[0].data, said
+
+    source, point = filled(site)
+    source.ok("snapshot", "create", point)
+    expected = searches(source)
+    site.ctl.ok("snapshot", "verify", point)
+    data, said = restored(point)
+    assert "covers 12 of 12" in said
+    with check("so has the point of a stopped node"):
+        site.ctl.ok("snapshot", "create", again := site.path("point"), "--data-dir", data)
+        assert len(packs_of(again)) == 1
+    with check("a damaged index pack is reported, and prevents no restore"):
+        (pack,) = packs_of(point)
+        pack.write_bytes(pack.read_bytes()[:-1])
+        verified = site.ctl.run("snapshot", "verify", point)
+        assert verified.returncode == 1 and "still restores" in verified.stdout + verified.stderr
+        assert "an index pack cannot be read" in restored(point)[1]
+
+
+@pytest.mark.full
+def test_a_cluster_below_level_5_gets_the_earlier_formats(site, monkeypatch):
+    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+    source, point = filled(site)
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    held = site.cluster(flags=[*LONDON, "--max-cluster-level", 4])
+    said = held.ctl().ok("snapshot", "restore", point, *site.identity).stderr
+    assert "below level 5 cannot verify it" in said and searches(held) == searches(source)
+    held.ok("snapshot", "create", clear := site.path("point"))
+    assert "indexPacks" not in (clear / "manifest.json").read_text()
+    with check("its sealed point has entries without blocks, which a restore uses"):
+        held.ok("snapshot", "create", sealed := site.path("point"), "--recipient", site.recipient)
+        restored, said = restore(site, sealed)
+        assert "covers 12 of 12" in said and searches(restored) == searches(source) and repaired(restored) == 0
 
 
 @pytest.mark.full
@@ -130,24 +236,14 @@ def test_partitions_have_the_parameters_of_their_base(site):
 def test_a_drill_finds_a_wrong_entry(site, monkeypatch):
     def drill(*words):
         result = site.ctl.run("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"), "-o", "json", *words)
-        assert "covers 12 of 12" in result.stderr, result
+        assert ("covers 12 of 12" in result.stderr) == (result.returncode == 0), result
         return {one["name"]: one["status"] for one in json.loads(result.stdout)["checks"]}["FHIR index"], result.returncode
-
-    def pipe(script, argument, data):
-        return subprocess.check_output(["sh", "-c", script, "sh", argument], input=data)
 
     source, point = filled(site)
     source.ok("snapshot", "create", point, "--recipient", site.recipient)
     monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     assert drill() == drill("--first", "default") == ("pass", 0)
-    rows = pipe('age -d -i "$1" | zstd -d', site.identity_file, index_packs(point)[0].read_bytes())
-    sealed = pipe(f'zstd --stream-size={len(rows)} | age -r "$1"', site.recipient, rows.replace(b"okafor", b"okafos", 1))
-    manifest, key, name = content(manifests(point)[0]), Ed25519PrivateKey.generate(), hashlib.sha256(sealed).hexdigest()
-    (point / "packs" / f"{name}.age").write_bytes(sealed)
-    manifest["keyspaces"][1]["indexPacks"][0].update(sha256=name, bytes=len(sealed))
-    manifests(point)[0].write_text(json.dumps({
-        "content": manifest, "signer": "ed25519:" + key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw).hex(),
-        "signature": key.sign(json.dumps(manifest, separators=(",", ":")).encode()).hex()}))
+    forge(site, point, 1)
     assert drill() == ("fail", 1)
 
 
