@@ -287,3 +287,15 @@ def test_stored_resources_are_read_at_one_moment(clusters: Any, spinectl: Spinec
             with leaving.getresponse() as response:
                 assert response.status == 200
         processes.wait_until("the end of the export", has_no_export, 60)
+
+
+@pytest.mark.parametrize("base", BASES)
+def test_a_view_warns_of_doubtful_records(clusters: Any, base: str) -> None:
+    server, pair = Server(clusters.serving(nodes=1).use_base(base).nodes[0].fhir), "source-patient=Patient/a&target-patient=Patient/b"
+    marked = view("Observation", columns(marks="meta.tag.where(system = 'urn:spine:recovery').code.join(' ')"))
+    store(server, *({"resourceType": "Patient", "id": name} for name in "ab"))
+    assert server.request("POST", f"Patient/$merge?{pair}").status == 200
+    store(server, {"resourceType": "Observation", "id": "o", "status": "final", "code": {"text": "x"}, "subject": {"reference": "Patient/b"}})
+    assert "warning" not in run(server, marked).headers and rows(run(server, marked)) == [{"marks": ""}]
+    assert server.request("POST", f"Patient/$unmerge?{pair}").status == 200
+    assert "doubtful" in run(server, view("Observation")).headers["warning"] and "merge-" in rows(run(server, marked))[0]["marks"]

@@ -38,6 +38,8 @@ package struct ExportJob: Sendable {
 
     package var key: Bytes { Self.keyPrefix + id.utf8 }
 
+    var feedsViews: Bool { request.hasPrefix(base + "/$sql-") }
+
     var encoded: Bytes {
         var object = JSONObject([
             "request": .string(request), "base": .string(base), "system": .bool(isSystemLevel),

@@ -15,6 +15,10 @@ struct ExportStore: Sendable {
     /// Chunks that are searched for a file's first line. If that settles nothing, the file is listed.
     private static let exportProbeChunks = 3
 
+    /// The lines of an export have the tags, but the rows of a view may not.
+    private static let marksNotice =
+        "Some records are doubtful after a recovery or an undone merge. A view shows which only if it has a column for the tags of the system \(RecoveryHold.tagSystem)"
+
     /// Finds the job's files, and stores it.
     ///
     /// - Parameter draft: its files are listed in any case.
@@ -57,8 +61,13 @@ struct ExportStore: Sendable {
         let warning = await updateExportHold()
         let notice: String? = try await partition.withView(linearizable: false) { [job] in
             try job.checkHistory($0.reader)
-            return try $0.holdReads != nil && $0.reader.latest.hasRecoveryHolds()
-                ? HoldScreen.notice : nil
+            guard $0.holdReads != nil else { return nil }
+            let reader = try $0.reader.latest
+            var notices: [String] = try reader.hasRecoveryHolds() ? [HoldScreen.notice] : []
+            if job.feedsViews, try RecoveryHold.Reason.marks.contains(where: reader.hasMarks) {
+                notices.append(Self.marksNotice)
+            }
+            return notices.isEmpty ? nil : notices.joined(separator: ". ")
         }
         return StartExportCall.Reply(
             files: job.files,

@@ -2,6 +2,7 @@ import FHIRCore
 import FHIRDatabase
 import FHIRPath
 import FHIRSchema
+import Glibc
 import JSON
 import Primitives
 
@@ -40,10 +41,19 @@ struct Table: Sendable {
             microsecondsSinceEpoch: time, offsetMinutes: Int(period?.offsetSeconds ?? 0) / 60)
     }
 
+    private var lineEnd: Int {
+        lines.withUnsafeBytes { bytes in
+            guard let start = bytes.baseAddress,
+                let newline = memchr(start + offset, 0x0A, bytes.count - offset)
+            else { return bytes.count }
+            return UnsafeRawPointer(newline) - start
+        }
+    }
+
     mutating func nextSlice() throws -> Bytes {
         var (text, steps): (Bytes, Int) = ([], 0)
         while !needsLines, !isFull, text.count < Self.sliceBytes, steps < Self.sliceSteps {
-            let end: Int = lines[offset...].firstIndex(of: UInt8(ascii: "\n")) ?? lines.count
+            let end: Int = lineEnd
             let resource: JSONValue = try JSONParser.parse(lines[offset..<end])
             do throws(ViewError) {
                 let rows = try view.rows(of: resource, base: base, now: now)
