@@ -13,6 +13,7 @@ final class TestConnection: FHIRConnection, ResponseBodyWriter {
     let isSecure: Bool
     let received = Mutex(ByteBuffer())
     private let body: ByteBuffer
+    private let offset = Mutex(0)
 
     init(peer: SocketAddress? = nil, isSecure: Bool = false, body: ByteBuffer = ByteBuffer()) {
         (self.peer, self.isSecure, self.body) = (peer, isSecure, body)
@@ -24,6 +25,16 @@ final class TestConnection: FHIRConnection, ResponseBodyWriter {
         guard body.readableBytes <= bytesMax else { return .failure(.tooLarge) }
         let fits = MemoryReservation(.receiving, in: memory).resize(to: body.readableBytes)
         return fits ? .success(body) : .failure(.outOfMemory)
+    }
+
+    func receivePiece(of count: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
+        -> Result<ByteBuffer, BodyFailure>
+    {
+        offset.withLock { offset in
+            let piece = ByteBuffer(bytes: body.readableBytesView.dropFirst(offset).prefix(count))
+            offset += piece.readableBytes
+            return .success(piece)
+        }
     }
 
     func whileConnected<Value: Sendable>(_ body: @escaping @Sendable () async -> Value) async

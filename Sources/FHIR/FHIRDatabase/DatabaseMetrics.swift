@@ -13,6 +13,7 @@ package final class DatabaseMetrics: Sendable {
     package let invalidRejected = Count()
     package let invalidAccepted = Count()
     package let emergencyRequests = Count()
+    package let documentFailures = Count()
     /// This member's replicas that have recovery holds.
     package let groupsWithHolds = Count()
     /// This member's replicas that list records for the review of a merge.

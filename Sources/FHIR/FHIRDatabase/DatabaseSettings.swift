@@ -37,6 +37,8 @@ package struct DatabaseSettings: Sendable {
     package var directoryBase: String?
     /// Shared by all bases of a process.
     package let rules: any ServiceRules
+    /// nil without a document bucket.
+    package var documents: DocumentSettings?
     package var retention = ServiceRetention()
     /// How long a prescription may be overdue before its prescriber is told.
     package var uncollectedSeconds: Int64 = 7 * 86_400

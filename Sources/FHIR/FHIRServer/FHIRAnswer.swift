@@ -14,6 +14,8 @@ struct FHIRAnswer: Sendable, HoldsRecords {
     var body: JSONValue?
     /// In place of `body`, if the request `takesStoredText`.
     var text: [UInt8]?
+    /// Over HTTP, these replace their markers in `body`. An entry of a bundle keeps the markers.
+    var documents: [NamedDocument] = []
     /// `IgnoredParameters.warning`.
     var warning: String?
     /// For `Bundle.entry.response.outcome`.

@@ -216,6 +216,10 @@ package final class FHIRMetrics: Sendable {
                 "spine_fhir_export_failures_total",
                 "Export downloads that the server aborted after it had sent status 200.",
                 exportFailures.value),
+            .counter(
+                "spine_fhir_document_failures_total",
+                "Reads and writes of content that failed because the document bucket was unavailable or an object was damaged.",
+                database.documentFailures.value),
         ]
         return MetricLine.text(requestLines + others)
     }

@@ -27,6 +27,8 @@ struct FHIRRequest: Sendable {
     var prefer = Preferences()
     var body: Body = .none
     var provenance: SentProvenance?
+    /// The content that the marker in `body` names, which the server has received with it.
+    var uploaded: StoredDocument?
     /// The response is the whole resource in compact JSON, so a read may set `FHIRAnswer.text`.
     var takesStoredText = false
     var acceptedTable = TableAcceptance.any

@@ -112,6 +112,7 @@ struct FHIRService: Sendable {
     func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
         var writes = writes
         writes.provenance = writes.provenance ?? request.provenance
+        (writes.isFromClient, writes.uploaded) = (true, request.uploaded)
         var committed = try await db.commit(
             writes, base: request.base,
             wantsWarnings: request.prefer.returning == .operationOutcome,
@@ -167,8 +168,9 @@ struct FHIRService: Sendable {
             if resource.entry != nil {
                 ReferenceResolver.fillOwnVersion(&tree, "\(version)")
             }
-            answer.body = KeptResource.rendered(
-                tree, version: version, timestamp: applied.timestamp)
+            answer.body = DocumentMarker.linking(
+                KeptResource.rendered(tree, version: version, timestamp: applied.timestamp),
+                terms: resource.terms)
             if let shape = try? ResultShape(request.query, types: [resource.type]) {
                 answer.body = answer.body.map { shape.apply(to: $0) }
             }

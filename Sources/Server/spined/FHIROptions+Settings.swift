@@ -92,7 +92,7 @@ extension FHIROptions {
 
     /// - Parameter used: has passed `check`.
     func update(
-        to used: ClusterSettings, signatures: SignatureState,
+        to used: ClusterSettings, signatures: SignatureState, documents: DocumentSettings?,
         origins: (_ baseURL: String?) -> OriginPolicy
     )
         -> SettingsUpdates.Update
@@ -114,7 +114,7 @@ extension FHIROptions {
         let uncollected: Int64? = ClusterSettings.seconds(used[.epsUncollected])
         let urgent: Int64? = ClusterSettings.seconds(used[.epsUncollectedUrgent])
         return {
-            $0.database.retention = retention
+            ($0.database.retention, $0.database.documents) = (retention, documents)
             if let uncollected { $0.database.uncollectedSeconds = uncollected }
             if let urgent { $0.database.urgentUncollectedSeconds = urgent }
             ($0.facades, $0.database.zone, $0.database.baseURL, $0.origins) = (

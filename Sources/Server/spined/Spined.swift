@@ -297,7 +297,11 @@ struct Spined: AsyncParsableCommand {
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
         let follower = await SettingsFollower(
             store: store, flags: fhirOptions.flags(isEncrypted: configuration.encryption != nil),
-            logger: logger, check: FHIROptions.check, admit: RevocationFiles.admit)
+            logger: logger, check: FHIROptions.check
+        ) {
+            try RevocationFiles.admit($0, $1)
+            try DocumentSettings.admit($0, $1)
+        }
         let revocations = await RevocationWatcher(store: store, follower: follower, logger: logger)
         let watching = Task { await revocations.run() }
         defer { watching.cancel() }
@@ -305,7 +309,10 @@ struct Spined: AsyncParsableCommand {
         let update: @Sendable (ClusterSettings) -> SettingsUpdates.Update = {
             [fhirOptions, origins] used in
             revocations.settingsChanged.notify()
-            return fhirOptions.update(to: used, signatures: revocations.signatures) {
+            let documents = DocumentSettings(used, logger: logger)
+            return fhirOptions.update(
+                to: used, signatures: revocations.signatures, documents: documents
+            ) {
                 origins.policy(node, access: access, fhirBaseURL: $0)
             }
         }

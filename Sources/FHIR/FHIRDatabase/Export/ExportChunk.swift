@@ -27,6 +27,8 @@ final class ExportChunk {
     private let note: Note
     private var workAtStart: Int
     private var rows = 0
+    /// Of the documents that will be put into the lines.
+    private var documentBytes = 0
 
     init(
         _ selection: ExportSelection, file: String, _ view: SearchView, workMax: Int, bytesMax: Int,
@@ -52,7 +54,7 @@ final class ExportChunk {
     /// Counts one row that was examined.
     func isFullAfterRow() -> Bool {
         rows += 1
-        return bytes.count >= bytesMax || rows + view.work - workAtStart >= workMax
+        return bytes.count + documentBytes >= bytesMax || rows + view.work - workAtStart >= workMax
     }
 
     /// Adds the resource if it is selected.
@@ -64,6 +66,9 @@ final class ExportChunk {
     func addMember(_ resource: Resource) throws {
         guard try passesFilters(resource) else { return }
         let whole = resource.rendered
+        for document in StoredDocument.all(in: resource.record.terms) {
+            documentBytes += document.object.clearBytes
+        }
         note(resource.record.key, whole.object)
         append(subset.map { Schema.r4.subset(whole, $0) } ?? whole)
     }

@@ -161,6 +161,7 @@ struct BaseReplay: ReplayTarget {
         var resource = try KeptResource(
             .object(tree), type: key.type, id: key.id, method: method ?? .put)
         resource.isEdit = false
+        resource.keepDocuments(of: record)
         return resource
     }
 

@@ -34,7 +34,9 @@ package struct StoredResource: Sendable {
 
     /// The resource as clients get it.
     package var rendered: JSONValue {
-        KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp)
+        DocumentMarker.linking(
+            KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp),
+            terms: record.terms)
     }
 
     /// Whether the content satisfies the query. The record's own terms may not be the FHIR layer's.
@@ -61,6 +63,8 @@ package struct StoredResource: Sendable {
 extension Resource {
     /// The resource as clients get it.
     package var rendered: JSONValue {
-        KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp)
+        DocumentMarker.linking(
+            KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp),
+            terms: record.terms)
     }
 }

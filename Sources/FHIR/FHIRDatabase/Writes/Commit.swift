@@ -30,7 +30,8 @@ final class Commit: Sendable {
 
     /// It repeats the write itself if one of its own conditions fails. The caller repeats it for the others.
     func run(_ writes: WriteSet) async throws(FHIRFailure) -> Committed {
-        let (sent, first, broken) = try await prepared(writes)
+        let documents = DocumentRule(writes, db: unscreened)
+        let (sent, first, broken) = try await prepared(writes, documents)
         var validating = unscreened
         // The same resources are validated again.
         if writes.ids?.isRenewal == true { validating.dropValidationBudgets() }
@@ -45,13 +46,14 @@ final class Commit: Sendable {
         if !writes.guards.isEmpty {
             try await OwnCriteriaRule(db, base: base).check(sent, guards: writes.guards)
         }
+        let uploads = try await documents?.upload(first.resources)
         var unique = UniquenessRule(db: unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
         var failed: (result: Committed, isOwnFault: Bool)?
         return try await db.transact(retries: db.limits.rereadsMax) { [self] () -> Committed? in
             if let failed {
                 let before = allowed.allCompares
-                (_, allowed, rules) = try await prepared(writes)
+                (_, allowed, rules) = try await prepared(writes, documents)
                 if !failed.isOwnFault, allowed.allCompares == before {
                     attempts += 1
                     // The failed condition may be one of the reference checks.
@@ -60,6 +62,7 @@ final class Commit: Sendable {
                 }
             }
             var checked = allowed
+            if let uploads { DocumentRule.mark(uploads, in: &checked) }
             let uniqueness = try await unique.check(checked)
             var result = Committed(
                 applied: .unsent, resources: allowed.resources, findings: findings,
@@ -115,9 +118,11 @@ final class Commit: Sendable {
     /// Completes and authorizes the writes, and adds the compares under which the result holds.
     ///
     /// - Returns: also the resources with only their links resolved. The writer answers for that content.
-    private func prepared(_ given: WriteSet) async throws(FHIRFailure) -> (
-        sent: [KeptResource], writes: WriteSet, broken: Set<RecordPolicy.Rule>
-    ) {
+    private func prepared(_ given: WriteSet, _ documents: DocumentRule?) async throws(FHIRFailure)
+        -> (
+            sent: [KeptResource], writes: WriteSet, broken: Set<RecordPolicy.Rule>
+        )
+    {
         var writes = given
         let replaced = try await replacedVersions(of: given.resources)
         let stored = replaced.compactMapValues(\.tree)
@@ -137,6 +142,7 @@ final class Commit: Sendable {
         writes = try await ScopeCheck(db: unscreened).authorized(writes)
         let broken = try await db.policy?.check(&writes, in: db) ?? []
         try await LinkRule(db: db).check(&writes, stored: stored)
+        try await documents?.resolveMarkers(&writes)
         for resource in sent {
             guard let failure = resource.mistypedLabel else { continue }
             guard db.access.policy.mode != .enforced else { throw resource.located(failure) }

@@ -19,6 +19,10 @@ package struct WriteSet: Sendable {
     package var guards: [WriteGuard] = []
     /// The readers of these resources do not know the FHIR base, so they need absolute URLs.
     var keepsAttachmentURLs = false
+    /// It comes from a FHIR interaction, so `DocumentRule` applies. Other writers keep the terms of the versions that they copy.
+    package var isFromClient = false
+    /// The content that the request has streamed to the bucket.
+    package var uploaded: StoredDocument?
     /// `$merge` and `$unmerge` make their own checks of links.
     var isMerge = false
     /// For a trusted replay: the source has accepted the resources, under the profiles of that time.

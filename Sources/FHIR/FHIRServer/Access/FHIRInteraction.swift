@@ -20,6 +20,7 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case mergeReview = "$merge-review"
     case mergeReviewed = "$merge-reviewed"
     case document = "$document"
+    case content = "$content"
     case meta = "$meta"
     case metaAdd = "$meta-add"
     case metaDelete = "$meta-delete"
@@ -72,7 +73,7 @@ extension FHIRRequest {
         switch interaction {
         case .capabilities, .smartConfiguration: return .isPublic
         case .bundle: return .perEntry
-        case .read, .vread, .instanceHistory, .document, .subscriptionStatus:
+        case .read, .vread, .instanceHistory, .document, .content, .subscriptionStatus:
             return .some(.read, of: type)
         case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything, .lastN, .match:
             return .some(.search, of: type)

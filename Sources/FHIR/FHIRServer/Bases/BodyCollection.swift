@@ -6,8 +6,11 @@ import ResourceLimits
 /// Gathers the body of a forwarded request.
 enum BodyCollection {
     /// The whole body. Its bytes are reserved in `memory` until this returns.
+    ///
+    /// - Parameter isPiece: stops after `bytesMax`, and leaves the stream open.
     static func collect(
         _ body: AsyncThrowingStream<ByteBuffer, any Error>, upTo bytesMax: Int,
+        isPiece: Bool = false,
         within time: Duration, memory: MemoryBudget = MemoryBudget()
     ) async -> Result<ByteBuffer, BodyFailure> {
         let (interruptions, interrupt) = AsyncStream<BodyFailure>.makeStream()
@@ -29,6 +32,7 @@ enum BodyCollection {
                         guard count <= bytesMax else { return .failure(.tooLarge) }
                         guard reservation.resize(to: count) else { return .failure(.outOfMemory) }
                         bytes.writeImmutableBuffer(part)
+                        if isPiece, count == bytesMax { return .success(bytes) }
                     }
                 } catch { return .failure(.endedEarly) }
                 // Cancellation ends the stream too.

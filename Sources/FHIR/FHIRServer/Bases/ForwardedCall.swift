@@ -132,6 +132,15 @@ final class ForwardedCall: RPCStreamHandler, FHIRConnection {
             body.stream, upTo: bytesMax, within: time, memory: memory)
     }
 
+    func receivePiece(of count: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
+        async -> Result<ByteBuffer, BodyFailure>
+    {
+        state.withLock { $0.allowedBytes = count }
+        writer.write(ResponsePart.with { $0.bodyPieceBytes = UInt32(count) }.encodedPart)
+        return await BodyCollection.collect(
+            body.stream, upTo: count, isPiece: true, within: time, memory: memory)
+    }
+
     func whileConnected<Value: Sendable>(_ body: @escaping @Sendable () async -> Value) async
         -> Value
     {

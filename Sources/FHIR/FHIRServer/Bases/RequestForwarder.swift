@@ -71,22 +71,15 @@ struct RequestForwarder {
                 : await Self.next(of: responses)
             let error: RPCClientError
             switch next {
-            case .success(.bodyBytesMax(let bytesMax)):
+            case .success(.bodyBytesMax), .success(.bodyPieceBytes):
                 guard isSending else { continue }
-                var limits = limits
-                limits.bodyBytesMax = Int(clamping: bytesMax)
-                var body: ByteBuffer
-                do throws(FHIRFailure) {
-                    body = try await upload.receive(limits: limits, memory: memory)
-                } catch {
-                    throw .upload(error)
-                }
+                var body: ByteBuffer = try await read(try? next.get(), from: &upload)
                 sent.forceResize(to: body.readableBytes)
                 while let bytes = body.readBodyPart() {
                     requests.write(RequestPart.with { $0.body = bytes }.encodedPart) {}
                 }
-                requests.finish()
-                (isSending, hasReadBody) = (false, true)
+                (isSending, hasReadBody) = (upload.isIncomplete, true)
+                if !isSending { requests.finish() }
                 continue
             case .success(.isCancellable):
                 isCancellable = true
@@ -105,6 +98,22 @@ struct RequestForwarder {
                 ForwardingFailure(
                     error, method: head.method, hasBody: head.hasBody, hasReadBody: hasReadBody,
                     isCancellable: isCancellable))
+        }
+    }
+
+    /// The body, or the piece of it that the other member has asked for.
+    private func read(_ asked: ResponsePart.OneOf_Part?, from upload: inout Upload)
+        async throws(AttemptFailure) -> ByteBuffer
+    {
+        var limits = limits
+        do throws(FHIRFailure) {
+            if case .bodyPieceBytes(let count) = asked {
+                return try await upload.receivePiece(of: Int(count), limits: limits, memory: memory)
+            }
+            if case .bodyBytesMax(let count) = asked { limits.bodyBytesMax = Int(clamping: count) }
+            return try await upload.receive(limits: limits, memory: memory)
+        } catch {
+            throw .upload(error)
         }
     }
 

@@ -65,15 +65,17 @@ extension FHIRService {
         let after = call.values("_after").last?.string
         var start = try await Exports(db).open(file, of: job, after: after)
         // The first chunk is read now, while a failure can still be reported with its cause.
-        let first = try await nextChunk(of: &start)
-        let download = Download((start, first))
+        var text = try await db.withDocuments(nextChunk(of: &start))
+        let first = try await text.begin(db)
+        let download = Download((start, text, first))
         var answer = FHIRAnswer(status: 200)
         answer.stream = FHIRStream(contentType: ExportParameters.mediaType) {
-            var (file, lines) = download.state.withLock { $0 }
-            while lines.isEmpty, !file.isFinished {
+            var (file, text, lines) = download.state.withLock { $0 }
+            while lines.isEmpty, !text.isAtEnd || !file.isFinished {
                 try Task.checkCancellation()
                 do {
-                    lines = try await nextChunk(of: &file)
+                    if text.isAtEnd { text = try await db.withDocuments(nextChunk(of: &file)) }
+                    lines = try await text.next(db) ?? []
                 } catch let failure as FHIRFailure {
                     // 404: the client has cancelled the export.
                     if failure.status != 404, !Task.isCancelled {
@@ -86,9 +88,9 @@ extension FHIRService {
                 settings.metrics.exportFailures.add()
                 throw withheld
             }
-            download.state.withLock { [file] in $0 = (file, []) }
+            download.state.withLock { [file, text] in $0 = (file, text, []) }
             // A member of release 0.2.0 could not continue from one.
-            if call.request.prefer.checkpoints, db.clusterLevel >= .three,
+            if call.request.prefer.checkpoints, db.clusterLevel >= .three, text.isAtEnd,
                 let checkpoint = file.checkpoint
             {
                 lines += "{\"checkpoint\":\"\(checkpoint)\"}\n".utf8
@@ -99,10 +101,10 @@ extension FHIRService {
     }
 
     private final class Download: Sendable {
-        /// The lines have been read but not sent.
-        let state: Mutex<(any ExportFile, Bytes)>
+        /// The bytes have been read but not sent. The text is the rest of their chunk.
+        let state: Mutex<(any ExportFile, DocumentText, Bytes)>
 
-        init(_ first: (any ExportFile, Bytes)) { state = Mutex(first) }
+        init(_ first: (any ExportFile, DocumentText, Bytes)) { state = Mutex(first) }
     }
 
     func nextChunk(of file: inout any ExportFile) async throws -> Bytes {

@@ -50,6 +50,7 @@ package struct ResourceStore: Sendable {
                 .object(tree), type: old.key.type, id: old.key.id, method: .put)
             // The labels are taken from `old`, and not read again.
             kept.keepsLabels = false
+            kept.keepDocuments(of: old.record)
             writes.resources.append(kept)
             writes.replaced[old.record.key] = old
         }

@@ -20,7 +20,7 @@ struct BodyDecoder {
 
     private let kind: Kind
     private let valuesMax: Int
-    private let isGzip: Bool
+    let isGzip: Bool
     private let fields: MessageHeaders
 
     /// Checks `Content-Type` and `Content-Encoding`, so that a refused body need not be received.
@@ -125,6 +125,14 @@ struct BodyDecoder {
             }
             return .json(RawBinary.resource(bytes, id: id, fields: fields))
         }
+    }
+
+    /// The Binary of a streamed request, without its content.
+    ///
+    /// - Parameter json: nil if the body was the content.
+    func decodeBinary(_ json: ByteBufferView?, id: String?) throws(FHIRFailure) -> JSONValue {
+        if let json { return try parse(json, as: .json) }
+        return RawBinary.resource(ByteBufferView(), id: id, fields: fields)
     }
 
     /// Names the causes that a parser would report as a bad first byte.

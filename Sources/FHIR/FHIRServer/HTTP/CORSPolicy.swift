@@ -6,7 +6,8 @@ package struct CORSPolicy: Sendable {
     private static let preflightCacheSeconds = 600
     private static let exposedHeaders =
         "ETag, Location, Content-Location, Last-Modified, Retry-After, Warning, Allow, Expires, "
-        + "X-Correlation-Id, X-Progress, X-Request-Id, X-Search-Plan, X-Security-Context, WWW-Authenticate"
+        + "X-Correlation-Id, X-Progress, X-Request-Id, X-Search-Plan, X-Security-Context, WWW-Authenticate, "
+        + "Accept-Ranges, Content-Range"
 
     private var origins: Set<String> = []
 

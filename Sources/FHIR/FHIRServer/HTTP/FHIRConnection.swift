@@ -15,6 +15,10 @@ protocol FHIRConnection: AnyObject, Sendable {
     func receiveBody(bytesMax: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
         async -> Result<ByteBuffer, BodyFailure>
 
+    /// In place of `receiveBody`: the next `count` bytes of the body, or fewer at its end.
+    func receivePiece(of count: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
+        async -> Result<ByteBuffer, BodyFailure>
+
     /// Runs `body` in a task that is cancelled when the client goes away.
     func whileConnected<Value: Sendable>(_ body: @escaping @Sendable () async -> Value) async
         -> Value
@@ -38,6 +42,17 @@ final class SocketConnection: FHIRConnection {
     {
         await withUnsafeContinuation { continuation in
             exchange.receiveBody(bytesMax: bytesMax, isAwaited: isAwaited, within: time) {
+                continuation.resume(returning: $0)
+            }
+        }
+    }
+
+    func receivePiece(of count: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget)
+        async -> Result<ByteBuffer, BodyFailure>
+    {
+        await withUnsafeContinuation { continuation in
+            exchange.receiveBody(bytesMax: count, isPiece: true, isAwaited: isAwaited, within: time)
+            {
                 continuation.resume(returning: $0)
             }
         }

@@ -267,40 +267,53 @@ struct FHIRResponder: Sendable {
         try encoder.checkAcceptable(request)
         let processing = MemoryReservation(.processing, in: memory)
         defer { processing.forceResize(to: 0) }
-        var body: (bytes: ByteBuffer, decoder: BodyDecoder)?
+        var body: ReceivedBody?
         if method == .put || method == .patch
             || method == .post && (head.hasBody || !route.allowsEmptyBody)
         {
-            let decoder = try BodyDecoder(head.fields, request, memory: memory)
             // Before admission, so that a client that sends slowly keeps no other request waiting.
-            let bytes = try decoder.inflate(
-                try await upload.receive(limits: limits, memory: memory),
-                bytesMax: limits.bodyBytesMax, reservation: processing)
-            body = (bytes, decoder)
+            body = try await ReceivedBody(
+                of: request, head, from: &upload, db: service.db, reservation: processing)
         }
-        processing.forceResize(to: body?.bytes.readableBytes ?? 0)
-        let weight = body?.bytes.withUnsafeReadableBytes(BodyDecoder.weight(of:)) ?? 0
+        processing.forceResize(to: body?.byteCount ?? 0)
+        let weight: Int = body?.weight ?? 0
 
         let client = upload.client
         var response: ServerResponse?
+        var content: FHIRAnswer?
         _ = await gate.withAdmission(weight: max(limits.requestBytesMin, weight)) {
             do throws(FHIRFailure) {
                 var request = request
                 request.takesStoredText = encoder.takesStoredText(request)
-                if let body { request.body = try body.decoder.decode(body.bytes.readableBytesView) }
+                try body?.decode(into: &request)
                 if case .form = request.body {
                     encoder.apply(request.parameters)
                     try encoder.checkAcceptable(request)
                 }
                 let answer = try await service.perform(request, from: client)
+                body = nil
+                if let resource = answer.body,
+                    !answer.documents.isEmpty || encoder.sendsContent(of: resource, to: request)
+                {
+                    content = answer
+                    return
+                }
                 response = try await EventLoopExecutor.leave(
                     unless: answer.bytesRead <= EventLoopExecutor.briefBytesMax
                 ) { () throws(FHIRFailure) in
                     try encoder.response(answer, to: request, memory: memory, client: client)
                 }
             } catch {
+                // After a 5xx, the write may have been applied.
+                if error.status < 500 { body?.discard() }
                 service.audit?.noteFailure(error, of: request)
                 response = encoder.response(error)
+            }
+        }
+        // After admission, so that a slow bucket keeps no other request waiting.
+        if let content, let resource = content.body {
+            return try await EventLoopExecutor.leave { [encoder] () throws(FHIRFailure) in
+                try await download(content, resource, to: request, head, encoder, client: client)
             }
         }
         guard let response else { throw tooManyWaiting }

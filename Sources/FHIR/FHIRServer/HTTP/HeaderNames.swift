@@ -4,6 +4,7 @@ import Telemetry
 extension MessageHeaders.Name {
     static let accept: Self = Self("Accept")!
     static let acceptEncoding: Self = Self("Accept-Encoding")!
+    static let acceptRanges: Self = Self("Accept-Ranges")!
     static let accessControlAllowHeaders: Self = Self("Access-Control-Allow-Headers")!
     static let accessControlAllowMethods: Self = Self("Access-Control-Allow-Methods")!
     static let accessControlAllowOrigin: Self = Self("Access-Control-Allow-Origin")!
@@ -15,6 +16,7 @@ extension MessageHeaders.Name {
     static let authorization: Self = Self("Authorization")!
     static let cacheControl: Self = Self("Cache-Control")!
     static let contentEncoding: Self = Self("Content-Encoding")!
+    static let contentRange: Self = Self("Content-Range")!
     static let contentSecurityPolicy: Self = Self("Content-Security-Policy")!
     static let contentType: Self = Self("Content-Type")!
     static let date: Self = Self("Date")!
@@ -22,10 +24,12 @@ extension MessageHeaders.Name {
     static let ifMatch: Self = Self("If-Match")!
     static let ifModifiedSince: Self = Self("If-Modified-Since")!
     static let ifNoneMatch: Self = Self("If-None-Match")!
+    static let ifRange: Self = Self("If-Range")!
     static let lastModified: Self = Self("Last-Modified")!
     static let location: Self = Self("Location")!
     static let origin: Self = Self("Origin")!
     static let prefer: Self = Self("Prefer")!
+    static let range: Self = Self("Range")!
     static let retryAfter: Self = Self("Retry-After")!
     static let secFetchSite: Self = Self("Sec-Fetch-Site")!
     static let userAgent: Self = Self("User-Agent")!

@@ -38,9 +38,9 @@ struct ResponseEncoder {
 
     /// Refuses a request, before it is performed, if the client would accept no response to it.
     func checkAcceptable(_ request: FHIRRequest) throws(FHIRFailure) {
-        guard format == nil, request.route != .smartConfiguration, !request.route.givesTable else {
-            return
-        }
+        guard format == nil, request.route != .smartConfiguration, !request.route.givesTable,
+            !request.route.isContent
+        else { return }
         if formatParameter == nil {
             if request.route.operation != nil, accept.contains(where: \.isNDJSON) { return }
             if request.route.carriesBinary(request.method) { return }
@@ -50,6 +50,28 @@ struct ResponseEncoder {
 
     func takesStoredText(_ request: FHIRRequest) -> Bool {
         format == .json && request.query.isEmpty && !request.route.carriesBinary(.get)
+    }
+
+    /// Whether the response is the content of this Binary, and not the resource.
+    func sendsContent(of binary: JSONValue, to request: FHIRRequest) -> Bool {
+        if request.route.isContent { return true }
+        return request.method == .get && request.route.carriesBinary(.get) && formatParameter == nil
+            && !request.query.contains { ResultShape.names.contains($0.name) }
+            && RawBinary.isPreferred(binary, by: accept)
+    }
+
+    /// The body of the response to a read, without a content coding.
+    func encode(_ body: JSONValue, headers: inout MessageHeaders) throws(FHIRFailure) -> [UInt8] {
+        guard let format else { throw Self.notAcceptable }
+        headers[.contentType] = format.contentType
+        guard format == .xml else { return json(body) }
+        do { return try FHIRXML.write(body, pretty: isPretty) } catch { throw Self.noXML(error) }
+    }
+
+    private static func noXML(_ error: FHIRXMLError) -> FHIRFailure {
+        FHIRFailure(
+            406, .notSupported,
+            "The response has no XML form; ask for application/fhir+json. \(error)")
     }
 
     /// Throws only for a request that changed nothing.
@@ -84,22 +106,15 @@ struct ResponseEncoder {
             headers[.contentType] = contentType
             return coding.response(answer.status, headers, json(body))
         }
-        if request.method == .get, request.route.carriesBinary(.get) {
-            let isSubset = request.query.contains { ResultShape.names.contains($0.name) }
-            if formatParameter == nil, !isSubset, RawBinary.isPreferred(body, by: accept) {
-                let content = try RawBinary.content(of: body, headers: &headers)
-                return coding.response(answer.status, headers, content)
-            }
-            if format == nil { throw Self.notAcceptable }
+        if format == nil, request.method == .get, request.route.carriesBinary(.get) {
+            throw Self.notAcceptable
         }
         if format == .xml {
             do {
                 return try xmlResponse(answer.status, headers, body)
             } catch {
                 if request.method == .get || request.route.isSearchByPost {
-                    throw FHIRFailure(
-                        406, .notSupported,
-                        "The response has no XML form; ask for application/fhir+json. \(error)")
+                    throw Self.noXML(error)
                 }
                 // An error status would tell the client that its write was not applied.
                 headers.append(.warning, #"299 - "The response has no XML form""#)
@@ -125,7 +140,7 @@ struct ResponseEncoder {
         return coding.response(failure.status, headers, json(outcome))
     }
 
-    private static func headers(of answer: FHIRAnswer, base: String) -> MessageHeaders {
+    static func headers(of answer: FHIRAnswer, base: String) -> MessageHeaders {
         var headers = MessageHeaders()
         if let version = answer.version { headers[.eTag] = EntityTag.text(version) }
         if let lastModified = answer.lastModified {

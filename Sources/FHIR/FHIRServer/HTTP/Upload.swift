@@ -8,9 +8,10 @@ import ResourceLimits
 struct Upload {
     let client: any FHIRConnection
     let expectation: HTTPExpectation
-    /// The client waits for `100 Continue`, or its body was refused.
+    /// The client waits for `100 Continue`, or its body was refused or has more pieces.
     private(set) var isIncomplete: Bool
     private let declaredBytes: Int
+    private var hasAsked = false
 
     init(_ head: RequestHead, from client: any FHIRConnection) {
         self.client = client
@@ -38,10 +39,33 @@ struct Upload {
             : await client.receiveBody(
                 bytesMax: limits.bodyBytesMax, isAwaited: expectation == .continueFirst,
                 within: .seconds(limits.bodySecondsMax), memory: memory)
+        let bytes: ByteBuffer = try Self.checked(received, limits, memory)
+        isIncomplete = false
+        return bytes
+    }
+
+    /// Reads the next bytes of the body. There are fewer than `count` only at its end.
+    mutating func receivePiece(of count: Int, limits: FHIRLimits, memory: MemoryBudget)
+        async throws(FHIRFailure) -> ByteBuffer
+    {
+        let isAwaited: Bool = expectation == .continueFirst && !hasAsked
+        (isIncomplete, hasAsked) = (true, true)
+        let bytes: ByteBuffer = try Self.checked(
+            await client.receivePiece(
+                of: count, isAwaited: isAwaited, within: .seconds(limits.bodySecondsMax),
+                memory: memory), limits, memory)
+        isIncomplete = bytes.readableBytes == count
+        return bytes
+    }
+
+    /// For a body that will not be read.
+    mutating func refuse() { isIncomplete = true }
+
+    private static func checked(
+        _ received: Result<ByteBuffer, BodyFailure>, _ limits: FHIRLimits, _ memory: MemoryBudget
+    ) throws(FHIRFailure) -> ByteBuffer {
         switch received {
-        case .success(let bytes):
-            isIncomplete = false
-            return bytes
+        case .success(let bytes): return bytes
         case .failure(.tooLarge):
             throw FHIRFailure(413, .tooLong, "The body is larger than \(limits.bodyBytesMax) bytes")
         case .failure(.outOfMemory):

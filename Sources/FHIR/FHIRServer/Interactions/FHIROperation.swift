@@ -32,7 +32,7 @@ struct FHIROperation: Sendable {
 
     private static let r4 = "http://hl7.org/fhir/OperationDefinition/"
 
-    static let all = core + merges + exports + views
+    static let all = core + merges + exports + views + [content]
 
     private static let core: [FHIROperation] = [
         .init(

@@ -52,6 +52,7 @@ extension FHIRService {
             for resource in contents.resources {
                 if !entries.isEmpty { audit?.noteRead(resource) }
                 answer.bytesRead += resource.record.value.count
+                answer.documents += NamedDocument.all(of: resource.record)
                 entries.append([
                     "fullUrl": .string("\(base)/\(resource.key.type)/\(resource.key.id)"),
                     "resource": resource.rendered,

@@ -45,9 +45,33 @@ struct ResourcePatch: Sendable {
     func applied(to record: Record) throws(FHIRFailure) -> JSONValue {
         let before = try KeptResource.rendered(record)
         let after: JSONValue
-        do { after = try apply(before) } catch { throw FHIRFailure(wrapping: error) }
+        do {
+            after =
+                try StoredDocument.areNamed(in: record.terms)
+                ? applied(aroundMarkersOf: before) : apply(before)
+        } catch { throw FHIRFailure(wrapping: error) }
         guard after["resourceType"] == before["resourceType"], after["id"] == before["id"] else {
             throw FHIRFailure(422, .businessRule, "A patch cannot change the resource's type or id")
+        }
+        return after
+    }
+
+    /// The patch finds a stand-in in each `data` whose content is in the bucket, so it can replace, move or remove that.
+    private func applied(aroundMarkersOf before: JSONValue) throws -> JSONValue {
+        let prefix: String = randomResourceID()
+        let filled: JSONValue = DocumentMarker.rewriting(before) { element in
+            DocumentMarker.digest(in: element).map {
+                DocumentMarker.filling(element, with: .string(prefix + $0))
+            } ?? element
+        }
+        let after: JSONValue = DocumentMarker.rewriting(try apply(filled)) { element in
+            guard let text = element["data"]?.string, text.hasPrefix(prefix) else { return element }
+            return DocumentMarker.marking(element, digest: String(text.dropFirst(prefix.count)))
+        }
+        guard Data(after.serialized()).range(of: Data(prefix.utf8)) == nil else {
+            throw FHIRFailure(
+                422, .notSupported,
+                "A patch can put content that is in the document bucket only into another 'data'")
         }
         return after
     }

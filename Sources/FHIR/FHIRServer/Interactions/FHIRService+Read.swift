@@ -37,7 +37,8 @@ extension FHIRService {
             !record.hasMarkTag
         {
             answer.status = 304
-        } else if request.takesStoredText, let id = request.route.id,
+        } else if request.takesStoredText, !StoredDocument.areNamed(in: record.terms),
+            let id = request.route.id,
             let text = StoredText.rendered(record, type: request.route.typeName, id: id)
         {
             answer.text = text
@@ -47,6 +48,7 @@ extension FHIRService {
                 throw FHIRFailure(400, .value, "_summary=count applies only to a search")
             }
             answer.body = shape.apply(to: try KeptResource.rendered(record))
+            answer.documents = NamedDocument.all(of: record)
         }
         return answer
     }

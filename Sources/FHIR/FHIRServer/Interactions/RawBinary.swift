@@ -44,16 +44,19 @@ enum RawBinary {
         return content > resource
     }
 
-    /// The content, with headers that keep a browser from running it under the service's origin.
-    static func content(
-        of binary: JSONValue, headers: inout MessageHeaders
-    ) throws(FHIRFailure) -> [UInt8] {
+    /// The content that is in the resource itself.
+    static func content(of binary: JSONValue) throws(FHIRFailure) -> [UInt8] {
         let text = (binary["data"] ?? "").string
         guard let text, let data = Data(base64Encoded: Data(text.utf8.filter { $0 > 0x20 })) else {
             throw FHIRFailure(
                 406, .notSupported,
                 "Binary.data is not base64. Read the resource as application/fhir+json")
         }
+        return Array(data)
+    }
+
+    /// Adds the content's headers, with those that keep a browser from running it under the service's origin.
+    static func describe(_ binary: JSONValue, in headers: inout MessageHeaders) {
         let type = headerValue(binary["contentType"]).flatMap { type in
             let parts = HeaderElement(type).name.split(separator: "/")
             return parts.count == 2 && parts.allSatisfy { $0.isAlphanumeric(or: "!#$&^_.+-") }
@@ -63,7 +66,6 @@ enum RawBinary {
         headers[.securityContext] = headerValue(binary["securityContext"]?["reference"])
         headers[.xContentTypeOptions] = "nosniff"
         headers[.contentSecurityPolicy] = "sandbox; default-src 'none'"
-        return Array(data)
     }
 
     /// nil unless the value is printable ASCII of a length that clients accept in a header.
@@ -76,6 +78,10 @@ enum RawBinary {
 }
 
 extension FHIRRoute {
+    var isContent: Bool {
+        if case .operation(FHIROperation.content.name, _, _, _) = self { true } else { false }
+    }
+
     /// Whether the method reads or writes one Binary, so that a body may be its content.
     func carriesBinary(_ method: FHIRRequest.Method) -> Bool {
         switch (self, method) {

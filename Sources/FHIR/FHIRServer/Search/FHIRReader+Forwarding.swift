@@ -13,6 +13,10 @@ extension FHIRReader {
 
         init(peer: SocketAddress?) { self.peer = peer }
 
+        func receivePiece(
+            of count: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget
+        ) -> Result<ByteBuffer, BodyFailure> { .failure(.endedEarly) }
+
         func receiveBody(
             bytesMax: Int, isAwaited: Bool, within time: Duration, memory: MemoryBudget
         ) async -> Result<ByteBuffer, BodyFailure> { .success(ByteBuffer()) }

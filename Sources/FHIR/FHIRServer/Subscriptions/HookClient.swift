@@ -1,3 +1,4 @@
+import FHIRDatabase
 import NIOHTTP1
 
 /// One notification.
@@ -6,6 +7,8 @@ package struct HookRequest: Sendable {
     package var endpoint: Endpoint
     package var headers: HTTPHeaders
     package var body: [UInt8]
+    /// In place of `body`, until the content has been fetched.
+    var unfetched: DocumentText?
 }
 
 /// An endpoint's response. Its body may repeat a patient's data, which neither a Subscription nor the log may hold.

@@ -127,6 +127,12 @@ struct RestHook: Sendable {
         about version: RecordVersion
     ) throws(FHIRFailure) -> HookRequest {
         let payload: String = payload ?? Self.payloadTypes[0]
+        // Only a Binary can have larger content. It keeps its marker.
+        let documents = (version.content.map(NamedDocument.all) ?? []).filter {
+            $0.bytes <= DocumentText.wholeBytesMax
+        }
+        var slots: DocumentSlots? = documents.isEmpty ? nil : DocumentSlots()
+        let resource: JSONValue = slots?.reserving(documents, in: resource) ?? resource
         let body: [UInt8]
         do {
             body =
@@ -140,7 +146,9 @@ struct RestHook: Sendable {
         }
         var headers = headers
         headers.add(name: "Content-Type", value: "\(payload); charset=utf-8")
-        return HookRequest(method: method, endpoint: endpoint, headers: headers, body: body)
+        return HookRequest(
+            method: method, endpoint: endpoint, headers: headers, body: body,
+            unfetched: slots?.text(body))
     }
 
     /// CloudEvents' HTTP binding, in structured mode.

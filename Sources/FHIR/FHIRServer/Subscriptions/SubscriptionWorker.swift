@@ -359,6 +359,12 @@ package struct SubscriptionWorker: Sendable {
         _ clock: @Sendable () -> ContinuousClock.Instant
     ) async throws(FHIRFailure) -> Bool {
         var request = request
+        if var text = request.unfetched.take() {
+            do throws(FHIRFailure) { request.body = try await text.begin(replica.db) } catch {
+                try await failed(error.diagnostics, subscription, isCertain: false, at: clock())
+                return false
+            }
+        }
         if let notice = RestoreNotice(in: subscription) {
             request.headers.replaceOrAdd(name: RestoreNotice.header, value: notice.time)
         }

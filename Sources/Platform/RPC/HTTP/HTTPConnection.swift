@@ -225,6 +225,13 @@ final class HTTPConnection: ChannelDuplexHandler, @unchecked Sendable {
         guard let bytesMax = exchange.reader?.bytesMax else { return }
         let count: Int = exchange.body?.readableBytes ?? 0
         if let failure = exchange.bodyFailure { return fail(exchange, failure) }
+        if count >= bytesMax, exchange.reader?.isPiece == true,
+            let piece = exchange.body?.readSlice(length: bytesMax)
+        {
+            // A buffer that is appended to keeps the bytes that have been read from it.
+            exchange.body = exchange.body.map { ByteBuffer(bytes: $0.readableBytesView) }
+            return complete(exchange, .success(piece))
+        }
         guard count <= bytesMax else { return fail(exchange, .tooLarge) }
         guard receiving.resize(to: count) else { return fail(exchange, .outOfMemory) }
         if exchange.hasEnded { complete(exchange, .success(exchange.body.take() ?? ByteBuffer())) }

@@ -9,6 +9,7 @@ package final class ServerExchange: @unchecked Sendable {
 
     struct BodyReader {
         var bytesMax: Int
+        var isPiece: Bool
         var timer: Scheduled<Void>?
         var completion: BodyCompletion
     }
@@ -44,14 +45,16 @@ package final class ServerExchange: @unchecked Sendable {
     /// Reads the whole body, which is reserved in the server's memory budget until then. Call it once.
     ///
     /// - Parameters:
+    ///   - isPiece: reads only the next `bytesMax` bytes, or fewer at the end. Call it again for the following ones.
     ///   - isAwaited: the client waits for `100 Continue`.
     ///   - completion: called on the event loop.
     package func receiveBody(
-        bytesMax: Int, isAwaited: Bool, within time: Duration?, completion: @escaping BodyCompletion
+        bytesMax: Int, isPiece: Bool = false, isAwaited: Bool, within time: Duration?,
+        completion: @escaping BodyCompletion
     ) {
         onLoop { [self] in
             connection.receiveBody(
-                of: self, BodyReader(bytesMax: bytesMax, completion: completion),
+                of: self, BodyReader(bytesMax: bytesMax, isPiece: isPiece, completion: completion),
                 isAwaited: isAwaited, within: time)
         }
     }

@@ -141,6 +141,16 @@ package nonisolated struct Spine_V1_ForwardedResponsePart: Sendable {
     set {part = .body(newValue)}
   }
 
+  /// In place of `body_bytes_max`: send the next so many bytes of the body. End the stream if there are fewer.
+  /// Cluster level 5.
+  package var bodyPieceBytes: UInt32 {
+    get {
+      if case .bodyPieceBytes(let v)? = part {return v}
+      return 0
+    }
+    set {part = .bodyPieceBytes(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Part: Equatable, Sendable {
@@ -150,6 +160,9 @@ package nonisolated struct Spine_V1_ForwardedResponsePart: Sendable {
     case isCancellable(Bool)
     case head(Spine_V1_ForwardedResponsePart.Head)
     case body(Data)
+    /// In place of `body_bytes_max`: send the next so many bytes of the body. End the stream if there are fewer.
+    /// Cluster level 5.
+    case bodyPieceBytes(UInt32)
 
   }
 
@@ -338,7 +351,7 @@ nonisolated extension Spine_V1_ForwardedRequestPart.Head: SwiftProtobuf.Message,
 
 nonisolated extension Spine_V1_ForwardedResponsePart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ForwardedResponsePart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}body_bytes_max\0\u{3}is_cancellable\0\u{1}head\0\u{1}body\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}body_bytes_max\0\u{3}is_cancellable\0\u{1}head\0\u{1}body\0\u{3}body_piece_bytes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -383,6 +396,14 @@ nonisolated extension Spine_V1_ForwardedResponsePart: SwiftProtobuf.Message, Swi
           self.part = .body(v)
         }
       }()
+      case 5: try {
+        var v: UInt32?
+        try decoder.decodeSingularUInt32Field(value: &v)
+        if let v = v {
+          if self.part != nil {try decoder.handleConflictingOneOf()}
+          self.part = .bodyPieceBytes(v)
+        }
+      }()
       default: break
       }
     }
@@ -409,6 +430,10 @@ nonisolated extension Spine_V1_ForwardedResponsePart: SwiftProtobuf.Message, Swi
     case .body?: try {
       guard case .body(let v)? = self.part else { preconditionFailure() }
       try visitor.visitSingularBytesField(value: v, fieldNumber: 4)
+    }()
+    case .bodyPieceBytes?: try {
+      guard case .bodyPieceBytes(let v)? = self.part else { preconditionFailure() }
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 5)
     }()
     case nil: break
     }

@@ -1,0 +1,62 @@
+import ObjectStorage
+import Primitives
+import RecordModel
+
+/// Where large content is kept (docs/operations/documents.md).
+package final class DocumentSettings: Sendable {
+    /// Content above this size goes to the bucket.
+    package let thresholdBytes: Int
+    /// Of one Binary.
+    package let bytesMax: Int
+    /// A failure if this member cannot make a client for the bucket.
+    package let store: Result<DocumentStore, ObjectStoreError>
+
+    package init(store: Result<DocumentStore, ObjectStoreError>, thresholdBytes: Int, bytesMax: Int)
+    {
+        (self.store, self.thresholdBytes, self.bytesMax) = (store, thresholdBytes, bytesMax)
+    }
+}
+
+/// A document, with the version that its errors name.
+package struct NamedDocument: Sendable {
+    package let stored: StoredDocument
+    /// `Type/id/_history/version`.
+    package let owner: String
+
+    package var bytes: Int { stored.object.clearBytes }
+
+    package static func all(of record: Record) -> [NamedDocument] {
+        StoredDocument.all(in: record.terms).map {
+            NamedDocument(
+                stored: $0,
+                owner:
+                    "\(String(decoding: record.key, as: UTF8.self))/_history/\(record.modRevision)"
+            )
+        }
+    }
+}
+
+extension Database {
+    /// nil if new content stays in its record.
+    package var documents: DocumentSettings? { clusterLevel >= .five ? settings.documents : nil }
+
+    /// The bucket's address and its own message are for the operator, who has them in the log.
+    ///
+    /// - Parameter owner: the resource.
+    package func failure(_ error: any Error, ofContentOf owner: String) -> FHIRFailure {
+        guard error is DocumentDamage || error is ObjectStoreError else {
+            return FHIRFailure(wrapping: error)
+        }
+        settings.metrics.documentFailures.add()
+        if let damage = error as? DocumentDamage {
+            return FHIRFailure(
+                500, .exception,
+                "The content of \(owner) is damaged in the document bucket: \(damage). An operator should run spinectl doctor"
+            )
+        }
+        return FHIRFailure(
+            503, .transient,
+            "Not done, try again later: the content of \(owner) needs the document bucket, which is unavailable",
+            retryAfterSeconds: 5)
+    }
+}

@@ -1,0 +1,89 @@
+import FHIRDatabase
+import JSON
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import ResourceLimits
+import Synchronization
+
+extension FHIRResponder {
+    /// The response to a read of content, or of resources whose content is in the bucket.
+    func download(
+        _ answer: FHIRAnswer, _ body: JSONValue, to request: FHIRRequest, _ head: RequestHead,
+        _ encoder: ResponseEncoder, client: any FHIRConnection
+    ) async throws(FHIRFailure) -> ServerResponse {
+        var (status, headers) = (
+            answer.status, ResponseEncoder.headers(of: answer, base: request.base)
+        )
+        var text: DocumentText
+        if encoder.sendsContent(of: body, to: request) {
+            let digest: String? = body.object.flatMap(DocumentMarker.digest)
+            let document = answer.documents.first { Hex.encode($0.stored.digest) == digest }
+            let inline: Bytes = document == nil ? try RawBinary.content(of: body) : []
+            let size: Int = document?.bytes ?? inline.count
+            guard
+                let range = ByteRange.select(
+                    head.fields, size: size, status: &status, headers: &headers)
+            else {
+                var refusal: ServerResponse = encoder.response(
+                    FHIRFailure(416, .value, "The Range starts beyond the content's \(size) bytes"))
+                refusal.headers[.contentRange] = "bytes */\(size)"
+                return refusal
+            }
+            RawBinary.describe(body, in: &headers)
+            text =
+                document.map { DocumentText($0, range: range) }
+                ?? DocumentText(Bytes(inline[range]))
+        } else {
+            var slots = DocumentSlots()
+            let encoded: Bytes = try encoder.encode(
+                slots.reserving(answer.documents, in: body), headers: &headers)
+            text = slots.text(encoded)
+        }
+        let coding = BodyEncoder(head)
+        let mayCompress: Bool = text.isSmall && status == 200
+        guard !coding.isHead || mayCompress && coding.acceptsGzip else {
+            headers[.contentLength] = String(text.count)
+            return ServerResponse(status: status, headers: headers)
+        }
+        let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
+        guard reservation.resize(to: text.memoryBytes) else {
+            throw FHIRFailure(
+                503, .throttled, "Not done: \(memory.exhaustedMessage)", retryAfterSeconds: 1)
+        }
+        let (db, start) = (service.db, try await text.begin(service.db))
+        if text.isSmall {
+            reservation.forceResize(to: 0)
+            let response: ServerResponse =
+                mayCompress
+                ? coding.response(status, headers, start)
+                : ServerResponse(
+                    status: status, headers: headers, body: .bytes(ByteBuffer(bytes: start)))
+            return try response.reserved(in: memory, client: client, mayDrop: true)
+        }
+        // A copy of the text in the closure would keep its first part until the end.
+        let unsent = Handover(text)
+        return ServerResponse(
+            status: status, headers: headers,
+            body: .written(length: text.count) { writer in
+                defer { reservation.forceResize(to: 0) }
+                try await EventLoopExecutor.leave {
+                    var (text, piece): (DocumentText?, Bytes?) = (unsent.take(), start)
+                    while let bytes = piece {
+                        try await writer.write(bytes.withUnsafeBytes(ByteBuffer.init(bytes:)))
+                        reservation.recordProgress()
+                        piece = try await text?.next(db)
+                    }
+                }
+            })
+    }
+}
+
+private final class Handover: Sendable {
+    private let text: Mutex<DocumentText?>
+
+    init(_ text: DocumentText) { self.text = Mutex(text) }
+
+    func take() -> DocumentText? { text.withLock { $0.take() } }
+}

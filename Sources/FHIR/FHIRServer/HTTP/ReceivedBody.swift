@@ -1,0 +1,68 @@
+import FHIRDatabase
+import JSON
+import NIOCore
+import RPC
+import RecordModel
+import ResourceLimits
+
+/// The body of a request, which has been received and not yet parsed.
+struct ReceivedBody {
+    private let decoder: BodyDecoder
+    /// Without any `streamed` content; nil if that was the whole body.
+    private let bytes: ByteBuffer?
+    private var streamed: Streamed?
+
+    /// Few requests have it, so it stays out of the others' frames.
+    private final class Streamed {
+        let upload: BinaryUpload
+        let content: BinaryUpload.Content
+
+        init(_ upload: BinaryUpload, _ content: BinaryUpload.Content) {
+            (self.upload, self.content) = (upload, content)
+        }
+    }
+
+    /// - Parameter reservation: grows with the memory that inflating or streaming the body takes.
+    init(
+        of request: FHIRRequest, _ head: RequestHead, from upload: inout Upload, db: Database,
+        reservation: MemoryReservation
+    ) async throws(FHIRFailure) {
+        let memory: MemoryBudget = reservation.budget
+        decoder = try BodyDecoder(head.fields, request, memory: memory)
+        guard
+            var binary = BinaryUpload(
+                request, head, isCompressed: decoder.isGzip, db: db, reservation: reservation)
+        else {
+            bytes = try decoder.inflate(
+                try await upload.receive(limits: db.limits, memory: memory),
+                bytesMax: db.limits.bodyBytesMax, reservation: reservation)
+            return
+        }
+        switch try await binary.receive(&upload) {
+        case .body(let whole): bytes = whole
+        case .split(let resource, let content):
+            (bytes, streamed) = (resource, Streamed(binary, content))
+        }
+    }
+
+    private var inlineBytes: Int {
+        if case .inline(let content)? = streamed?.content { content.count } else { 0 }
+    }
+
+    var byteCount: Int { inlineBytes + (bytes?.readableBytes ?? 0) }
+    /// At the admission gate.
+    var weight: Int { inlineBytes + (bytes?.withUnsafeReadableBytes(BodyDecoder.weight(of:)) ?? 0) }
+
+    func decode(into request: inout FHIRRequest) throws(FHIRFailure) {
+        guard let content = streamed?.content else {
+            request.body = try decoder.decode(bytes?.readableBytesView ?? ByteBufferView())
+            return
+        }
+        let binary = try decoder.decodeBinary(bytes?.readableBytesView, id: request.route.id)
+        request.body = .json(content.adding(to: binary))
+        if case .stored(let document) = content { request.uploaded = document }
+    }
+
+    /// For a request that has been refused.
+    func discard() { streamed?.upload.discard() }
+}

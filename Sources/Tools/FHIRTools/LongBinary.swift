@@ -1,0 +1,43 @@
+import Glibc
+import JSON
+import OutgoingHTTP
+
+/// An NDJSON line with a Binary that is too large for a Bundle. It waits in an unlinked temporary file, and is sent from
+/// there as a request of its own.
+struct LongBinary: Sendable {
+    /// A longer line and its Bundle might exceed the server's limit for a body.
+    static let lineBytesMax = 15 << 20
+
+    private let file: OpenFile
+    private let count: Int
+
+    var body: StreamedBody {
+        StreamedBody(count: count) { [file] in try file.read(at: $0, upTo: 256 << 10) }
+    }
+
+    /// Takes a long line piece by piece.
+    struct Collector {
+        private let file: OpenFile
+        private var splitter = MemberSplitter(member: "data")
+        private var count = 0
+
+        init() throws { file = try OpenFile.temporary() }
+
+        mutating func append(_ piece: [UInt8]) throws {
+            try file.write(piece, name: "a temporary file")
+            if splitter.rest.count <= lineBytesMax { _ = splitter.take(piece) }
+            count += piece.count
+        }
+
+        /// - Returns: the line without its `data` if it is a Binary with an id; otherwise its first `bytesMax + 1` bytes.
+        func finish(bytesMax: Int) throws -> (text: [UInt8], binary: LongBinary?) {
+            if splitter.rest.count <= lineBytesMax,
+                let value = try? JSONParser.parse(splitter.rest),
+                value["resourceType"] == "Binary", value["id"] != nil
+            {
+                return (splitter.rest, LongBinary(file: file, count: count))
+            }
+            return (try file.read(at: 0, upTo: min(count, bytesMax + 1)), nil)
+        }
+    }
+}
