@@ -122,6 +122,7 @@ index-conversion          -       apart  Tests/Durability/conversion_test.py
 fhir-cases                -       apart  Tests/FHIR/cases_test.py
 fhir-cli                  -       apart  Tests/FHIR/cli_test.py
 fhir-clients              -       online Tests/FHIR/clients_test.py
+fhir-documents            -       apart  Tests/FHIR/documents_test.py
 fhir-export               -       apart  Tests/FHIR/export_test.py
 fhir-views                -       apart  Tests/FHIR/views_test.py
 fhir-http                 -       apart  Tests/FHIR/http_test.py

@@ -6,7 +6,7 @@ import runpy
 
 from fuzz_fhir import PATIENT, ROOT, RX
 
-INSTRUMENTED = ("NHSRecords", "FHIRProfiles", "FHIRTools")
+INSTRUMENTED = ("JSON", "NHSRecords", "FHIRProfiles", "FHIRTools")
 HARNESS = ("Tests/FuzzDocuments/LibFuzzerEntry.swift",)
 
 FORMS = runpy.run_path(str(ROOT / "Tests/FHIR/questionnaire_cases.py"))

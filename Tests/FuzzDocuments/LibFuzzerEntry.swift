@@ -17,7 +17,9 @@ public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
         switch (input.first ?? 0) % 4 {
         case 0: fuzzSignature(bytes)
         case 1: fuzzDirectory(String(decoding: bytes, as: UTF8.self))
-        case 2: try fuzzHistory(bytes)
+        case 2:
+            try fuzzHistory(bytes)
+            try fuzzSplitter(bytes)
         default: try fuzzQuestionnaire(bytes)
         }
     } catch {
@@ -83,6 +85,20 @@ private func fuzzHistory(_ bytes: [UInt8]) throws {
             a.isOlder(than: b) != true || b.isOlder(than: a) == false,
             "Two versions have no consistent order")
     }
+}
+
+private func fuzzSplitter(_ bytes: [UInt8]) throws {
+    var (whole, cut) = (MemberSplitter(member: "data"), MemberSplitter(member: "data"))
+    let text: [UInt8] = whole.take(bytes)
+    precondition(
+        bytes.flatMap { cut.take([$0]) } == text && cut.rest == whole.rest,
+        "The result depends on the pieces")
+    guard var object = (try? JSONParser.parse(bytes))?.object, whole.hasMember else { return }
+    let data: [UInt8] = Array((object["data"]?.string ?? "").utf8)
+    precondition(data == text || data.contains { $0 >= 0x80 }, "The text is not the member's")
+    object["data"] = ""
+    let rest: JSONValue = try JSONParser.parse(whole.rest)
+    precondition(rest == .object(object), "The rest has changed")
 }
 
 private let cache = ProfileCache()
