@@ -1,4 +1,4 @@
-import Glibc
+import Foundation
 import Gzip
 
 /// Buffered, blocking reads from a stream of chunks.
@@ -42,22 +42,30 @@ final class ByteStream {
     /// The next line without its LF, CRLF or CR; nil at the end. A line over the limit is consumed
     /// whole and cut to `bytesMax + 1` bytes.
     func line(bytesMax: Int) throws -> [UInt8]? {
+        var line: [UInt8] = []
+        return try self.line { line += $0.prefix(bytesMax + 1 - line.count) } ? line : nil
+    }
+
+    /// Passes the next line to `take` in pieces.
+    ///
+    /// - Returns: false at the end.
+    func line(_ take: (ArraySlice<UInt8>) throws -> Void) throws -> Bool {
         if followsCarriageReturn, try peek(1) == [0x0A] { position += 1 }
         followsCarriageReturn = false
-        var line: [UInt8] = []
+        var hasLine = false
         while try position < buffer.count || !peek(1).isEmpty {
             let end = buffer.withUnsafeBufferPointer { [position] bytes in
                 bytes[position...].firstIndex { $0 <= 0x0D && ($0 == 0x0A || $0 == 0x0D) }
                     ?? bytes.count
             }
-            line += buffer[position..<end].prefix(bytesMax + 1 - line.count)
-            position = end
+            try take(buffer[position..<end])
+            (position, hasLine) = (end, true)
             guard end < buffer.count else { continue }
             followsCarriageReturn = buffer[end] == 0x0D
             position += 1
-            return line
+            break
         }
-        return line.isEmpty ? nil : line
+        return hasLine
     }
 
     /// Decompresses the stream if it starts with gzip's magic number.
@@ -104,7 +112,35 @@ final class OpenFile: Sendable {
         self.init(descriptor: descriptor)
     }
 
+    /// It has no name, so it is gone when it is closed.
+    static func temporary() throws -> OpenFile {
+        let directory = FileManager.default.temporaryDirectory.path
+        var path = Array("\(directory)/spinectl-".utf8CString.dropLast())
+        path += String(repeating: "X", count: 6).utf8CString
+        let descriptor = mkstemp(&path)
+        guard descriptor >= 0 else {
+            throw ToolError.system("cannot create a temporary file in \(directory)")
+        }
+        unlink(path)
+        return OpenFile(descriptor: descriptor)
+    }
+
     deinit { close(descriptor) }
+
+    /// Fewer bytes only at the end. The file's own position stays.
+    func read(at offset: Int, upTo count: Int) throws -> [UInt8] {
+        var (bytes, filled) = ([UInt8](repeating: 0, count: count), 0)
+        while filled < count {
+            let read: Int = bytes[filled...].withUnsafeMutableBytes { [filled] in
+                pread(descriptor, $0.baseAddress, $0.count, offset + filled)
+            }
+            if read == 0 { break }
+            if read < 0, errno != EINTR { throw ToolError.system("cannot read the file") }
+            filled += max(read, 0)
+        }
+        bytes.removeLast(count - filled)
+        return bytes
+    }
 
     func read() throws -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: 64 << 10)

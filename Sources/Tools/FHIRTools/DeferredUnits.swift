@@ -10,6 +10,8 @@ struct DeferredUnits {
     /// A one-hash Bloom filter of targets. A false positive only defers one more unit.
     private var filter = [UInt64](repeating: 0, count: filterBits / 64)
 
+    private var binaries: [LongBinary] = []
+
     var isEmpty: Bool { file == nil }
 
     /// Whether the unit may write a resource that a deferred unit writes, and so must follow it.
@@ -18,7 +20,7 @@ struct DeferredUnits {
     }
 
     mutating func append(_ unit: ImportUnit) throws {
-        let file = try self.file ?? Self.temporaryFile()
+        let file = try self.file ?? OpenFile.temporary()
         self.file = file
         for bit in unit.targets.map(Self.bit) { filter[bit.word] |= bit.mask }
         let header: JSONValue = [
@@ -27,7 +29,9 @@ struct DeferredUnits {
             "entry": unit.origin.entry.map { .string("\($0)") } ?? .null,
             "targets": .array(unit.targets.map(JSONValue.string)),
             "transaction": .bool(unit.isTransaction),
+            "binary": unit.binary == nil ? .null : .string("\(binaries.count)"),
         ]
+        if let binary = unit.binary { binaries.append(binary) }
         try file.write(
             header.serialized() + [0x0A] + unit.entries + [0x0A], name: "a temporary file")
     }
@@ -45,28 +49,17 @@ struct DeferredUnits {
             let origin = Origin(
                 file: header["file"]?.string ?? "", line: Int(header["line"]?.string ?? ""),
                 entry: Int(header["entry"]?.string ?? ""))
-            try body(
-                ImportUnit(
-                    origin: origin, entries: entries,
-                    targets: header["targets"]?.array?.compactMap(\.string) ?? [],
-                    isTransaction: header["transaction"] == .bool(true)))
+            var unit = ImportUnit(
+                origin: origin, entries: entries,
+                targets: header["targets"]?.array?.compactMap(\.string) ?? [],
+                isTransaction: header["transaction"] == .bool(true))
+            unit.binary = Int(header["binary"]?.string ?? "").map { binaries[$0] }
+            try body(unit)
         }
     }
 
     private static func bit(_ target: String) -> (word: Int, mask: UInt64) {
         let index = target.hashValue & (filterBits - 1)
         return (index / 64, 1 << UInt64(index % 64))
-    }
-
-    private static func temporaryFile() throws -> OpenFile {
-        let directory = FileManager.default.temporaryDirectory.path
-        var path = Array("\(directory)/spinectl-".utf8CString.dropLast())
-        path += String(repeating: "X", count: 6).utf8CString
-        let descriptor = mkstemp(&path)
-        guard descriptor >= 0 else {
-            throw ToolError.system("cannot create a temporary file in \(directory)")
-        }
-        unlink(path)
-        return OpenFile(descriptor: descriptor)
     }
 }

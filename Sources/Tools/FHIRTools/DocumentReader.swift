@@ -10,6 +10,8 @@ struct Document {
     var text: [UInt8] = []
     /// The source of an NDJSON line; otherwise empty.
     var lineText: [UInt8] = []
+    /// The whole line, if `value` and `lineText` lack its `data`.
+    var binary: LongBinary?
 }
 
 /// Splits a file into documents. The content decides the compression, encoding and format.
@@ -29,11 +31,16 @@ struct DocumentReader {
     /// If set, receives the file, number and text of each NDJSON line after the first, and must `parse` it.
     var unparsed: ((String, Int, [UInt8]) throws -> Void)?
 
+    /// Whether a Binary's line may have any length. The caller must then use `Document.binary`.
+    var takesLongBinaries = false
+
     /// Reports unreadable input as notices, and throws only the errors of `emit`.
     func read(_ open: () throws -> ByteStream) throws {
         let lines: Lines
         do {
-            lines = Lines(reader: try open().decompressed().utf8(), bytesMax: bytesMax)
+            lines = Lines(
+                reader: try open().decompressed().utf8(), bytesMax: bytesMax,
+                takesLongBinaries: takesLongBinaries)
         } catch {
             return try fail(nil, "\(error)")
         }
@@ -55,7 +62,8 @@ struct DocumentReader {
         let isXML = opening == UInt8(ascii: "<")
         var next: Lines.Line?
         if !isXML, let value = parseLine(first.text) {
-            try emit(document(value, line: first.number, lineText: first.text))
+            try emit(
+                document(value, line: first.number, lineText: first.text, binary: first.binary))
             next = try lines.nextWithContent()
         } else {
             // Either the start of a longer document, or NDJSON with a bad first line.
@@ -69,7 +77,11 @@ struct DocumentReader {
             try parse(first.text, line: first.number)
         }
         while let line = next {
-            try unparsed?(file, line.number, line.text) ?? parse(line.text, line: line.number)
+            if let binary = line.binary, let value = parseLine(line.text) {
+                try emit(document(value, line: line.number, lineText: line.text, binary: binary))
+            } else {
+                try unparsed?(file, line.number, line.text) ?? parse(line.text, line: line.number)
+            }
             next = try lines.nextWithContent()
         }
     }
@@ -82,6 +94,12 @@ struct DocumentReader {
         var lineStart: ArraySlice<UInt8> = []
         var next: Lines.Line? = first
         while let line = next {
+            guard line.binary == nil else {
+                return try fail(
+                    line.number,
+                    "a Binary this large must be a line of an NDJSON file; the rest of the file was not read"
+                )
+            }
             text += repeatElement(0x0A, count: min(line.number - number, bytesMax))
             number = line.number
             var taken = 0
@@ -165,7 +183,10 @@ struct DocumentReader {
                 value, line: line, text: keepsText ? text : [], lineText: keepsText ? [] : text))
     }
 
-    private func document(_ value: JSONValue, line: Int, text: [UInt8] = [], lineText: [UInt8] = [])
+    private func document(
+        _ value: JSONValue, line: Int, text: [UInt8] = [], lineText: [UInt8] = [],
+        binary: LongBinary? = nil
+    )
         -> Item
     {
         let origin = Origin(file: file, line: line)
@@ -173,7 +194,8 @@ struct DocumentReader {
             let message = "a JSON array is not a resource; use a Bundle, or one resource a line"
             return .notice(Notice(.error, origin, message))
         }
-        return .document(Document(origin: origin, value: value, text: text, lineText: lineText))
+        return .document(
+            Document(origin: origin, value: value, text: text, lineText: lineText, binary: binary))
     }
 
     private func fail(_ line: Int?, _ message: String) throws {
@@ -183,26 +205,38 @@ struct DocumentReader {
 
 /// Numbered lines without byte order marks, which concatenated files have on later lines too.
 private final class Lines {
-    typealias Line = (number: Int, text: [UInt8])
+    typealias Line = (number: Int, text: [UInt8], binary: LongBinary?)
     struct Failure: Error { var cause: any Error }
 
     private let reader: ByteStream
     private let bytesMax: Int
+    private let takesLongBinaries: Bool
     private(set) var number = 0
 
-    init(reader: ByteStream, bytesMax: Int) {
+    init(reader: ByteStream, bytesMax: Int, takesLongBinaries: Bool) {
+        self.takesLongBinaries = takesLongBinaries
         self.reader = reader
         self.bytesMax = bytesMax
     }
 
     func next() throws -> Line? {
         do {
-            guard var text = try reader.line(bytesMax: bytesMax) else { return nil }
+            var (text, long): ([UInt8], LongBinary.Collector?) = ([], nil)
+            let hasLine: Bool = try reader.line { piece in
+                if long != nil { return try long?.append(Array(piece)) ?? () }
+                text += piece.prefix(bytesMax + 1 - text.count)
+                guard takesLongBinaries, text.count > LongBinary.lineBytesMax else { return }
+                long = try LongBinary.Collector()
+                try long?.append(Array(text.trimmingPrefix([0xEF, 0xBB, 0xBF])))
+            }
+            guard hasLine else { return nil }
+            var binary: LongBinary?
+            if let long { (text, binary) = try long.finish(bytesMax: bytesMax) }
             number += 1
             while text.count <= bytesMax, text.starts(with: [0xEF, 0xBB, 0xBF]) {
                 text.removeFirst(3)
             }
-            return (number, text)
+            return (number, text, binary)
         } catch {
             throw Failure(cause: error)
         }

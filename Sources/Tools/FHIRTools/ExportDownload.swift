@@ -4,7 +4,8 @@ import JSON
 /// Writes one file of an export without the server's checkpoint lines, and remembers the last of them.
 final class ExportDownload {
     private static let checkpointStart = Array(#"{"checkpoint":""#.utf8)
-    private static let lineBytesMax = 128 << 20
+    /// A longer line is no checkpoint, and is written before its end has arrived.
+    private static let heldBytesMax = 1 << 20
     private static let saveInterval: Duration = .seconds(1)
 
     private let directory: ExportDirectory
@@ -14,6 +15,8 @@ final class ExportDownload {
     private(set) var resumable: ExportDirectory.Position
     private(set) var written: ExportDirectory.Position
     private var unfinishedLine: [UInt8] = []
+    /// The start of the unfinished line is in the file.
+    private var isWithinLine = false
     private var savedAt: ContinuousClock.Instant?
 
     init(_ name: String, in directory: ExportDirectory) throws {
@@ -38,13 +41,13 @@ final class ExportDownload {
             guard ftruncate(file.descriptor, resumable.bytes) == 0 else {
                 throw ToolError.system("cannot truncate \(path)")
             }
-            (written, unfinishedLine) = (resumable, [])
+            (written, unfinishedLine, isWithinLine) = (resumable, [], false)
         }
         var (rest, output, reached) = (bytes[...], [UInt8](), resumable)
         while let end = rest.firstIndex(of: UInt8(ascii: "\n")) {
             unfinishedLine += rest[...end]
             rest = rest[(end + 1)...]
-            if let checkpoint = try Self.checkpoint(in: unfinishedLine) {
+            if !isWithinLine, let checkpoint = try Self.checkpoint(in: unfinishedLine) {
                 written.checkpoint = checkpoint
                 reached = written
             } else {
@@ -53,10 +56,13 @@ final class ExportDownload {
                 written.lines += 1
             }
             unfinishedLine.removeAll(keepingCapacity: true)
+            isWithinLine = false
         }
         unfinishedLine += rest
-        guard unfinishedLine.count <= Self.lineBytesMax else {
-            throw ToolError("a line of \(name) exceeds \(Self.lineBytesMax) bytes")
+        if unfinishedLine.count > Self.heldBytesMax {
+            output += unfinishedLine
+            written.bytes += unfinishedLine.count
+            (unfinishedLine, isWithinLine) = ([], true)
         }
         try file.write(output, name: path)
         guard reached.checkpoint != resumable.checkpoint else { return }
@@ -75,7 +81,7 @@ final class ExportDownload {
     func end() throws -> Int {
         try file.write(unfinishedLine, name: path)
         written.bytes += unfinishedLine.count
-        if !unfinishedLine.isEmpty { written.lines += 1 }
+        if isWithinLine || !unfinishedLine.isEmpty { written.lines += 1 }
         return written.lines
     }
 

@@ -12,6 +12,11 @@ struct ImportUnit: Sendable {
     var isTransaction = false
     /// Set if the unit is a version from a server's history or export.
     var label: VersionLabel?
+    /// Sent in place of the one entry, which lacks its `data`.
+    var binary: LongBinary?
+
+    /// Whether it needs a request of its own.
+    var isAlone: Bool { isTransaction || binary != nil }
 
     init(origin: Origin, entries: [UInt8], targets: [String], isTransaction: Bool) {
         self.origin = origin
@@ -36,6 +41,11 @@ struct ImportUnit: Sendable {
     /// A line that has its id is sent as it is.
     private init(storing document: Document) throws {
         let (entry, line) = (try Self.put(document.value), document.lineText)
+        if let binary = document.binary {
+            self.init(document.origin, [entry])
+            self.binary = binary
+            return
+        }
         guard 1...Self.verbatimBytesMax ~= line.count, document.value["id"] != nil,
             let url = entry["request"]?["url"]?.string
         else {

@@ -71,7 +71,7 @@ package final class Importer: Sendable {
             let newest = NewestVersions(notify: notify)
             var links = VersionedLinks(notify: notify)
             defer { links.finish() }
-            try InputFiles.read(paths, notify: notify) { [notify] outer in
+            try InputFiles.read(paths, notify: notify, takesLongBinaries: true) { [notify] outer in
                 try outer.unwrap(notify: notify) { document in
                     let units = try ImportUnit.units(
                         of: document, versions: { try versions(of: $0, for: document.origin) },
@@ -121,7 +121,7 @@ package final class Importer: Sendable {
         do {
             try produce { [groupSize] unit in
                 if let last = group.last,
-                    last.isTransaction || unit.isTransaction || group.count == groupSize
+                    last.isAlone || unit.isAlone || group.count == groupSize
                         || bytes + unit.entries.count > Self.groupBytesMax
                         || !targets.isDisjoint(with: unit.targets)
                 {
@@ -156,11 +156,12 @@ package final class Importer: Sendable {
         guard let first = group.first else { return }
         let response = try post(group, client)
         if response.isSuccess {
-            guard let result = response.json, result["type"] == "transaction-response" else {
+            let result: JSONValue? = response.json
+            guard first.binary != nil || result?["type"] == "transaction-response" else {
                 throw ToolError("the response is not a transaction-response Bundle; check --url")
             }
             for text in response.warnings { notify(Notice(.warning, first.origin, text)) }
-            ImportUnit.warnings(of: group, in: result["entry"]?.array ?? []).forEach(notify)
+            ImportUnit.warnings(of: group, in: result?["entry"]?.array ?? []).forEach(notify)
             return accepted(group)
         }
         let issues = response.issues
@@ -181,6 +182,11 @@ package final class Importer: Sendable {
     private func post(_ group: [ImportUnit], _ client: FHIRClient) throws
         -> FHIRClient.Response
     {
+        if let binary = group[0].binary {
+            return try client.send(
+                .PUT, group[0].targets[0], headers: ["Prefer": "return=minimal"],
+                chunks: binary.chunks)
+        }
         var body = Array(#"{"resourceType":"Bundle","type":"transaction","entry":["#.utf8)
         for unit in group {
             body += unit.entries

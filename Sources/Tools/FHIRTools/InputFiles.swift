@@ -30,7 +30,7 @@ enum InputFiles {
     /// - Parameter exclude: the reason to skip a directory entry, given its name.
     /// - Parameter unparsed: as in `DocumentReader`, except for `.json` files, whose lines may need `Document.unwrap`.
     static func read(
-        _ paths: [String], notify: @escaping NoticeHandler,
+        _ paths: [String], notify: @escaping NoticeHandler, takesLongBinaries: Bool = false,
         exclude: (String) -> String? = { _ in nil },
         unparsed: ((String, Int, [UInt8]) throws -> Void)? = nil,
         _ body: @escaping (Document) throws -> Void
@@ -68,6 +68,7 @@ enum InputFiles {
                             ? parser.parse(text, line: line) : unparsed(file, line, text)
                     }
                 }
+                reader.takesLongBinaries = takesLongBinaries && format(of: path) != "json"
                 return try reader.read { ByteStream(file: try OpenFile(reading: path)) }
             }
             guard let names = try? FileManager.default.contentsOfDirectory(atPath: path) else {

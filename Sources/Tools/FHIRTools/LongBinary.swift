@@ -1,6 +1,6 @@
-import Glibc
 import JSON
 import OutgoingHTTP
+import Synchronization
 
 /// An NDJSON line with a Binary that is too large for a Bundle. It waits in an unlinked temporary file, and is sent from
 /// there as a request of its own.
@@ -9,10 +9,21 @@ struct LongBinary: Sendable {
     static let lineBytesMax = 15 << 20
 
     private let file: OpenFile
-    private let count: Int
 
-    var body: StreamedBody {
-        StreamedBody(count: count) { [file] in try file.read(at: $0, upTo: 256 << 10) }
+    /// The line, from its start.
+    func chunks() -> BlockingResponse.Chunks {
+        let position = Position()
+        return { [file] in
+            try position.offset.withLock { offset in
+                let chunk: [UInt8] = try file.read(at: offset, upTo: 256 << 10)
+                offset += chunk.count
+                return chunk
+            }
+        }
+    }
+
+    private final class Position: Sendable {
+        let offset = Mutex(0)
     }
 
     /// Takes a long line piece by piece.
@@ -35,7 +46,7 @@ struct LongBinary: Sendable {
                 let value = try? JSONParser.parse(splitter.rest),
                 value["resourceType"] == "Binary", value["id"] != nil
             {
-                return (splitter.rest, LongBinary(file: file, count: count))
+                return (splitter.rest, LongBinary(file: file))
             }
             return (try file.read(at: 0, upTo: min(count, bytesMax + 1)), nil)
         }
