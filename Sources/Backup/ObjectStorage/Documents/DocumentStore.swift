@@ -7,13 +7,17 @@ import Threading
 
 /// Encrypts and decrypts documents for requests whose clients are waiting.
 ///
-/// After a request to the bucket has failed, only one at a time tries it again, and the others fail at once. A bucket
-/// that hangs therefore cannot tie up the memory and the admission that other requests need.
+/// After a request to the bucket has failed slowly, only one at a time tries it again, and the others fail at once. A
+/// bucket that hangs therefore cannot tie up the memory and the admission that other requests need.
 package final class DocumentStore: Sendable {
     /// For one part, retries included.
     private static let partTimeMax: Duration = .seconds(20)
+    /// A quicker failure ties nothing up, and may be a refusal of only that request.
+    private static let slowFailure: Duration = .seconds(2)
 
     private struct Outage {
+        var hasFailed = false
+        /// Of the last request, if it failed slowly.
         var cause: ObjectStoreError?
         var isProbing = false
     }
@@ -61,12 +65,14 @@ package final class DocumentStore: Sendable {
             return true
         }
         var failure: ObjectStoreError?
+        let start = ContinuousClock.now
         defer {
             let isFirst: Bool = outage.withLock { [failure] outage in
                 if isProbe { outage.isProbing = false }
-                let wasUp: Bool = outage.cause == nil
-                if !Task.isCancelled { outage.cause = failure }
-                return wasUp && outage.cause != nil
+                guard !Task.isCancelled else { return false }
+                defer { outage.hasFailed = failure != nil }
+                outage.cause = .now - start >= Self.slowFailure ? failure : nil
+                return !outage.hasFailed
             }
             if isFirst, let failure { report(failure) }
         }
