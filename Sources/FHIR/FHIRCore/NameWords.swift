@@ -13,24 +13,37 @@ package struct NameWords {
 
     /// - Parameter folded: from `StringFolding.fold`.
     package init(folded: [UInt8]) {
-        let words = StringFolding.plainPunctuation(folded).split {
-            !Self.isLetter($0) && $0 != Self.apostrophe
-        }
-        for word in words {
-            for (number, part) in word.split(separator: Self.apostrophe).enumerated() {
-                // The s of "Mary's" is not a word.
-                if starts.count < Self.wordsMax, number == 0 || part.count > 1 {
-                    if number == 0, !letters.isEmpty { breaks.append(letters.count) }
-                    starts.append(letters.count)
-                }
-                letters += part
+        let plain = StringFolding.plainPunctuation(folded)
+        letters.reserveCapacity(plain.count)
+        var (start, followsBreak) = (0, true)
+        while start < plain.count {
+            var end = start
+            while end < plain.count, Self.isLetter(plain[end]) { end += 1 }
+            guard end > start else {
+                if plain[start] != Self.apostrophe { followsBreak = true }
+                start += 1
+                continue
             }
+            // The s of "Mary's" is not a word.
+            if starts.count < Self.wordsMax, followsBreak || end - start > 1 {
+                if followsBreak, !letters.isEmpty { breaks.append(letters.count) }
+                starts.append(letters.count)
+            }
+            letters += plain[start..<end]
+            (start, followsBreak) = (end, false)
         }
+    }
+
+    /// Whether a folded text is known to be its own `letters`, as most names are.
+    package static func isOneWord(_ folded: [UInt8]) -> Bool {
+        folded.allSatisfy { $0 < 0x80 && isLetter($0) }
     }
 
     /// The `letters` of a folded text, without the cost of finding its words.
     package static func letters(of folded: [UInt8]) -> [UInt8] {
-        StringFolding.plainPunctuation(folded).filter(isLetter)
+        var letters = StringFolding.plainPunctuation(folded)
+        letters.removeAll { !isLetter($0) }
+        return letters
     }
 
     /// Whether the query's words follow each other here. Its last word may be incomplete, unless

@@ -34,7 +34,13 @@ package enum SearchTermLayout {
     package static let stringBytesMax = 256
 
     static func name(_ type: String, _ code: String, _ suffix: String = "") -> [UInt8] {
-        Array("\(type).\(code)\(suffix)".utf8)
+        var name: [UInt8] = []
+        name.reserveCapacity(type.utf8.count + 1 + code.utf8.count + suffix.utf8.count)
+        name += type.utf8
+        name.append(UInt8(ascii: "."))
+        name += code.utf8
+        if !suffix.isEmpty { name += suffix.utf8 }
+        return name
     }
 
     /// The term that every resource carries, by its id.

@@ -46,7 +46,7 @@ package enum SearchTerms {
         if bytes > SearchTermLayout.tokenBytesMax {
             throw .tokenTooLong(code: parameter.code, bytes: bytes)
         }
-        if system.utf8.contains(0) || value.utf8.contains(0) {
+        if system.containsByte(where: { $0 == 0 }) || value.containsByte(where: { $0 == 0 }) {
             throw .nulInToken(code: parameter.code)
         }
         if !value.isEmpty {

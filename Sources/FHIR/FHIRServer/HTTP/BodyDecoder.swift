@@ -97,11 +97,7 @@ struct BodyDecoder {
     /// A body's weight at the admission gate, which expects a parsed body to take four times its
     /// weight. A body of many short values weighs more than its size.
     static func weight(of body: UnsafeRawBufferPointer) -> Int {
-        let values = body.count {
-            $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "{")
-                || $0 == UInt8(ascii: "<")
-        }
-        return max(body.count, values * valueBytes / 4)
+        max(body.count, body.valueMarkCount * valueBytes / 4)
     }
 
     func decode(_ bytes: ByteBufferView) throws(FHIRFailure) -> FHIRRequest.Body {
