@@ -41,6 +41,10 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
     def of(path: str) -> Any:
         return figure(done, path)
 
+    def per_result(search: str) -> float | None:
+        results = of(f"searches.{search}_results")
+        return of(f"searches.{search}_cpu_us") / results if results else None
+
     loading = of("load.cpu") + of("prescriptions.cpu") if {"load", "prescriptions"} <= done.keys() else None
     return [
         ("Bytes read per PDS read ÷ 64 KiB", "bytes", of("reads.table_bytes"), 65_536, "<=", 1),
@@ -52,8 +56,8 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
         *((f"{BULK[kind]} ÷ `age`, `zstd` and `tar` of the state", "s", of(f"{kind}.seconds"), of("pipeline.pipeline_restore"), "<=", 2)
           for kind in RESTORES),
         ("First load's rate ÷ PostgreSQL's", "a second", of("first-load.rate"), of("postgresql.rate"), ">=", 1.5),
-        *((f"CPU of `Patient?family=…&{name}=…` ÷ with a tenth of the patients", "µs", of(f"searches.{name}_full_cpu_us"),
-           of(f"searches.{name}_tenth_cpu_us"), "<=", 1.5) for name in SEARCHES)]
+        *((f"CPU per result of `Patient?family=…&{name}=…` ÷ with a tenth of the patients", "µs", per_result(f"{name}_full"),
+           per_result(f"{name}_tenth"), "<=", 1.2) for name in SEARCHES)]
 
 
 def caveats(done: dict[str, Figures], patients: int) -> list[str]:
