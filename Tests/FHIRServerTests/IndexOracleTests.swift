@@ -251,7 +251,7 @@ import Testing
         }
     }
 
-    private static func run(
+    static func run(
         _ type: String, _ items: [(String, String)], _ view: SearchView, pageSize: Int
     ) throws -> [VersionPosition] {
         (view.base, view.now) = ("http://h/fhir", 1_700_000_000_000_000)

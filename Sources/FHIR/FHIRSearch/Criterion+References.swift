@@ -84,6 +84,7 @@ extension SearchView {
             if target == "Patient" { notePatients(hits.map(\.key)) }
             for hit in hits {
                 let found = try unscreened { try hit.resource(in: self) }
+                if target == "Patient" { patientRecords.remember(found: found) }
                 let tests =
                     try [referenceTest(parameter, to: found)]
                     + (identifies ? mergedTests(parameter, with: found.key.id) : [])

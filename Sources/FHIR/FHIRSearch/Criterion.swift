@@ -23,6 +23,12 @@ package struct Criterion {
     /// A resource that matches has one of these `RoutingNames`, although the filters do not show it.
     var names: Set<String>?
     var isPartitionBound = false
+    /// Set if the criterion only tests this parameter's values.
+    var parameter: Parameter?
+    /// Beside `filters`: an indexed resource that matches also has a term in each of these lists.
+    var implied: [[TermFilter]] = []
+    /// For a negation, the `parameter` and `filters` of the criterion that it negates.
+    var opposite: (parameter: Parameter, filters: [TermFilter])?
 
     func located() throws -> Criterion { try locate?() ?? self }
 
@@ -40,13 +46,9 @@ package struct Criterion {
     /// Whether a resource matches, as far as its index entry tells; nil if it has to be read.
     func matches(_ entry: DerivedEntry) -> Bool? {
         if let time { return time(entry.microseconds) }
-        guard let filters else { return nil }
-        var verdict: Bool? = false
-        for filter in filters where entry.terms.contains(where: filter.matches) {
-            if filter.isExact { return true }
-            verdict = nil
-        }
-        return verdict
+        if let opposite { return opposite.filters.verdict(on: entry).map { !$0 } }
+        if implied.contains(where: { $0.verdict(on: entry) == false }) { return false }
+        return filters?.verdict(on: entry)
     }
 
     static func any(of criteria: [Criterion]) -> Criterion {
@@ -72,7 +74,17 @@ package struct Criterion {
         Criterion(matches: { $0.key.map(keys.contains) ?? false }, keys: keys)
     }
 
-    var negated: Criterion { Criterion(matches: { [matches] in try !matches($0) }) }
+    func on(_ parameter: Parameter) -> Criterion {
+        var known = self
+        known.parameter = parameter
+        return known
+    }
+
+    var negated: Criterion {
+        var negation = Criterion(matches: { [matches] in try !matches($0) })
+        if let parameter, let filters { negation.opposite = (parameter, filters) }
+        return negation
+    }
 }
 
 extension SearchView {
@@ -163,16 +175,29 @@ extension SearchView {
             guard parameter != nil || code == "_id" || code == "_lastUpdated" else {
                 throw SearchError.unsupported("missing", of: code)
             }
-            return Criterion(matches: { [zone] in
-                (parameter?.values(in: $0.node, zone: zone).isEmpty ?? false) == (value == "true")
-            })
+            let present = parameter.map(presence) ?? Criterion(matches: { _ in true })
+            return value == "true" ? present.negated : present
         }
         guard let parameter else { return try general(code, modifier, values, of: type) }
         let isNegated = parameter.kind == .token && (modifier == "not" || modifier == "not-in")
         let positive = isNegated ? (modifier == "not" ? nil : "in") : modifier
-        let criterion = criterion(
-            parameter, .any(of: try values.map { try test(parameter, positive, $0) }))
+        var criterion = criterion(
+            parameter, .any(of: try values.map { try test(parameter, positive, $0) })
+        ).on(parameter)
+        if parameter.kind == .composite {
+            criterion.implied = try componentFilters(of: parameter, values)
+        }
         return isNegated ? criterion.negated : criterion
+    }
+
+    /// The parameter has a value.
+    private func presence(of parameter: Parameter) -> Criterion {
+        let tags = parameter.tags
+        let filters: [TermFilter]? =
+            hasVersion5Terms || !tags.contains(.present)
+            ? tags.map { .prefix(Term.make(parameter.id, $0)) } : nil
+        return criterion(parameter, ValueTest(matches: { _ in true }, filters: filters)).on(
+            parameter)
     }
 
     func test(_ parameter: Parameter, _ modifier: String?, _ value: String) throws

@@ -10,6 +10,8 @@ struct IndexChanges: Sendable {
     var returning = UnindexedParameters()
     /// Some Patients lacked their `NamePairs`.
     var addsNamePairs = false
+    /// Every entry had the terms of extractor version 5.
+    var inheritsVersion5 = false
 }
 
 extension IndexChanges {
@@ -24,6 +26,7 @@ extension IndexChanges {
         returning = UnindexedParameters(
             old.unindexed.names.union(left.returning.names).subtracting(unindexed.names))
         addsNamePairs = !old.hasNamePairs(in: state)
+        inheritsVersion5 = old.hasVersion5Terms(in: state)
         guard !visitsAll, old.version >= 3, let unfinished = left.types else { return }
         let digests = Set(old.specs.map(\.digest)).symmetricDifference(specs.map(\.digest))
         var changed = UnindexedParameters(old.unindexed.names.symmetricDifference(unindexed.names))
@@ -38,6 +41,7 @@ extension IndexChanges {
         types = json["types"]?.array?.compactMap(\.string)
         returning = UnindexedParameters(Set(json["returning"]?.array?.compactMap(\.string) ?? []))
         addsNamePairs = json["addsNamePairs"] == true
+        inheritsVersion5 = json["inheritsVersion5"] == true
     }
 
     func write(to json: inout JSONObject) {
@@ -46,6 +50,7 @@ extension IndexChanges {
             json["returning"] = .array(returning.names.sorted().map { .string($0) })
         }
         if addsNamePairs { json["addsNamePairs"] = true }
+        if inheritsVersion5 { json["inheritsVersion5"] = true }
     }
 
     /// The keys that the pass visits from a cursor on, in order.

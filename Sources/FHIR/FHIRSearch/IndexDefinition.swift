@@ -14,7 +14,8 @@ package struct IndexDefinition: Sendable {
     ///
     /// Version 3 adds word and link terms and changes no others, so searches by the terms of version 2 stay
     /// complete during its first pass. Version 4 adds `NamePairs` in the same way, and allows `unindexed` and `changes`.
-    private static let extractorVersions = 2...4
+    /// Version 5 adds the tags `present` and `repeated`, and the sound terms of Patients whose id is no NHS number.
+    private static let extractorVersions = 2...5
     /// A resource whose terms take more is not indexed; every search of its type examines it.
     static let termBytesMax = 4 << 20
 
@@ -34,7 +35,7 @@ package struct IndexDefinition: Sendable {
     package private(set) var generation: UInt64 = 0
 
     static func extractorVersion(at level: ClusterLevel) -> Int {
-        level >= .four ? 4 : level >= .three ? 3 : 2
+        level >= .five ? 5 : level >= .four ? 4 : level >= .three ? 3 : 2
     }
 
     init(
@@ -116,6 +117,11 @@ package struct IndexDefinition: Sendable {
         version >= 4 && (state.cursor == nil || !changes.addsNamePairs)
     }
 
+    /// Whether every entry has the terms that version 5 adds.
+    package func hasVersion5Terms(in state: DerivedIndexState) -> Bool {
+        version >= 5 && (state.cursor == nil || changes.inheritsVersion5)
+    }
+
     /// The types that the pass visits; nil for all records.
     package var visitedTypes: [String]? { changes.types }
 
@@ -146,15 +152,21 @@ package struct IndexDefinition: Sendable {
             for parameter in parameters
             where parameter.leadingElements & present != 0 && !unindexed.contains(parameter) {
                 parameter.findValues(in: node, zone: zone, &values)
+                let (valueCount, termCount) = (values.count, terms.count)
                 while let value = values.popLast() {
                     Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)
+                }
+                guard version >= 5, valueCount > 0 else { continue }
+                if terms.count == termCount { terms.append(Term.make(parameter.id, .present)) }
+                if valueCount > 1, parameter.marksRepeats {
+                    terms.append(Term.make(parameter.id, .repeated))
                 }
             }
         }
         add(Parameter.standard(of: type))
         if let own = custom[type] { add(own) }
         if type == "Patient", version >= 4 { terms += NamePairs.terms(joining: terms) }
-        if type == "Patient" { terms += TraceTerms.terms(of: resource) }
+        if type == "Patient" { terms += TraceTerms.terms(of: resource, withAnyID: version >= 5) }
         // The node of a Subscription is a masked copy.
         let scan = (type == "Subscription" ? nil : references) ?? ReferenceScan(node.json)
         for target in scan.keys { terms.append(Term.referring(to: target)) }

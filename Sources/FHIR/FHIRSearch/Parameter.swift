@@ -70,7 +70,10 @@ package final class Parameter: Sendable {
     }
 
     /// Whether R4 allows a resource at most one element for it.
-    var hasOneElement: Bool { paths.count == 1 && paths[0].isSingle }
+    var hasOneElement: Bool {
+        guard let element = paths.first?.singleElement else { return false }
+        return paths.allSatisfy { $0.singleElement == element }
+    }
 
     /// The value set to which R4 restricts all of its values.
     var requiredBinding: ValueSetDefinition? {
@@ -80,6 +83,8 @@ package final class Parameter: Sendable {
 
     /// One operand of a parameter's union.
     struct Path: Sendable {
+        /// The source of `expression`.
+        var text: String
         var expression: FHIRPathExpression
         var direct: DirectPath?
         /// Replaces a final `where(resolve() is Type)`, which would drop references that have only an identifier.
@@ -89,8 +94,8 @@ package final class Parameter: Sendable {
         /// The element's, if the operand is only a path of names.
         var requiredBinding: ValueSetDefinition?
 
-        /// The operand is only a path of names, none of which repeats.
-        var isSingle = false
+        /// Set if the operand is only a path of names, none of which repeats, and perhaps a choice of type: the names.
+        var singleElement: String?
 
         /// R4 has one expression for all types that share a parameter. The operands for other types are dropped.
         ///
@@ -111,12 +116,12 @@ package final class Parameter: Sendable {
                 let expression = try FHIRPathExpression(text)
                 paths.append(
                     Path(
-                        expression: expression,
+                        text: text, expression: expression,
                         direct: context.flatMap { DirectPath(expression, on: $0) },
                         referenceType: referenceType,
                         elementTypes: elementTypes(at: text, in: type),
                         requiredBinding: element(at: text, in: type)?.requiredBinding,
-                        isSingle: isSingle(text, in: type)))
+                        singleElement: singleElement(text, in: type)))
             }
             return paths
         }
@@ -124,6 +129,17 @@ package final class Parameter: Sendable {
         /// The resource type with which an operand starts.
         static func root(of operand: String) -> TypeDefinition? {
             Schema.r4.resourceType(named: String(operand.drop { $0 == "(" }.prefix { $0.isLetter }))
+        }
+
+        private static func singleElement(_ text: String, in type: String) -> String? {
+            var names = text.split(separator: ".")
+            if let last = names.last, last.hasPrefix("ofType("),
+                last.dropFirst("ofType(".count).dropLast().allSatisfy(\.isLetter)
+            {
+                names.removeLast()
+            }
+            let path = names.joined(separator: ".")
+            return isSingle(path, in: type) ? path : nil
         }
 
         private static func isSingle(_ path: String, in type: String) -> Bool {

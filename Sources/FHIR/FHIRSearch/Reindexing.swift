@@ -165,7 +165,8 @@ package enum Reindexing {
                 specs, version: version, inherited: nil, inheritsWords: false, zone: zone,
                 unindexed: unindexed)
         }
-        let visitsAll = restart || current.zone.name != zone.name
+        let visitsAll =
+            restart || current.zone.name != zone.name || current.version < 5 && version >= 5
         guard visitsAll || current.version < version || !current.has(specs, unindexed) else {
             return nil
         }

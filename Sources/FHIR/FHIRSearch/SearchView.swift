@@ -76,6 +76,8 @@ package final class SearchView {
     /// Whether all date terms were computed in `zone`.
     package let hasLocalDateTerms: Bool
     let hasWordTerms: Bool
+    /// Whether every entry has the terms that extractor version 5 adds.
+    package let hasVersion5Terms: Bool
     /// Whether every search finds all matches by the words of names: with word terms, or with no index.
     private let findsWords: Bool
     /// The digests of the custom parameters that are indexed; nil if the index cannot be used at all.
@@ -136,11 +138,18 @@ package final class SearchView {
         hasLocalDateTerms =
             indexZone.name == zone.name && (state?.cursor == nil || current?.changesZone != true)
         hasWordTerms = hasWords
+        hasVersion5Terms = state.flatMap { current?.hasVersion5Terms(in: $0) } ?? false
         findsWords = hasWords || complete == nil
     }
 
     /// A view of a partitioned base that has no partition of its own.
-    package init(_ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone) {
+    ///
+    /// - Parameter hasVersion5Terms: every member knows those terms, and disregards them while its index lacks some.
+    package init(
+        _ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone,
+        hasVersion5Terms: Bool = false
+    ) {
+        self.hasVersion5Terms = hasVersion5Terms
         (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
         (ownReader, revision, memo, definition) = (nil, .none, nil, nil)
         cut = RevisionCut(revision: .none)

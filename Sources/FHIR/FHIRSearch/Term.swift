@@ -3,6 +3,7 @@ import FHIRPath
 import FHIRSchema
 import Primitives
 import RecordModel
+import RecordStore
 
 /// The bytes of index terms (docs/formats/derived-index.md, "FHIR terms"). A change here or in the extraction of values
 /// needs a new extractor version in `IndexDefinition`.
@@ -30,6 +31,10 @@ enum Term {
         case latitude
         /// The letters of a name or an address part, from the start of one of its words.
         case word
+        /// No value: the parameter has values, such as a text without a code, but none of them has a term.
+        case present
+        /// No value: a date or number repeats, although R4 allows only one.
+        case repeated
     }
 
     static let dateTags: [(tag: Tag, lengthMax: Int64)] = [
@@ -84,10 +89,14 @@ enum Term {
 
     /// Reads the end of a date term.
     static func timeSpan(of term: Bytes) -> TimeSpan {
-        func time(_ bytes: ArraySlice<UInt8>) -> Int64 {
-            Int64(bitPattern: bytes.reduce(0) { $0 << 8 | UInt64($1) } ^ (1 << 63))
+        func time(at start: Int) -> Int64 {
+            let bits = term.withUnsafeBytes {
+                $0.loadUnaligned(fromByteOffset: start, as: UInt64.self)
+            }
+            return Int64(bitPattern: UInt64(bigEndian: bits) ^ (1 << 63))
         }
-        return TimeSpan(lower: time(term.suffix(16).prefix(8)), upper: time(term.suffix(8)))
+        precondition(term.count >= 16, "a date term has \(term.count) bytes")
+        return TimeSpan(lower: time(at: term.count - 16), upper: time(at: term.count - 8))
     }
 
     static func add(_ value: ElementValue, id: Bytes, withWords: Bool, to terms: inout [Bytes]) {
@@ -96,11 +105,11 @@ enum Term {
         case .name(let text):
             let folded = StringFolding.fold(text)
             terms.append(make(id, .string, folded))
-            guard withWords else { return }
+            guard withWords, !NameWords.isOneWord(folded) else { return }
             let name = NameWords(folded: folded)
             for start in name.starts {
                 let key = name.letters[start...].prefix(wordBytesMax)
-                // Most names are one word, for which the string term serves.
+                // The string term serves for a word with which it starts.
                 if !folded.starts(with: key) { terms.append(make(id, .word, key)) }
             }
         case .token(let system, let code): terms.append(make(id, .token, code.utf8, system))
@@ -138,6 +147,28 @@ enum Term {
     }
 }
 
+extension Parameter {
+    /// A resource that has a value has a term with one of these tags.
+    var tags: [Term.Tag] {
+        if isPhonetic { return [.token] }
+        return switch kind == .composite ? components.first?.kind ?? kind : kind {
+        case .string: [.string]
+        case .token: [.token, .present]
+        case .reference: [.reference, .url, .identifier, .embedded, .present]
+        case .uri: [.url]
+        case .date: Term.dateTags.map(\.tag)
+        case .number, .quantity: [.number, .numberRange]
+        case .special: [.latitude]
+        case .composite: [.present]
+        }
+    }
+
+    /// Whether a resource with several values has the term `Term.Tag.repeated`.
+    var marksRepeats: Bool {
+        (kind == .date || kind == .number || kind == .quantity) && !isCustom && hasOneElement
+    }
+}
+
 /// Index terms that a resource must have to match.
 struct TermFilter {
     var range: TermRange
@@ -147,6 +178,11 @@ struct TermFilter {
     var isExact = false
 
     func matches(_ term: Bytes) -> Bool { range.contains(term) && accepts?(term) != false }
+
+    /// nil if the range can hold several.
+    var onlyTerm: Bytes? {
+        range.upper.last == 0 && range.upper.dropLast() == range.lower[...] ? range.lower : nil
+    }
 
     static func each(of lists: [[TermFilter]], passes term: Bytes) -> Bool {
         lists.allSatisfy { filters in filters.contains { $0.matches(term) } }
@@ -173,5 +209,28 @@ struct TermFilter {
     static func between(_ prefix: Bytes, _ low: Bytes, _ high: Bytes) -> TermFilter {
         TermFilter(
             range: TermRange(lower: prefix + low, upper: TermRange.prefix(prefix + high).upper))
+    }
+}
+
+extension [TermFilter] {
+    /// Whether an entry has a term that proves a match; nil if its terms only allow one.
+    func verdict(on entry: DerivedEntry) -> Bool? {
+        guard var hull = first?.range else { return false }
+        for filter in dropFirst() {
+            if filter.range.lower.lexicographicallyPrecedes(hull.lower) {
+                hull.lower = filter.range.lower
+            }
+            if hull.upper.lexicographicallyPrecedes(filter.range.upper) {
+                hull.upper = filter.range.upper
+            }
+        }
+        var verdict: Bool? = false
+        for term in entry.terms(in: hull) {
+            for filter in self where filter.matches(term) {
+                if filter.isExact { return true }
+                verdict = nil
+            }
+        }
+        return verdict
     }
 }

@@ -89,14 +89,26 @@ indirect enum TextQuery {
 
     /// The folded text of all strings and numbers in a value. A narrative loses its markup.
     static func text(of json: JSONValue?, isNarrative: Bool = false) -> Bytes {
+        var text = Bytes()
+        append(json, isNarrative: isNarrative, to: &text)
+        return text
+    }
+
+    private static func append(_ json: JSONValue?, isNarrative: Bool, to all: inout Bytes) {
         switch json {
-        case .string(let text): fold(isNarrative ? withoutMarkup(text) : text)
-        case .number(let text): Bytes(text.utf8)
-        case .array(let values): values.flatMap { text(of: $0) + [0] }
+        case .string(let text): all += fold(isNarrative ? withoutMarkup(text) : text)
+        case .number(let text): all += text.utf8
+        case .array(let values):
+            for value in values {
+                append(value, isNarrative: false, to: &all)
+                all.append(0)
+            }
         case .object(let object):
-            object.members.filter { $0.name != "resourceType" }
-                .flatMap { text(of: $0.value, isNarrative: $0.name == "div") + [0] }
-        case .bool, .null, nil: []
+            for member in object.members where member.name != "resourceType" {
+                append(member.value, isNarrative: member.name == "div", to: &all)
+                all.append(0)
+            }
+        case .bool, .null, nil: break
         }
     }
 

@@ -13,6 +13,8 @@ enum NameMatching {
 }
 
 extension ValueParser {
+    private static let postcodeID = Parameter.standard("address-postalcode", of: "Patient")?.id
+
     func string(_ text: String, _ modifier: String?) throws(SearchError) -> ValueTest {
         if modifier == "exact" {
             let term = Term.make(id, .string, StringFolding.fold(text))
@@ -39,13 +41,16 @@ extension ValueParser {
                 let name = NameWords(folded: StringFolding.fold(text))
                 return names == .words ? name.hasWords(startingWith: query) : name.isSame(as: query)
             }, filters: tags.map { .prefix(Term.make(id, $0, key), isExact: false) })
-        return .any(of: [start, words])
+        var test = ValueTest.any(of: [start, words])
+        // A postcode is always an address part, so the terms of its letters lead to every match. That saves a seek.
+        if id == Self.postcodeID, key != needle { test.filters = words.filters }
+        return test
     }
 
     private func containing(_ needle: Bytes) -> ValueTest {
         let letters = names == .words ? NameWords.letters(of: needle) : []
         func hasLetters(_ folded: Bytes) -> Bool {
-            !letters.isEmpty && NameWords.letters(of: folded).contains(letters)
+            !letters.isEmpty && NameWords.letters(of: folded)[...].contains(run: letters)
         }
         return ValueTest(
             matches: { value in
@@ -53,8 +58,8 @@ extension ValueParser {
                     return false
                 }
                 if case .name = value, hasLetters(folded) { return true }
-                return folded.contains(needle)
-            }, filters: [.scan(id, .string) { $0.contains(needle) || hasLetters(Bytes($0)) }])
+                return folded[...].contains(run: needle)
+            }, filters: [.scan(id, .string) { $0.contains(run: needle) || hasLetters(Bytes($0)) }])
     }
 
     /// `:text` matches the start of any word.

@@ -7,35 +7,6 @@ package struct DerivedPosting: Sendable {
     package var position: VersionPosition
 }
 
-/// What the derived index knows about a live version without reading it.
-package struct DerivedEntry: Hashable, Sendable {
-    package var key: Bytes
-    /// The version's timestamp.
-    package var microseconds: UInt64
-    package var terms: [Bytes]
-}
-
-extension DerivedEntry {
-    func encode(under row: Bytes) -> Bytes {
-        DerivedValue.encode(under: row) { writer in
-            writer.writeLengthPrefixed(key)
-            writer.writeVarint(microseconds)
-            writer.writeList(terms) { $0.writeLengthPrefixed($1) }
-        }
-    }
-
-    init(decoding value: Bytes, under row: Bytes) throws(RecordStoreError) {
-        self = try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in
-            DerivedEntry(
-                key: Bytes(try reader.readLengthPrefixed("key")),
-                microseconds: try reader.readVarint("timestamp"),
-                terms: try reader.readList("terms") { reader throws(DecodingFailure) in
-                    Bytes(try reader.readLengthPrefixed("term"))
-                })
-        }
-    }
-}
-
 extension KeyLayout {
     /// A live version's entry, or its `oversized` row.
     func derivedRow(
@@ -45,9 +16,12 @@ extension KeyLayout {
             return (derived(.oversized, key: record.key), StoredIndexEntry.value)
         }
         let row = derived(entry: position)
-        let entry = DerivedEntry(
-            key: record.key, microseconds: timestamp.microseconds, terms: terms)
-        return (row, entry.encode(under: row))
+        let value = DerivedValue.encode(under: row) { writer in
+            writer.writeLengthPrefixed(record.key)
+            writer.writeVarint(timestamp.microseconds)
+            writer.writeList(terms) { $0.writeLengthPrefixed($1) }
+        }
+        return (row, value)
     }
 }
 

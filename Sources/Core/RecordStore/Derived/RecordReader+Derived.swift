@@ -126,6 +126,9 @@ package final class PostingCursor {
         do { return try nextInStore() } catch { throw .store(error) }
     }
 
+    /// Skips the remaining postings of the last term. The cursor must be ascending.
+    package func skipTerm() { scan.seek(to: KeyLayout.posting(term + [0])) }
+
     func nextInStore() throws(RecordStoreError) -> DerivedPosting? {
         guard try scan.next() else { return nil }
         let posting = scan.head

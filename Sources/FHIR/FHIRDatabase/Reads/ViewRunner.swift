@@ -74,7 +74,9 @@ struct ViewRunner: Sendable {
         /// For a view that reaches every partition by lookups.
         func runByLookups() throws(FHIRFailure) {
             let reads = PartitionReads(db.layout, own: nil, known)
-            let view = SearchView(reads, limits: db.limits.search, zone: db.settings.zone)
+            let view = SearchView(
+                reads, limits: db.limits.search, zone: db.settings.zone,
+                hasVersion5Terms: db.clusterLevel >= .five)
             do { _ = try run(view, now: wallClockMicroseconds()) } catch {
                 throw FHIRFailure(wrapping: error)
             }

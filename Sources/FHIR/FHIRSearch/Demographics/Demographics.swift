@@ -41,7 +41,7 @@ package struct Demographics: Sendable {
     }
 
     package var confidentiality: Confidentiality
-    package var names: [Name] = []
+    package var names: [Name]
     package var gender: String?
     package var formerGenders: [String]
     /// Days since 1970. A partial date counts as its first day.
@@ -61,21 +61,7 @@ package struct Demographics: Sendable {
         }
         birth = patient["birthDate"]?.string.flatMap(Self.day)
         death = patient["deceasedDateTime"]?.string.flatMap(Self.day)
-        let listed = patient["name"]?.array ?? []
-        let usual = Self.usualName(among: listed)
-        // Differs if the usual name has an end and, say, the official name has none.
-        let lasting =
-            listed.allSatisfy { Self.end(of: $0) == .max }
-            ? usual : Self.usualName(among: listed.map { Self.end(of: $0) == .max ? $0 : .null })
-        for (index, name) in listed.enumerated() where !name.has("use", equalTo: "anonymous") {
-            let isUsual = index == usual || index == lasting
-            let isInUse = isUsual || ["usual", "temp", "nickname"].contains(name["use"])
-            names.append(
-                Name(
-                    family: Self.name(name["family"]?.string ?? ""),
-                    given: (name["given"]?.array ?? []).compactMap(\.string).map(Self.name),
-                    isUsual: isUsual, currentUntil: isInUse ? Self.end(of: name) : .min))
-        }
+        names = Self.names(of: patient)
         // An invalidated record still leads to its successor, but it may have been restricted before.
         guard confidentiality == .unrestricted else { return }
         for address in patient["address"]?.array ?? [] {
@@ -91,6 +77,26 @@ package struct Demographics: Sendable {
         practices = (patient["generalPractitioner"]?.array ?? []).compactMap {
             $0["identifier"]?["value"]?.string.map(Self.code)
         }
+    }
+
+    static func names(of patient: JSONObject) -> [Name] {
+        var names: [Name] = []
+        let listed = patient["name"]?.array ?? []
+        let usual = usualName(among: listed)
+        // Differs if the usual name has an end and, say, the official name has none.
+        let lasting =
+            listed.allSatisfy { end(of: $0) == .max }
+            ? usual : usualName(among: listed.map { end(of: $0) == .max ? $0 : .null })
+        for (index, name) in listed.enumerated() where !name.has("use", equalTo: "anonymous") {
+            let isUsual = index == usual || index == lasting
+            let isInUse = isUsual || ["usual", "temp", "nickname"].contains(name["use"])
+            names.append(
+                Name(
+                    family: Self.name(name["family"]?.string ?? ""),
+                    given: (name["given"]?.array ?? []).compactMap(\.string).map(Self.name),
+                    isUsual: isUsual, currentUntil: isInUse ? end(of: name) : .min))
+        }
+        return names
     }
 
     /// The index of the usual name, or else of the official one, or else of one without a use.

@@ -26,6 +26,8 @@ package struct PatientMatch: Sendable {
 
     private static let itemsMax = 20
     private static let nameBytesMax = 200
+    /// With more, the seeks would cost more than reading everyone who was born on the date.
+    private static let soundFiltersMax = 2_000
     private static let conflictFactor = 0.8
 
     private let wanted: Demographics
@@ -102,21 +104,21 @@ package struct PatientMatch: Sendable {
 
     /// The best first.
     package func candidates(in view: SearchView) throws -> [Candidate] {
-        var criteria: [Criterion] = []
+        var hits: [Hit] = []
         if !identifiers.isEmpty, let parameter = Parameter.standard("identifier", of: "Patient") {
             let tests: [ValueTest] = spellings.flatMap { system, values in
                 values.map { view.parser(parameter).token(system: system, code: $0) }
             }
-            criteria.append(view.criterion(parameter, .any(of: tests)))
+            hits = try view.findAll("Patient", [view.criterion(parameter, .any(of: tests))])
         }
         let dates: [String] = [birthDate, birthDate.flatMap(EntryErrors.swapped)].compactMap(\.self)
-        if !dates.isEmpty, !traces.isEmpty,
-            let born = try view.criterion("birthdate", dates.joined(separator: ","), of: "Patient")
-        {
-            criteria.append(born)
+        if !dates.isEmpty, !traces.isEmpty {
+            let identified = Set(hits.map(\.key))
+            hits += try view.findAll("Patient", namesakes(bornOn: dates, view)).filter {
+                !identified.contains($0.key)
+            }
         }
         var (found, bytes): ([Candidate], Int) = ([], 0)
-        var hits = try view.findAll("Patient", [.any(of: criteria)])
         let numbered = Set(
             (identifiers[NHSNumber.system] ?? []).map { Bytes("Patient/\($0)".utf8) }
         ).subtracting(hits.map(\.key))
@@ -134,11 +136,10 @@ package struct PatientMatch: Sendable {
         // These dates have about 30 times as many patients, so they come last, and need the family name.
         if let birthDate, !families.isEmpty, !traces.isEmpty,
             found.allSatisfy({ $0.grade == .possible }),
-            let born = try view.criterion(
-                "birthdate", EntryErrors.mistyped(birthDate).joined(separator: ","), of: "Patient"),
             let named = try view.criterion("family", families.joined(separator: ","), of: "Patient")
         {
-            try view.findAll("Patient", [born, named]).forEach(add)
+            let born = try namesakes(bornOn: EntryErrors.mistyped(birthDate), view)
+            try view.findAll("Patient", [named] + born).forEach(add)
         }
         // Merged records are one candidate, with the best of their scores.
         found = Array(
@@ -150,6 +151,19 @@ package struct PatientMatch: Sendable {
             }
         }
         return found.sorted { ($1.score, $0.patient.key.id) < ($0.score, $1.patient.key.id) }
+    }
+
+    /// Criteria for the Patients who were born on one of the dates, and whose names may score.
+    private func namesakes(bornOn dates: [String], _ view: SearchView) throws -> [Criterion] {
+        let born = try view.criterion("birthdate", dates.joined(separator: ","), of: "Patient")
+        let days: [Int] = dates.compactMap(Demographics.day)
+        let filters: [TermFilter] =
+            view.hasVersion5Terms
+            ? traces.flatMap { TraceTerms.soundFilters(for: $0, days: days) } : []
+        let sounding: Criterion? =
+            (1...Self.soundFiltersMax).contains(filters.count)
+            ? Criterion(matches: { _ in true }, filters: filters) : nil
+        return [sounding, born].compactMap(\.self)
     }
 
     private func graded(_ patient: Resource, _ view: SearchView) throws -> Candidate? {

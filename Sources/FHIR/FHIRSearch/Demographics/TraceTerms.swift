@@ -11,15 +11,21 @@ enum TraceTerms {
     private enum Kind: UInt8 {
         case family = 1
         case initials, sound, postcode, contact, practice, pharmacy, namePair
+        /// As `sound`, for a Patient whose id is no NHS number. Only `$match` reads it.
+        case otherSound
     }
 
     /// Texts are cut here, which keeps a term within `Term.bytesMax`.
     private static let textBytesMax = 80
     private static let id: Bytes = [Term.typeByte("Patient"), Term.traceOrdinal]
     static let namePairID: Bytes = id + [Kind.namePair.rawValue]
+    static let otherSoundID: Bytes = id + [Kind.otherSound.rawValue]
 
-    static func terms(of patient: JSONObject) -> [Bytes] {
-        guard patient["id"]?.string.map(NHSNumber.isValid) == true else { return [] }
+    /// - Parameter withAnyID: a Patient whose id is no NHS number gets sound terms.
+    static func terms(of patient: JSONObject, withAnyID: Bool) -> [Bytes] {
+        guard patient["id"]?.string.map(NHSNumber.isValid) == true else {
+            return withAnyID ? otherSounds(of: patient) : []
+        }
         let details = Demographics(patient)
         var terms: [Bytes] =
             PatientIdentity.nominatedPharmacy(of: patient).map { [term(nominating: $0)] } ?? []
@@ -33,6 +39,28 @@ enum TraceTerms {
         terms += details.postcodes.map { start(.postcode, $0.value) + born }
         terms += (details.phones + details.emails).map { start(.contact, $0.value) + born }
         return terms + details.practices.map { start(.practice, $0) + born }
+    }
+
+    private static func otherSounds(of patient: JSONObject) -> [Bytes] {
+        guard let born = patient["birthDate"]?.string.flatMap(Demographics.day).map(bytes) else {
+            return []
+        }
+        return Demographics.names(of: patient).flatMap { name -> [Bytes] in
+            let rest = born + ended(name.family) + ended(name.given.first ?? [])
+            return name.sounds.map { start(.otherSound, Bytes($0.prefix(8))) + rest }
+        }
+    }
+
+    /// For a fuzzy trace by name, among Patients with any id. A match who was born on one of the days has a term in one of them.
+    static func soundFilters(for trace: Trace, days: [Int]) -> [TermFilter] {
+        let starts: [Bytes] = trace.sounds.flatMap { sound in
+            [Kind.sound, .otherSound].map { start($0, Bytes(sound.prefix(8))) }
+        }
+        return days.flatMap { day -> [TermFilter] in
+            var onDay = trace
+            onDay.birth = day...day
+            return starts.map { nameFilter($0, onDay) }
+        }
     }
 
     /// Entries of release 0.3.0 lack it. It only serves to find changes since cluster level 4, so it needs no reindex.

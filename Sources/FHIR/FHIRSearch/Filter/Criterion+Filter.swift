@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRSchema
 import Primitives
+import RecordModel
 
 /// Turns a `_filter` into criteria.
 extension SearchView {
@@ -61,7 +62,8 @@ extension SearchView {
             }
         }
         guard let test = try valueTest(parameter, comparing, value) else { throw unsupported }
-        return comparing == .ni ? criterion(parameter, test).negated : criterion(parameter, test)
+        let positive = criterion(parameter, test).on(parameter)
+        return comparing == .ni ? positive.negated : positive
     }
 
     private func valueTest(
@@ -80,7 +82,13 @@ extension SearchView {
             return try test(parameter, nil, value)
         case (.token, .ne):
             let equal = try test(parameter, nil, value)
-            return ValueTest(matches: { if case .token = $0 { !equal.matches($0) } else { false } })
+            let proving = (equal.filters ?? []).filter(\.isExact)
+            let others = TermFilter(
+                range: .prefix(Term.make(parameter.id, .token)),
+                accepts: { term in !proving.contains { $0.matches(term) } })
+            return ValueTest(
+                matches: { if case .token = $0 { !equal.matches($0) } else { false } },
+                filters: [others])
         case (.token, .ss), (.uri, .sw): return try test(parameter, "below", value)
         case (.token, .sb): return try test(parameter, "above", value)
         case (.token, .in), (.token, .ni): return try test(parameter, "in", text)
@@ -105,7 +113,7 @@ extension SearchView {
         switch comparing {
         case .eq: compare = { $0 == needle }
         case .ne: compare = { $0 != needle }
-        case .co: compare = { $0.contains(needle) }
+        case .co: compare = { $0[...].contains(run: needle) }
         case .sw: compare = { $0.starts(with: needle) }
         case .ew: compare = { $0.suffix(needle.count).elementsEqual(needle) }
         default: return nil

@@ -10,6 +10,8 @@ struct Candidates {
     private static let fewCandidates = 2
     /// Failed candidates before the gathered ones are narrowed.
     private static let missesMin = 4
+    /// A criterion is streamed if so many seeks find all its terms.
+    static let streamSeeksMax = 32
 
     private let view: SearchView
     private let type: String
@@ -28,33 +30,38 @@ struct Candidates {
     private var sieve: Intersection?
     private var misses = 0
     private let criterionCount: Int
-    private let usesNamePairs: Bool
+    /// Inexact filters stand in for those of some criteria.
+    private let isJoined: Bool
     private var streamsAllCriteria = false
     /// The last candidate is known to pass a filter of every criterion.
     private(set) var passesFilters = false
     /// Candidates to stream before the probes continue.
     private var credit = 0
 
-    /// - Parameter filters: of each criterion that the index can answer.
-    init(
-        _ view: SearchView, type: String, filters: [[TermFilter]],
-        in window: Range<VersionPosition>, descending: Bool,
-        streams: Bool
-    ) {
+    init(_ view: SearchView, _ selection: Selection, descending: Bool, streams: Bool) {
         self.view = view
-        self.type = type
-        let window = window.clamped(to: view.positions)
-        self.window = window
+        let (type, window) = (selection.type, selection.window.clamped(to: view.positions))
+        (self.type, self.window) = (type, window)
         self.descending = descending
         self.streams = streams
-        criterionCount = filters.count
-        let paired = type == "Patient" && view.hasNamePairs ? NamePairs.joining(filters) : nil
-        usesNamePairs = paired != nil
-        if usesNamePairs { view.plan.note("name-pairs", on: type) }
-        probes = (paired ?? filters).map { Probe(all: $0, filters: $0[...]) }
-        if !streams {
-            probes.append(Probe(all: [], filters: [], wholeType: (type, window)))
+        var lists: [[TermFilter]] = []
+        for criterion in selection.criteria {
+            if let filters = criterion.filters { lists += [filters] + criterion.implied }
         }
+        criterionCount = lists.count
+        if type == "Patient", view.hasNamePairs, let paired = NamePairs.joining(lists) {
+            lists = paired
+            view.plan.note("name-pairs", on: type)
+        }
+        while view.hasVersion5Terms, let joined = JoinedBounds.joining(lists, of: type) {
+            lists = joined
+        }
+        isJoined = lists.count < criterionCount
+        if lists.count > 1, let rare = lists.firstIndex(where: { $0.first?.isLikelyRare == true }) {
+            lists.insert(lists.remove(at: rare), at: 0)
+        }
+        probes = lists.map { Probe($0) }
+        if !streams { probes.append(Probe([], wholeType: (type, window))) }
     }
 
     /// Whether the remaining candidates are in memory.
@@ -85,7 +92,8 @@ struct Candidates {
         misses += 1
         guard misses >= Self.missesMin, remaining > Self.fewCandidates else { return }
         if misses == Self.missesMin, remaining > view.limits.probeRows {
-            let lists = try suspendProbes(withTermsUpTo: min(256, 32 + remaining / 64))
+            let lists = try suspendProbes(
+                withTermsUpTo: min(256, Self.streamSeeksMax + remaining / 64))
             if !lists.isEmpty {
                 sieve = try Intersection(view, of: lists, in: window, descending: descending)
                 view.plan.note("intersection", on: type)
@@ -114,10 +122,10 @@ struct Candidates {
                 number += 1
                 continue
             }
-            let positions = Set(probes.remove(at: number).positions.filter(window.contains))
+            let positions = probes.remove(at: number).positions(in: window)
             gathered =
-                gathered?.filter(positions.contains)
-                ?? (descending ? positions.sorted() : positions.sorted(by: >))
+                gathered?.filter { positions.first(notBelow: $0) == $0 }
+                ?? (descending ? positions : positions.reversed())
         }
     }
 
@@ -134,9 +142,7 @@ struct Candidates {
         if stream == nil, streams { try openStream() }
         let rowsMax = view.limits.candidatesMax
         // Without their positions: only a sieve can use them now.
-        suspended += probes.filter { $0.rows > rowsMax }.map {
-            Probe(all: $0.all, filters: $0.all[...], wholeType: $0.wholeType, rows: $0.rows)
-        }
+        suspended += probes.filter { $0.rows > rowsMax }.map(\.emptied)
         probes.removeAll { $0.rows > rowsMax }
         // As much work as one probe has just done.
         credit = max(1, view.limits.probeRows / SearchLimits.entryWork)
@@ -146,7 +152,7 @@ struct Candidates {
     private mutating func suspendProbes(withTermsUpTo seeksMax: Int) throws -> [[Bytes]] {
         var (lists, others): ([[Bytes]], [Probe]) = ([], [])
         for probe in probes.sorted(by: { $0.spread > $1.spread }) {
-            if let few = try view.distinctTerms(probe.all, seeksMax: seeksMax) {
+            if let few = try probe.fewTerms(view, seeksMax: seeksMax) {
                 lists.append(few)
                 suspended.append(probe)
             } else {
@@ -159,62 +165,26 @@ struct Candidates {
 
     /// The criteria that it streams need no more probing.
     private mutating func openStream() throws {
-        let lists = try suspendProbes(withTermsUpTo: 32)
-        streamsAllCriteria = probes.isEmpty && !usesNamePairs
+        let lists = try suspendProbes(withTermsUpTo: Self.streamSeeksMax)
+        streamsAllCriteria = probes.isEmpty && !isJoined
         view.plan.note(
             lists.isEmpty ? "scan" : lists.count == 1 ? "stream" : "intersection", on: type)
         stream = try Intersection(
             view, of: lists.isEmpty ? [[Term.all(of: type)]] : lists, in: window,
             descending: descending)
     }
+}
 
-    /// Gathers the postings of one criterion, some at a time.
-    private struct Probe {
-        let all: [TermFilter]
-        var filters: ArraySlice<TermFilter>
-        /// Read in place of filters.
-        var wholeType: (name: String, window: Range<VersionPosition>)?
-        var typeCursor: TermCursor?
-        var cursor: PostingCursor?
-        var positions: [VersionPosition] = []
-        var rows = 0
+extension TermFilter {
+    private static let contactIDs: [Bytes] = [
+        "identifier", "address-postalcode", "telecom", "phone", "email",
+    ].compactMap { Parameter.standard($0, of: "Patient")?.id }
 
-        /// The revisions that the postings so far span.
-        var spread: Int64 {
-            (positions.max()?.revision.rawValue ?? 0) - (positions.min()?.revision.rawValue ?? 0)
-        }
-
-        /// - Returns: true once all postings have been gathered.
-        mutating func advance(_ view: SearchView, by count: Int) throws -> Bool {
-            if typeCursor == nil, let wholeType {
-                typeCursor = try view.reader.postings(
-                    of: Term.all(of: wholeType.name), in: wholeType.window, descending: false)
-            }
-            for _ in 0..<count {
-                if let position = try typeCursor?.next() {
-                    rows += 1
-                    try view.charge(steps: 1)
-                    positions.append(position)
-                    continue
-                }
-                guard let filter = filters.first else { return true }
-                if cursor == nil {
-                    view.plan.seeks += 1
-                    try view.charge(SearchLimits.entryWork)
-                }
-                let open = try cursor ?? view.reader.postings(in: filter.range)
-                guard let posting = try open.next() else {
-                    cursor = nil
-                    filters.removeFirst()
-                    continue
-                }
-                cursor = open
-                rows += 1
-                view.plan.rows += 1
-                try view.charge(1)
-                if filter.accepts?(posting.term) != false { positions.append(posting.position) }
-            }
-            return filters.isEmpty && typeCursor?.head == nil
-        }
+    /// A guess, which only decides the order of the probes: one that ends with few candidates saves the others' seeks.
+    fileprivate var isLikelyRare: Bool {
+        let term = range.lower
+        return term.count > 2
+            && (term[2] == Term.Tag.reference.rawValue
+                || Self.contactIDs.contains { term.starts(with: $0) })
     }
 }

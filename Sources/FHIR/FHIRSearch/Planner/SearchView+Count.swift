@@ -84,11 +84,13 @@ extension SearchView {
         Int, stoppedAt: VersionPosition?
     ) {
         var count = 0
-        let add: () -> Void = { count += 1 }
-        let stoppedAt = try visit(selection, workMax: work + units, onProvenMatch: add) { _ in
+        func add() -> Bool {
             count += 1
             return true
         }
+        let stoppedAt = try visit(
+            selection, workMax: work + units, isCounting: true, onProvenMatch: { _ in add() },
+            { _ in add() })
         return (count, stoppedAt)
     }
 }

@@ -128,12 +128,22 @@ extension SearchView {
             else { return nil }
             selection.foreign = foreign
         }
-        var hits: [Hit] = []
-        let stoppedAt = try visit(selection, workMax: work + limits.workMax / 10) { hit in
-            hits.append(hit)
-            return hits.count <= limits.innerMatchesMax
+        var (hits, proven): ([Hit], [VersionPosition]) = ([], [])
+        var areFew: Bool { hits.count + proven.count <= limits.innerMatchesMax }
+        let deferred: (VersionPosition) -> Bool = { position in
+            proven.append(position)
+            return areFew
         }
-        return stoppedAt == nil && hits.count <= limits.innerMatchesMax ? hits : nil
+        let stoppedAt = try visit(
+            selection, workMax: work + limits.workMax / 10, onProvenMatch: deferred
+        ) { hit in
+            hits.append(hit)
+            return areFew
+        }
+        guard stoppedAt == nil, areFew else { return nil }
+        return try (hits + proven.compactMap { try hit(at: $0, []) }).sorted {
+            $0.position < $1.position
+        }
     }
 
     private func matches(_ resource: Resource, _ criteria: [Criterion]) throws -> Bool {
@@ -168,8 +178,12 @@ extension SearchView {
         case .matching(let criterion): confining = [criterion]
         }
         let isOwnOnly = traits.isAllLocal || criteria.contains(where: \.isPartitionBound)
-        let criteria = try (confining + criteria.filter { !$0.isPartitionBound }).map {
-            try $0.located()
+        let criteria: [Criterion] = try (confining + criteria.filter { !$0.isPartitionBound }).map {
+            var located = try $0.located()
+            if let opposite = located.opposite, screen?.mayAlter(opposite.parameter) == true {
+                located.opposite = nil
+            }
+            return located
         }
         let window = criteria.compactMap(\.positions).reduce(allPositions) { $0.clamped(to: $1) }
         return Selection(
@@ -177,10 +191,13 @@ extension SearchView {
             foreignWindow: isOwnOnly ? nil : .first(of: Revision(.min)) ..< .first(of: .none))
     }
 
-    /// - Parameter onProvenMatch: called in place of `body` where the postings prove a match, which saves reading its entry.
+    /// - Parameters:
+    ///   - isCounting: the caller is shown no match.
+    ///   - onProvenMatch: called in place of `body` where the postings prove a match, which saves reading its entry.
     func visit(
         _ selection: Selection, descending: Bool = false, streams: Bool = true, workMax: Int? = nil,
-        onProvenMatch: (() -> Void)? = nil, _ body: (Hit) throws -> Bool
+        isCounting: Bool = false, onProvenMatch: ((VersionPosition) -> Bool)? = nil,
+        _ body: (Hit) throws -> Bool
     ) throws -> VersionPosition? {
         let (type, criteria, confining, window) = (
             selection.type, selection.criteria, selection.confining, selection.window
@@ -229,20 +246,20 @@ extension SearchView {
             let isExact =
                 screen?.affects(type) != true
                 && criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }
-            var candidates = Candidates(
-                self, type: type, filters: criteria.compactMap(\.filters), in: window,
-                descending: descending, streams: streams)
+            var candidates = Candidates(self, selection, descending: descending, streams: streams)
+            let exclusion = Exclusion(self, selection, descending: descending)
             while let position = try candidates.next() {
                 guard try others.isEmpty || passOthers(before: position) else { return nil }
                 if isExact, candidates.passesFilters, let onProvenMatch {
-                    onProvenMatch()
-                } else if let hit = try hit(
-                    at: position, criteria, isCounting: onProvenMatch != nil)
-                {
-                    guard try body(hit) else { return nil }
-                } else if work < min(workMax ?? .max, limits.workMax) / 4 {
-                    // Rows save disk reads but count as work, so they must not use up the limit.
-                    try candidates.noteMiss()
+                    guard onProvenMatch(position) else { return nil }
+                } else if try exclusion?.contains(position) != true {
+                    if let hit = try hit(at: position, criteria, isCounting: isCounting) {
+                        guard try body(hit) else { return nil }
+                    } else if work < min(workMax ?? .max, limits.workMax) / 4 {
+                        // Rows save disk reads but count as work, so they must not use up the limit.
+                        try candidates.noteMiss()
+                        try exclusion?.noteMiss(at: position)
+                    }
                 }
                 // The position goes into a page token, so it must not be that of a hidden resource.
                 if work > workMax ?? limits.workMax,
@@ -264,7 +281,7 @@ extension SearchView {
         let entry = try reader.derivedEntry(at: position)
         var undecided: [Criterion] = []
         for criterion in criteria {
-            try charge((criterion.filters?.count ?? 0) * entry.terms.count / 256)
+            try charge((criterion.filters?.count ?? 0) * entry.termCount / 256)
             switch criterion.matches(entry) {
             case false?: return nil
             case true?: break
@@ -281,22 +298,6 @@ extension SearchView {
         (hit.loaded, hit.isScreened) = (retained(resource), screen != nil)
         hit.isRedacted = resource !== stored
         return try matches(resource, resource === stored ? undecided : criteria) ? hit : nil
-    }
-
-    /// The terms in the index that pass the filters, if they are few.
-    func distinctTerms(_ filters: [TermFilter], seeksMax: Int) throws -> [Bytes]? {
-        var (terms, seeks) = (Set<Bytes>(), 0)
-        for filter in filters {
-            var cursor = try reader.terms(in: filter.range, descending: false)
-            while true {
-                seeks += 1
-                guard seeks <= seeksMax else { return nil }
-                plan.seeks += 1
-                guard let term = try cursor.next() else { break }
-                if filter.matches(term) { terms.insert(term) }
-            }
-        }
-        return Array(terms)
     }
 }
 

@@ -148,12 +148,12 @@ extension SearchView {
                 by: key.precedes)
         }
         if sortsByTerms(parameter), !hit.isRedacted, let entry = hit.entry {
-            let terms = entry.terms.filter { term in
-                term.starts(with: parameter.id)
-                    && tags.contains { $0.tag.rawValue == term[parameter.id.count] }
+            let terms = entry.terms(in: .prefix(parameter.id)).filter { term in
+                tags.contains { $0.tag.rawValue == term[parameter.id.count] }
             }
             if terms.allSatisfy({ $0.count < Term.bytesMax }) { return firstValue(of: terms) }
         }
+        if let value = numberInEntry(of: hit, parameter) { return value }
         let resource = try hit.resource(in: self)
         hit.loaded = resource
         if !required.isEmpty {
@@ -164,6 +164,20 @@ extension SearchView {
             return firstValue(of: terms)
         }
         return key.firstValue(of: parameter.values(in: resource.node, zone: zone))
+    }
+
+    /// The sort value of a resource whose entry shows that it has at most one number, and no range; nil otherwise.
+    private func numberInEntry(of hit: Hit, _ parameter: Parameter) -> Bytes?? {
+        guard parameter.kind != .date, parameter.marksRepeats, hasVersion5Terms,
+            isIndexed(parameter), screen?.mayAlter(parameter) != true, !hit.isRedacted,
+            let terms = hit.entry?.terms(in: .prefix(parameter.id))
+        else { return nil }
+        func tag(_ term: Bytes) -> Term.Tag? { Term.Tag(rawValue: term[parameter.id.count]) }
+        guard terms.allSatisfy({ tag($0) == .number || tag($0) == .canonicalNumber }) else {
+            return nil
+        }
+        let term = terms.first { tag($0) == .canonicalNumber } ?? terms.first
+        return .some(term.map { Bytes($0.suffix(8)) })
     }
 }
 

@@ -26,10 +26,7 @@ extension SearchView {
             return true
         }
 
-        var candidates = Candidates(
-            self, type: type, filters: selection.criteria.compactMap(\.filters),
-            in: selection.window,
-            descending: false, streams: true)
+        var candidates = Candidates(self, selection, descending: false, streams: true)
         var walk = SortedWalk(self, selection, parameter, ranking)
         func walkEnds(within units: Int) throws -> Bool {
             let end = work + units
@@ -140,12 +137,7 @@ private struct SortedWalk {
 
     /// Saves reading the entries of the positions that the list has passed over.
     private func mayMatch(_ position: VersionPosition) -> Bool {
-        var (low, high) = (0, listed.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if listed[middle] < position { low = middle + 1 } else { high = middle }
-        }
-        return low < listed.count ? listed[low] == position : !isListComplete
+        listed.first(notBelow: position).map { $0 == position } ?? !isListComplete
     }
 
     /// Leaves out the ties that earlier pages have shown.
