@@ -2,20 +2,25 @@
 
 import os
 import shutil
+import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 from lib import backups, processes
 from lib.cluster import ClusterError
 
-from . import postgresql, recovery, spine_people
+from . import http_load, postgresql, recovery, spine_people
 from .fhir import disk_bytes
 from .national_phases import Figures
 from .size_cluster import FOREVER, Member, Site, peak_mib
 from .size_load import EXPECTED_BYTES_PER_PATIENT
 from .size_serving import SEARCHES, search, seeded
+from .spine_requests import Request, checked
 
 SAMPLE = 100
+READ_INTERVAL_SECONDS = 0.2
 LOADED_BASE = "fhir-first"
 # The table of `bench fhir`. As usual in a first load, its indexes are built afterwards.
 TABLE = "CREATE TABLE resources (resource jsonb NOT NULL, id text GENERATED ALWAYS AS (resource->>'id') STORED)"
@@ -87,20 +92,41 @@ def run_pipeline(site: Site) -> Figures:
     return recovery.measure_pipeline(site.folder / "loaded" / "n1" / "data", site.scratch, identity, backups.make_identity(identity))
 
 
+def await_read(member: Member, read: Request, ended: threading.Event) -> float:
+    """When the read first found its patient. It must succeed once `ended` is set."""
+    while True:
+        is_last = ended.wait(READ_INTERVAL_SECONDS)
+        try:
+            with closing(http_load.Connection(member.first.fhir_port, member.target.tls)) as connection:
+                checked([read], [connection.exchange(read.encoded)])
+            return time.monotonic()
+        except (OSError, ClusterError):  # The member is down, or the base is empty or closed.
+            if is_last:
+                raise
+
+
 def restore(site: Site, is_online: bool) -> Figures:
-    """Until every base's index is complete, and a search has found its patient."""
+    """Until every base's index is complete, and a search has found its patient. `first_read_seconds` ends at the first PDS read."""
     member, backup = Member(site, site.cache_for(site.state_bytes("loaded")), "restored"), site.folder / "backup"
     if is_online:
         member.serve()
+    workload = site.subject(member).workload
+    read = workload.read(workload.anyone())
 
     def work() -> Figures:
         target = member.connection if is_online else ["--data-dir", member.first.data, "--encryption-key-file", member.encryption_key]
-        figures = member.execute("snapshot", "restore", backup / "repository", "--identity", backup / "identity.txt",
-                                 "--scratch-dir", site.scratch, *target)
-        member.serve()
-        member.wait_indexed()
-        check_searches(site, member, 1)
-        return figures
+        began, ended = time.monotonic(), threading.Event()
+        with ThreadPoolExecutor(1) as pool:
+            first_read = pool.submit(await_read, member, read, ended)
+            try:
+                figures = member.execute("snapshot", "restore", backup / "repository", "--identity", backup / "identity.txt",
+                                         "--scratch-dir", site.scratch, *target)
+                member.serve()
+                member.wait_indexed()
+                check_searches(site, member, 1)
+            finally:
+                ended.set()
+        return figures | {"first_read_seconds": first_read.result() - began}
 
     figures = timed(member, work)
     check_state(site, member)

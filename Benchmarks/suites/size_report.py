@@ -25,6 +25,7 @@ ROWS = {
     "Mix: most table reads in flight": "mix.peak_in_flight", "Mix: peak memory, MiB": "mix.peak_mib",
     "Mix: busiest thread": "mix.busiest_thread", f"Its CPU at {NATIONAL_PEAK:,} requests a second, % of a core": "mix.busiest_thread_percent",
     "Mix in memory: table reads per request": "memory.table_reads", "Mix in memory: bytes from the device per request": "memory.device_bytes",
+    **{f"{BULK[kind]} until the first PDS read, s": f"{kind}.first_read_seconds" for kind in RESTORES},
     **{f"{title}{what}": f"{phase}.{name}" for phase, title in BULK.items() for what, name in (
         (", s", "seconds"), (": peak memory of a member, MiB", "peak_mib"), (": peak memory of `spinectl`, MiB", "spinectl_peak_mib"))}}
 
@@ -55,6 +56,7 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
           for kind in RESTORES),
         *((f"{BULK[kind]} ÷ `age`, `zstd` and `tar` of the state", "s", of(f"{kind}.seconds"), of("pipeline.pipeline_restore"), "<=", 2)
           for kind in RESTORES),
+        ("Online restore until the first PDS read ÷ the same", "s", of("online.first_read_seconds"), of("pipeline.pipeline_restore"), "<=", 3),
         ("First load's rate ÷ PostgreSQL's", "a second", of("first-load.rate"), of("postgresql.rate"), ">=", 1.5),
         *((f"CPU per result of `Patient?family=…&{name}=…` ÷ with a tenth of the patients", "µs", per_result(f"{name}_full"),
            per_result(f"{name}_tenth"), "<=", 1.2) for name in SEARCHES)]

@@ -236,7 +236,8 @@ extension RecoveryService {
                     {
                         status.recordsIndexed = count
                     }
-                    if let index = try reader.restoredIndex() {
+                    if let (index, records) = try reader.restoredIndex() {
+                        (status.index.records, status.index.updated) = (records, index.microseconds)
                         status.index.nextSequence = index.nextSequence
                         status.index.secondsLeft = index.secondsLeft
                         status.index.abandoned = index.isAbandoned

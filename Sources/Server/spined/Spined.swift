@@ -151,7 +151,7 @@ struct Spined: AsyncParsableCommand {
         let signals = await StopSignals()
         // RocksDB creates its files with 0644 and its directories with 0755.
         umask(0o077)
-        raiseFileLimit()
+        NodeConfiguration.raiseDescriptorLimit()
         let pools = try machine.pools()
         // The FHIR port uses SwiftNIO's shared loops, whose number can be set only before their first use.
         NIOSingletons.groupLoopCountSuggestion = pools.fhirLoops
@@ -366,13 +366,5 @@ struct Spined: AsyncParsableCommand {
 
     private static func listeners(_ urls: String, flag: String) throws -> [HostPort] {
         HostPort.listeners(for: try HostPort.listWithSockets(urls, flag: flag))
-    }
-
-    /// Clients, peers and table files each take a descriptor: what the system allows is taken.
-    private func raiseFileLimit() {
-        var limit = rlimit()
-        guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return }
-        limit.rlim_cur = limit.rlim_max
-        setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
     }
 }

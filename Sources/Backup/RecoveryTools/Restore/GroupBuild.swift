@@ -18,7 +18,8 @@ final class GroupBuild: @unchecked Sendable {
 
     /// The sorters of one running job, as in `ShardLoader.Output`.
     struct Lane: Sendable {
-        let tables, awaiting, entries, oversized: ExternalSorter
+        var tables: ExternalSorter
+        let awaiting, entries, oversized: ExternalSorter
         /// Rows of table `index` that are found after the pass over the records.
         var uncovered: ExternalSorter
         /// Only stores the runs of `ShardLoader.entryRows`.
@@ -46,6 +47,7 @@ final class GroupBuild: @unchecked Sendable {
     var lanes: [Lane]
     /// nil until the index has been prepared.
     var plan: IndexPlan?
+    private(set) var isParked = false
     private let meter: RestoreMeter
     private var started = 0
 
@@ -135,6 +137,15 @@ final class GroupBuild: @unchecked Sendable {
         try await streamCurrent(to: emit)
         try add(try adding(loader, tally))
         try await drain(try await cursor(of: lanes.map(\.tables)), to: emit)
+    }
+
+    /// After `streamRecords`: frees the memory, and the scratch files that the index does not need.
+    func park() async throws {
+        _ = try await cursor(of: lanes.map(\.awaiting))
+        for lane in lanes.indices {
+            lanes[lane].tables = ExternalSorter(scratch: workspace.scratch)
+        }
+        isParked = true
     }
 
     /// After `check`: emits the sorted rows with the index, in ascending order.

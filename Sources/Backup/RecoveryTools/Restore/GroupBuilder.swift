@@ -17,7 +17,7 @@ final class GroupBuilder {
     let source: any RestoreSource
     let meter: RestoreMeter
     let workspace: Workspace
-    private let level: ClusterLevel
+    let level: ClusterLevel
     private let zoneName: String
     /// By the group that holds them.
     private var parameters: [KeyspaceID: [Record]] = [:]
@@ -45,6 +45,7 @@ final class GroupBuilder {
             let (index, use) = try await index(of: keyspace)
             (loader.index, loader.isPacked) = (index, level >= .five)
             if use == .usable { archive = keyspace.index }
+            loader.isIndexDeferred = defersTerms
             loader.index?.derivedAfter = defersTerms ? Revision(.max) : archive?.revision ?? .none
             // A run that lacks the first pack must give the same state as one that has it.
             if use != .unsuitable {

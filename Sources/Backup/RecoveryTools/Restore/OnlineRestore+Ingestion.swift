@@ -1,5 +1,6 @@
 import BackupRepository
 import Foundation
+import NodeRuntime
 import Primitives
 import RecordModel
 import RecordStore
@@ -13,6 +14,8 @@ extension OnlineRestore {
     private static let ingestedVersionsMin: UInt64 = 10_000
     /// A group starts over when a majority of its replicas has missed rows.
     private static let attemptsMax = 3
+    /// Each build uses every core for most of its work. The others fill the gaps, in which it merges or waits for the cluster.
+    static let buildsMax = max(2, min(4, ProcessInfo.processInfo.activeProcessorCount / 4))
 
     /// - Returns: the jobs that are left for the log.
     func ingest(_ jobs: [(RestoredKeyspace, RestoreState?)], _ meter: RestoreMeter) async throws
@@ -26,12 +29,26 @@ extension OnlineRestore {
         }
         let large = jobs.map(\.0).filter { $0.rowCount >= least }
         guard !large.isEmpty else { return jobs }
-        // Settings are supported from cluster level 4, as ingestion is.
-        let found = try await client.clusterSettings()
-        guard found.supported else {
+        guard let builder = try await builder(meter) else {
             workspace.note("below cluster level 4 all rows go through the log, which is slower")
             return jobs
         }
+        for keyspace in large where !keyspace.id.isFHIR {
+            try await ingest([keyspace], from: builder)
+        }
+        // Each group keeps its scratch files until its index has been sent.
+        NodeConfiguration.raiseDescriptorLimit()
+        let began = ContinuousClock.now
+        try await ingest(large.filter(\.id.isFHIR), from: builder)
+        recordsTime = .now - began
+        return jobs.filter { $0.0.rowCount < least }
+    }
+
+    /// nil below cluster level 4.
+    func builder(_ meter: RestoreMeter) async throws -> GroupBuilder? {
+        // Settings are supported from cluster level 4, as ingestion is.
+        let found = try await client.clusterSettings()
+        guard found.supported else { return nil }
         var settings = ClusterSettings()
         for setting in found.settings {
             guard let name = ClusterSettings.Name(rawValue: setting.name) else { continue }
@@ -44,38 +61,79 @@ extension OnlineRestore {
             for (zone, count) in counts where 2 * count > members { settings.values[name] = zone }
         }
         let level: ClusterLevel = try await client.upgradeStatus().level >= 5 ? .five : .four
-        let builder = GroupBuilder(
-            source, settings: settings, level: level, meter: meter, workspace)
-        for keyspace in large { try await ingest(keyspace, from: builder) }
-        return jobs.filter { $0.0.rowCount < least }
+        return GroupBuilder(source, settings: settings, level: level, meter: meter, workspace)
     }
 
-    private func ingest(_ keyspace: RestoredKeyspace, from builder: GroupBuilder) async throws {
-        for _ in 0..<Self.attemptsMax {
-            let sender = PartSender(client, keyspace: keyspace.id, restoreID: id, workspace)
-            do {
-                try await sender.begin()
-                try await builder.begin(keyspace).stream(
-                    adding: { loader, tally in
-                        loader.stateRows(restoreID: "", tally).filter {
-                            $0.0.first == Table.derived.rawValue
-                        }
-                    }, to: { try await sender.send($0.bytes) })
-                try await sender.finish(keyspace)
-            } catch PartSender.End.verified {
-                return
-            } catch PartSender.End.lost {
+    /// Builds up to `buildsMax` of the groups at once.
+    private func ingest(_ keyspaces: [RestoredKeyspace], from builder: GroupBuilder) async throws {
+        var waiting: [(keyspace: RestoredKeyspace, attempts: Int)] = keyspaces.map { ($0, 0) }
+        try await withThrowingTaskGroup(of: (GroupBuild, PartSender.End?, Int).self) { tasks in
+            var running = 0
+            while true {
+                while running < Self.buildsMax, !waiting.isEmpty {
+                    let (keyspace, attempts) = waiting.removeFirst()
+                    let isEarly: Bool = servesEarly && keyspace.id.isFHIR && builder.level >= .five
+                    let build = try await builder.begin(keyspace, defersTerms: isEarly)
+                    tasks.addTask { [client, id] in
+                        (
+                            build, try await Self.attempt(build, isEarly: isEarly, id, client),
+                            attempts + 1
+                        )
+                    }
+                    running += 1
+                }
+                guard let (build, end, attempts) = try await tasks.next() else { return }
+                running -= 1
+                let keyspace = build.keyspace
+                if end == nil, build.isParked { unsentIndexes[keyspace.id] = build }
+                guard end == .lost else { continue }
                 workspace.note("keyspace \(keyspace.id): too few replicas have taken all its rows")
-            } catch {
-                await sender.settle()
-                throw error
+                guard attempts < Self.attemptsMax else {
+                    throw SpineError(
+                        code: .unavailable,
+                        message:
+                            "keyspace \(keyspace.id) was sent \(Self.attemptsMax) times; check that its members run, and that no other spinectl restores it"
+                    )
+                }
+                waiting.insert((keyspace, attempts), at: 0)
             }
         }
-        throw SpineError(
-            code: .unavailable,
-            message:
-                "keyspace \(keyspace.id) was sent \(Self.attemptsMax) times; check that its members run, and that no other spinectl restores it"
-        )
+    }
+
+    /// - Returns: nil if the group has been verified with these rows.
+    private static func attempt(
+        _ build: GroupBuild, isEarly: Bool, _ id: String, _ client: SpineClient
+    )
+        async throws -> PartSender.End?
+    {
+        let sender = PartSender(client, keyspace: build.keyspace.id, restoreID: id, build.workspace)
+        let began = ContinuousClock.now
+        func indexState(_ loader: ShardLoader, _ tally: ShardLoader.Tally) -> [(Bytes, Bytes)] {
+            let seconds: UInt64? = isEarly ? UInt64((.now - began).components.seconds) + 1 : nil
+            return loader.stateRows(restoreID: "", tally, indexFollowsInSeconds: seconds).filter {
+                $0.0.first == Table.derived.rawValue
+            }
+        }
+        var isSent = false
+        do {
+            try await sender.begin()
+            if isEarly {
+                try await build.streamRecords(adding: indexState) {
+                    try await sender.send($0.bytes)
+                }
+                try await build.park()
+            } else {
+                try await build.stream(adding: indexState) { try await sender.send($0.bytes) }
+            }
+            isSent = true
+            try await sender.finish(build.keyspace)
+        } catch let end as PartSender.End {
+            return isSent && end == .verified ? nil : end
+        } catch {
+            await sender.settle()
+            throw error
+        }
+        return .lost
     }
 }
 

@@ -17,6 +17,11 @@ extension OnlineRestore {
         guard try await exists(target) else { return }
         let interrupted = try await InterruptedRestore(in: client, only: target)
         guard !interrupted.unfinished.isEmpty else {
+            if interrupted.parts.contains(where: {
+                $0.state.restoreID == id && $0.state.index != nil
+            }) {
+                return
+            }
             throw SpineError(
                 code: .refused,
                 message:

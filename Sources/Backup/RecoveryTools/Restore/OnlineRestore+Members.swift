@@ -96,6 +96,7 @@ extension OnlineRestore {
             }
             try await send(jobs, meter)
             try await finish(jobs.map(\.0))
+            try await completeIndexes(of: keyspaces, sends: true)
         }
     }
 

@@ -14,8 +14,6 @@ import WireProtocol
 /// interrupted restore continues when it is run again. A refused one is rolled back in every keyspace.
 /// Authentication is turned on after the keyspaces have proved to be empty and before the first row is sent.
 package final class OnlineRestore {
-    /// A base opens without its index once that has not grown for so long.
-    private static let indexStallMax: Duration = .seconds(60)
     private static let howToContinue =
         "the restore is not finished: run this command again, or `spinectl snapshot abort`"
 
@@ -37,6 +35,11 @@ package final class OnlineRestore {
     var lockedSubjects: [String] = []
     /// When the first of the `first` keyspaces opened.
     package private(set) var firstService: ContinuousClock.Instant?
+    /// A large FHIR base opens before its search index. That costs a little more in all.
+    package var servesEarly = true
+    /// The builds of the groups that this run has ingested without their indexes, and the time that those took.
+    var unsentIndexes: [KeyspaceID: GroupBuild] = [:]
+    var recordsTime: Duration = .zero
     var id: String { shared?.id ?? source.id }
     private let renamed: RenamedSource?
     /// It fills groups that an earlier restore has left out, in a cluster that is in use.
@@ -149,6 +152,10 @@ package final class OnlineRestore {
         }
         guard let plan = OnlineRestorePlan(id: id, states: states.map(\.progress), first: stages)
         else {
+            if states.contains(where: { $0.index != nil }) {
+                try await completeIndexes(of: source.keyspaces, sends: shared == nil)
+                return states
+            }
             if acceptsFinished { return states }
             throw SpineError(
                 code: .refused,
@@ -174,7 +181,7 @@ package final class OnlineRestore {
                 $1.restoreID != id || $1.progress.phase == .loading
             }.map(\.0),
             workspace: workspace)
-        for batch in Self.batches(of: plan.steps) {
+        func run(_ batch: [OnlineRestorePlan.Step]) async throws {
             let step = batch[0]
             do {
                 try await perform(batch, &states, meter, isSecured: isSecured)
@@ -209,6 +216,15 @@ package final class OnlineRestore {
                     workspace.note(Self.howToContinue)
                 }
                 throw error
+            }
+        }
+        for batch in Self.batches(of: plan.steps) {
+            let opened: [RestoredKeyspace] = batch.compactMap {
+                if case .activate(let index) = $0 { source.keyspaces[index] } else { nil }
+            }
+            try await completeIndexes(of: opened, sends: shared == nil) {
+                guard !opened.isEmpty else { return try await run(batch) }
+                for step in batch { try await run([step]) }
             }
         }
         return states
@@ -373,12 +389,13 @@ package final class OnlineRestore {
         }
     }
 
-    /// Neighbouring steps that send rows, or that finish, run together.
+    /// Neighbouring steps that send rows, finish or activate form a batch.
     private static func batches(of steps: [OnlineRestorePlan.Step]) -> [[OnlineRestorePlan.Step]] {
         var batches: [[OnlineRestorePlan.Step]] = []
         for step in steps {
             switch (batches.last?.last, step) {
-            case (.send?, .send), (.finish?, .finish): batches[batches.count - 1].append(step)
+            case (.send?, .send), (.finish?, .finish), (.activate?, .activate):
+                batches[batches.count - 1].append(step)
             default: batches.append([step])
             }
         }
@@ -440,23 +457,6 @@ package final class OnlineRestore {
             }
         }
         while try await checks.next() != nil {}
-    }
-
-    /// The base's leader builds its search index once the restore is verified.
-    private func awaitIndex(of base: RestoredKeyspace) async throws {
-        var last = (count: UInt64(0), time: ContinuousClock.now)
-        while let count = try await Self.patiently(
-            base, workspace, { try await client.restoreState(keyspace: base.id.name) }
-        ).recordsIndexed {
-            if count != last.count { last = (count, .now) }
-            guard .now - last.time < Self.indexStallMax else {
-                return workspace.warn(
-                    "the search index of \(base.id) has stopped at \(count) records, so the base opens without it; see its leader's log and GET $reindex"
-                )
-            }
-            workspace.progress("indexing the records of \(base.id)", count, of: 0)
-            try await Task.sleep(for: .milliseconds(100))
-        }
     }
 
     private func begin(_ keyspace: RestoredKeyspace, isLeftOut: Bool = false)

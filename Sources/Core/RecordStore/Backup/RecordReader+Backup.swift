@@ -50,11 +50,14 @@ extension RecordReader {
     }
 
     /// nil unless a restore has left the derived index incomplete. It also reads a keyspace that is closed.
-    package func restoredIndex() throws(RecordReadFailure) -> RestoredIndex? {
-        guard restoreProgress.phase != .loading else { return nil }
-        return try reading { () throws(RecordStoreError) in
-            try uncheckedShard.derivedState()?.restoring
-        }
+    package func restoredIndex() throws(RecordReadFailure) -> (RestoredIndex, records: UInt64)? {
+        guard restoreProgress.phase != .loading,
+            let index = try reading({ () throws(RecordStoreError) in
+                try uncheckedShard.derivedState()
+            }),
+            let restoring = index.restoring
+        else { return nil }
+        return (restoring, index.visited)
     }
 
     /// Whether the records have come through a restore, here or at a mirror's source. The gap before the first write of

@@ -142,6 +142,8 @@ package struct ShardLoader: Sendable {
     package var index: Index?
     /// Postings go into blocks, and record terms that the index covers get no rows. It needs cluster level 5.
     package var isPacked = false
+    /// The index follows the records, so the leader must index those that are needed early.
+    package var isIndexDeferred = false
 
     package init(
         keyspace: KeyspaceID, point: RestoreCommand.Point,
@@ -200,9 +202,11 @@ package struct ShardLoader: Sendable {
 
     /// - Parameter tally: of all keys.
     /// - Parameter entriesDigest: the sum of those of `entryRows`.
-    package func stateRows(restoreID: String, _ tally: Tally, entriesDigest: UInt64 = 0)
-        -> [(Bytes, Bytes)]
-    {
+    /// - Parameter seconds: an estimate, if the index is deferred.
+    package func stateRows(
+        restoreID: String, _ tally: Tally, entriesDigest: UInt64 = 0,
+        indexFollowsInSeconds seconds: UInt64? = nil
+    ) -> [(Bytes, Bytes)] {
         var restore = RestoreState(restoreID, to: point)
         (restore.progress.rowCount, restore.progress.digest) = (tally.rowCount, tally.digest)
         (restore.newestTimestamp, restore.last) = (tally.newest, tally.last)
@@ -219,6 +223,12 @@ package struct ShardLoader: Sendable {
                 generation: index.generation, pass: pass, cursor: nil, visited: tally.records,
                 packing: isPacked ? .restored(through: point.revision, pass: pass) : nil)
             if index.sample != nil { complete.verification = .init() }
+            if let seconds {
+                (complete.cursor, complete.visited) = ([], 0)
+                complete.restoring = RestoredIndex(
+                    revision: point.revision, records: tally.records, generation: index.generation,
+                    secondsLeft: seconds)
+            }
             rows.append((stateRow, complete.encode(under: stateRow)))
             rows.append(
                 (
@@ -268,6 +278,9 @@ package struct ShardLoader: Sendable {
                 layout.leaseKey(LeaseID(record.lease), record.key), StoredLeaseKey.value)
         }
         guard let index else { return }
+        if isIndexDeferred, RestoredIndex.isNeededEarly(key: record.key, value: record.value) {
+            rows.tables.append(layout.derived(.pending, key: record.key), StoredIndexEntry.value)
+        }
         if position.revision > index.derivedAfter {
             addEntry(of: record, at: position, index, to: &rows)
         } else if let sample = index.sample {
@@ -275,6 +288,11 @@ package struct ShardLoader: Sendable {
                 record, at: position, coverable,
                 expecting: sample.contains(position) ? index.terms(record) : nil, to: &rows)
         }
+    }
+
+    package static func isEntry(_ row: PackedRows.Raw) -> Bool {
+        row.count > KeyLayout.prefixBytes && row[0] == Table.derived.rawValue
+            && row[KeyLayout.prefixBytes] == KeyLayout.DerivedRow.entry.rawValue
     }
 
     /// nil if every term of the record gets a row.

@@ -149,6 +149,10 @@ package struct FHIRIndexer: Sendable {
             }
             let restart: Bool = hasStopped($0.indexState?.restoring)
             guard status.isLeader else { return nil }
+            if restart {
+                logger.warning(
+                    "the restore has stopped sending the search index, so the leader builds it")
+            }
             // It precedes the pass of extractor version 5, whose steps then delete the rows of covered terms.
             if status.clusterLevel >= .five, $0.indexState?.coversTerms == false {
                 return .pack(epoch: 0, rows: 0)

@@ -342,6 +342,12 @@ package nonisolated struct Spine_V1_RestoredIndexStatus: Sendable {
   /// The sender has stopped, and the leader builds the index itself.
   package var abandoned: Bool = false
 
+  /// The records that the index has so far.
+  package var records: UInt64 = 0
+
+  /// When the last part arrived, or the leader began, in microseconds since 1970.
+  package var updated: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1094,7 +1100,7 @@ nonisolated extension Spine_V1_RestoredIndexPart: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Spine_V1_RestoredIndexStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoredIndexStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}next_sequence\0\u{3}seconds_left\0\u{1}abandoned\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}next_sequence\0\u{3}seconds_left\0\u{1}abandoned\0\u{1}records\0\u{1}updated\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1105,6 +1111,8 @@ nonisolated extension Spine_V1_RestoredIndexStatus: SwiftProtobuf.Message, Swift
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.nextSequence) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.secondsLeft) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.abandoned) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.records) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.updated) }()
       default: break
       }
     }
@@ -1120,6 +1128,12 @@ nonisolated extension Spine_V1_RestoredIndexStatus: SwiftProtobuf.Message, Swift
     if self.abandoned != false {
       try visitor.visitSingularBoolField(value: self.abandoned, fieldNumber: 3)
     }
+    if self.records != 0 {
+      try visitor.visitSingularUInt64Field(value: self.records, fieldNumber: 4)
+    }
+    if self.updated != 0 {
+      try visitor.visitSingularUInt64Field(value: self.updated, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1127,6 +1141,8 @@ nonisolated extension Spine_V1_RestoredIndexStatus: SwiftProtobuf.Message, Swift
     if lhs.nextSequence != rhs.nextSequence {return false}
     if lhs.secondsLeft != rhs.secondsLeft {return false}
     if lhs.abandoned != rhs.abandoned {return false}
+    if lhs.records != rhs.records {return false}
+    if lhs.updated != rhs.updated {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

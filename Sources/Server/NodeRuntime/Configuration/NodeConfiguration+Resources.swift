@@ -14,6 +14,14 @@ extension NodeConfiguration {
         return isKnown ? Int(clamping: files.rlim_cur) : .max
     }
 
+    /// Takes as many open files as the system allows.
+    package static func raiseDescriptorLimit() {
+        var limit = rlimit()
+        guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return }
+        limit.rlim_cur = limit.rlim_max
+        setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+    }
+
     /// The settings that all RPC listeners of this node have in common.
     package var serverSettings: RPCServerSettings {
         var settings = RPCServerSettings()

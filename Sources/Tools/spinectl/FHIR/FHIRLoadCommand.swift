@@ -102,10 +102,13 @@ struct FHIRLoadCommand: AsyncParsableCommand {
             try summarise(report, loaded: 0)
             throw refusal(printable("\(error); nothing was loaded"))
         }
-        _ = try await OnlineRestore(
+        let load = OnlineRestore(
             try RenamedSource(rows, as: target, replicas: Int(copies)), named: "these files",
             client: client, discardsInterrupted: discardInterrupted, workspace: workspace
-        ).run(timeout: .seconds(connection.timeout))
+        )
+        // Nobody waits for a new base, so it takes the faster way to a complete one.
+        load.servesEarly = false
+        _ = try await load.run(timeout: .seconds(connection.timeout))
         try summarise(report, loaded: rows.resourceCount)
     }
 
