@@ -22,7 +22,8 @@ fhir-partitions           -       apart  Tests/Keyspaces/partitions_test.py
 fhir-transactions         -       apart  Tests/Keyspaces/fhir_transactions_test.py
 archive                   -       apart  Tests/Recovery/archive_test.py
 live-restore              -       apart  Tests/Recovery/live_restore_test.py
-restore-ingestion         -       apart  Tests/Recovery/ingestion_test.py Tests/Recovery/early_test.py
+restore-ingestion         -       apart  Tests/Recovery/ingestion_test.py
+restore-early             -       apart  Tests/Recovery/early_test.py
 backup-index              -       apart  Tests/Recovery/index_test.py
 backup-coordination       -       apart  Tests/Recovery/coordination_test.py
 differential-points       -       apart  Tests/Recovery/increments_test.py
