@@ -220,10 +220,13 @@ struct ValueParser {
         case _? where parts.count == 2 && parts[1] != "":
             let related = versions(of: parts[0], parts[1], isBelow: modifier == "below")
             // Other URIs may have a bar of their own.
-            return .any(of: [
-                related,
-                uri(SearchValue.split(escaped, at: "|").joined(separator: "\\|"), modifier),
-            ])
+            let whole = uri(SearchValue.split(escaped, at: "|").joined(separator: "\\|"), modifier)
+            let literal = ValueTest(
+                matches: {
+                    guard case .url(let found, _) = $0 else { return false }
+                    return found.contains("|") && whole.matches($0)
+                }, filters: whole.filters)
+            return .any(of: [related, literal])
         case "below":
             return test(.prefix(Term.make(id, .url, text.utf8))) { $0.utf8.starts(with: text.utf8) }
         case "above":
