@@ -11,15 +11,19 @@ from lib import processes
 
 
 class Relay(grpc.GenericRpcHandler):
-    """Passes unary calls to a member, and withholds the response to one of them."""
+    """Passes unary calls to a member, and withholds the response to one of them. With `holds_later`, later calls of that method wait too."""
 
-    def __init__(self, endpoint, method, count):
+    def __init__(self, endpoint, method, count, holds_later=False):
         self.channel = grpc.insecure_channel(endpoint, options=[("grpc.enable_http_proxy", 0)])
-        self.method, self.left = method, count
+        self.method, self.left, self.holds_later = method, count, holds_later
         self.reached, self.released = threading.Event(), threading.Event()
 
     def service(self, details):
         def relay(request, context):
+            if self.holds_later and self.reached.is_set() and details.method.endswith(f"/{self.method}"):
+                self.released.wait()
+                if not context.is_active():
+                    return b""
             try:
                 metadata = [pair for pair in details.invocation_metadata if pair[0] != "user-agent"]
                 response = self.channel.unary_unary(details.method)(request, timeout=PATIENCE, metadata=metadata, wait_for_ready=True)
@@ -39,7 +43,7 @@ class Relay(grpc.GenericRpcHandler):
 def paused_at(site, cluster, stage, words):
     """Gives a function that lets spinectl finish, and returns its output. Without that, spinectl is killed."""
     relay = Relay(cluster.nodes[0].endpoint, *stage)
-    server = grpc.server(ThreadPoolExecutor(4), handlers=[relay])
+    server = grpc.server(ThreadPoolExecutor(8), handlers=[relay])
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
     command = [site.ctl.program, *words, "--endpoints", f"127.0.0.1:{port}", "--timeout", PATIENCE]

@@ -20,7 +20,9 @@ package struct SearchError: Error, Equatable, Sendable {
 
     package var kind: Kind
     package var message: String
-    package var retryAfterSeconds: Int?
+    /// Set by `restoring`.
+    package private(set) var retryAfterSeconds: Int?
+    var awaitsRestore: Bool { retryAfterSeconds != nil }
 
     package init(_ kind: Kind, _ message: String) {
         self.kind = kind
