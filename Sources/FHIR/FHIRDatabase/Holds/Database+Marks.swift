@@ -53,7 +53,7 @@ extension Database {
         }
     }
 
-    /// `.invalidation` if one of the patients has an invalidated NHS number, and `.unchecked` if the lookup fails. Any base
+    /// `.invalidation` if one of the patients has an invalidated NHS number, and `.notChecked` if the lookup fails. Any base
     /// may be asked. A service gives its own notice.
     private func invalidation(of names: Set<String>) async -> [RecoveryHold.Reason] {
         guard !names.isEmpty, holdMode == .enforced else { return [] }
@@ -61,7 +61,7 @@ extension Database {
             try names.filter { ResourceID.isValid($0) }.map(view.patientRecords.isInvalidated)
                 .contains(true)
         }
-        return isFound.map { $0 ? [.invalidation] : [] } ?? [.unchecked]
+        return isFound.map { $0 ? [.invalidation] : [] } ?? [.notChecked]
     }
 
     /// Those of the patients that a search names, even if it has found nothing, and of the patients of its matches.

@@ -68,7 +68,7 @@ package struct OwnCriteriaRule: Sendable {
         async throws(FHIRFailure) -> (index: Int, failure: FHIRFailure)?
     {
         // The search has just brought a plain base's replica up to date.
-        try await db.withView(base: base, linearizable: db.settings.partitioned != nil) {
+        try await db.withView(base: base, linearizable: !db.router.hasWholeViews) {
             view -> (index: Int, failure: FHIRFailure)? in
             for (index, claim) in claims.enumerated() {
                 for item in claim.items

@@ -17,7 +17,7 @@ extension RecoveryHold.Reason {
         switch self {
         case .invalidation:
             "This NHS number has been invalidated, so the records under it may be another person's. Trace the patient before you rely on them"
-        case .unchecked:
+        case .notChecked:
             "This patient's NHS number could not be checked just now. It may have been invalidated, and the records under it may be another person's. Read them again before you rely on them"
         case .wrongMerge:
             "This patient's record was changed while it was wrongly merged with another person's. It may have that person's details, or lack some of its own. Confirm them before you rely on it"

@@ -27,7 +27,7 @@ package struct RecoveryHold: Hashable, Sendable {
         case mergeReview = "merge-review"
         case mergeWrite = "merge-write"
         /// Never stored: a read could not look its patient up.
-        case unchecked
+        case notChecked = "unchecked"
     }
 
     /// The most that one call lists, places or clears.
@@ -83,7 +83,7 @@ package struct RecoveryHold: Hashable, Sendable {
         }
         reasons =
             named.isEmpty
-            ? [.erasure] : Set(named.map { $0.isMark || $0 == .unchecked ? .erasure : $0 })
+            ? [.erasure] : Set(named.map { $0.isMark || $0 == .notChecked ? .erasure : $0 })
         if let marked { (resource, reasons) = (marked.resource, [marked.reason]) }
     }
 
