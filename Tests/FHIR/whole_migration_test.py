@@ -7,10 +7,11 @@ import random
 import uuid
 
 import pytest
+from FHIR.documents_test import give_bucket, minio  # noqa: F401
 from FHIR.migrate_test import Target, result, single, target, to  # noqa: F401
 from FHIR.other_servers import OtherServer, assert_migrated
 from Harness.checks import check
-from lib import fhir
+from lib import fhir, reindexing
 
 # ruff: noqa: F811
 NPI, SYNTHEA = "http://hl7.org/fhir/sid/us-npi", "https://github.com/synthetichealth/synthea"
@@ -65,6 +66,33 @@ def test_content_that_cannot_be_fetched_is_a_difference(target: Target) -> None:
         hollow = source.reply("Binary/large", {}) | {"id": "imported"}
         assert "content of Binary is missing" in target.run("import", target.file("a.ndjson", [hollow]), code=1)["stderr"]
         assert target.read("Binary/imported") == 404
+
+
+@pytest.mark.full
+def test_large_content_moves_into_a_bucket_and_on_to_another_base(clusters, minio, binaries, folder) -> None:
+    cluster, source = clusters.serving(nodes=1, flags=["--fhir-referential-integrity"]), OtherServer("HAPI")
+    cluster.ok("keyspace", "create", "fhir-second", "--partitions", 2, "--replicas", 1)
+    first, second = (Target(binaries, folder, cluster.nodes[0].fhir + suffix) for suffix in ("", "-second"))
+    second.state = folder / "second"
+    reindexing.wait_complete(second.server, 120)
+    source.commit({"Binary/scan": content(20 << 20) | {"securityContext": to("DocumentReference/d")},
+                   "DocumentReference/d": letter({"url": "Binary/scan"}, content(5000))})
+    source.commit({"Binary/scan": content(13 << 20), "Binary/small": content(5000, 1)})
+    with check("without a bucket, the refusal names the version"):
+        assert "413" in findings(first.migrate("--from", source.url, code=1))["Binary/scan/_history/1"]
+    give_bucket(cluster, minio, "live")
+    first.migrate("--from", source.url)
+    second.migrate("--from", cluster.nodes[0].fhir)
+    for moved in (first, second):
+        for name in source.current():
+            entries = moved.read(f"{name}/_history")["entry"][::-1]
+            stored = [moved.read(f"{name}/_history/{entry['resource']['meta']['versionId']}") for entry in entries]
+            sent = [version.resource() for version in source.versions if version.name == name]
+            is_equal = [resource | {"meta": None} for resource in stored] == [resource | {"meta": None} for resource in sent]
+            assert is_equal, name
+    with check("a new state recognises the streamed writes"):
+        first.state = folder / "again"
+        assert first.migrate("--from", source.url)["written"] == 0
 
 
 def test_bulk_deletions_stay_deleted(target: Target) -> None:
