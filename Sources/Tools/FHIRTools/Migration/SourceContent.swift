@@ -70,11 +70,12 @@ struct SourceContent {
         -> Data
     {
         let expression = escaped(AttachmentGaps.expression(path, in: resource))
+        let recorded = AttachmentGaps.sha256(of: resource[path: path])
         let data: Data
         do {
-            if isOurs, !path.isEmpty {
-                data = try inline(path, at: url)
-            } else if isOurs || isMedplum, path.isEmpty {
+            if isOurs, let recorded {
+                data = try download("\(url)/$content?sha256=\(escaped(recorded))")
+            } else if isMedplum, path.isEmpty {
                 data = try download(url)
             } else {
                 data = try download("\(url)/$binary-access-read?path=\(expression)")
@@ -89,9 +90,7 @@ struct SourceContent {
                     "the target takes more than \(Self.attachmentBytesMax >> 20) MiB only in a Binary"
             )
         }
-        if let recorded = AttachmentGaps.sha256(of: resource[path: path]),
-            try LargeBinaries.sha256(data) != recorded.lowercased()
-        {
+        if let recorded, try LargeBinaries.sha256(data) != recorded.lowercased() {
             throw Unavailable(cause: "the source's bytes do not have the SHA-256 that it recorded")
         }
         return data
