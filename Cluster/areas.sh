@@ -129,6 +129,7 @@ fhir-views                -       apart  Tests/FHIR/views_test.py
 fhir-http                 -       apart  Tests/FHIR/http_test.py
 fhir-http2                -       apart  Tests/FHIR/http2_test.py
 fhir-index-size           -       apart  Tests/FHIR/index_size_test.py
+fhir-index-history        -       apart  Tests/FHIR/index_history_test.py
 fhir-load                 -       apart  Tests/FHIR/load_test.py
 fhir-migrate              -       apart  Tests/FHIR/migrate_test.py
 fhir-migrate              -       apart  Tests/FHIR/whole_migration_test.py
