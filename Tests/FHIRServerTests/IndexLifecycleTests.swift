@@ -28,7 +28,7 @@ import Testing
             #expect(
                 try await fhir.get("Observation?patient=a").issue.diagnostics?.contains(
                     "cluster level") == true)
-            try await fhir.index(steps: 2, recordsMax: 2)
+            try await fhir.index(steps: 3, recordsMax: 2)
             let early = try await fhir.get("Observation?patient=a")
             #expect(
                 early.status == 503 && early.issue.diagnostics?.contains("2 records so far") == true
@@ -143,8 +143,10 @@ import Testing
             try await fhir.store(
                 Self.observations(0..<1, status: "amended") + "\n" + Self.observations(1..<30)
                     + "\n" + Self.observations(30..<31, status: "amended"))
-            #expect(try await fhir.get("Observation?status:not=final").link("next") != nil)
-            #expect(try await fhir.ids("Observation?status:not=final") == "o0 o30")
+            #expect(try await fhir.get("Observation?_content=amended").link("next") != nil)
+            for query in ["_content=amended", "status:not=final"] {
+                #expect(try await fhir.ids("Observation?" + query) == "o0 o30")
+            }
             for query in ["_sort=subject", "code:text=y"] {
                 #expect(
                     try await fhir.get("Observation?" + query).issue.code == "too-costly",

@@ -66,6 +66,13 @@ import Testing
                 #expect(try await reader.get(query + "&_summary=count").body["total"] == 0)
             }
             #expect(try await reader.ids("Patient?_sort=address-city") == "u r")
+            for (query, ids) in [
+                ("address:missing=true", "r"), ("address:missing=false", "u"),
+                ("_filter=not(address sw Aber)", "r u"),
+            ] {
+                let found = try await reader.ids("Patient?_sort=_id&" + query)
+                #expect(found == ids, "\(query)")
+            }
             #expect(try await reader.ids("Patient?family=Ash") == "r u")
             #expect(try await worker.ids("Patient?family=Ash") == "u")
             #expect(try await worker.get("Observation?_summary=count").body["total"] == 2)

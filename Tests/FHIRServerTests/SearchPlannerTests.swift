@@ -86,8 +86,8 @@ import Testing
             ($0.limits.search.estimateWorkMax, $0.limits.search.probeRows) = (3_000, 4)
         }) { fhir in
             try await fhir.store(Self.observations(0..<360))
-            // `:missing` reads each candidate, and only the first third has these dates.
-            let query = "Observation?code:missing=false&_summary=count&_total="
+            // `_content` reads each candidate, and only the first third has these dates.
+            let query = "Observation?_content=patient&_summary=count&_total="
             for (filter, exact) in [("", 360), ("&_filter=not(date+ge+1820)", 120)] {
                 let total = try await fhir.get(query + "estimate" + filter).body["total"]
                 let text = String(decoding: total?.serialized() ?? [], as: UTF8.self)
