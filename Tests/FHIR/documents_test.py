@@ -107,10 +107,11 @@ def receiver():
 def site(module_clusters, minio, receiver):
     """A voter, and a storage member that forwards the requests for FAR."""
     made = module_clusters.serving(nodes=1, flags=["--fhir-subscription-hosts", receiver.address])
+    # Before the keyspaces, so that no replica moves during a test.
+    made.wait_serving([made.add_storage("z1")])
     made.ok("keyspace", "create", FAR, "--replicas", 1)
     made.ok("keyspace", "create", PARTITIONED, "--partitions", 2, "--replicas", 1)
-    made.wait_serving([made.add_storage("z1")])
-    wait_placed(made, "the placement")
+    wait_placed(made, "the placement", lambda counts: sorted(counts.values()) == [1, 2])
     give_bucket(made, minio, "live")
     return made
 
@@ -204,7 +205,7 @@ def test_a_read_is_whole_and_a_page_has_links(site, route):
         expect(200, patch({"op": "copy", "from": "/content/0", "path": "/content/1"},
                           {"op": "replace", "path": "/content/0/attachment/data", "value": encoded(other)},
                           {"op": "replace", "path": "/content/0/attachment/size", "value": len(other)},
-                          {"op": "remove", "path": "/content/2"}))
+                          *[{"op": "remove", "path": "/content/2"}] * 2))
         assert read(server, "DocumentReference/l")["content"] == letter("l", other, large)["content"]
     with check("an old version keeps its content until the resource is expunged"):
         expect(200, server.put("DocumentReference/l", letter("l", small)))
@@ -265,6 +266,7 @@ def test_damage_and_an_outage_are_errors_that_name_the_resource(site, minio, ser
         text = diagnostics(503, server.get("DocumentReference/hurt"))
         assert name in text and str(minio.port) not in text
         assert "Binary/late" in diagnostics(503, upload(server, "late", data))
+        assert "/hurt" not in log(site.nodes[0])
         with check("everything else is served, the records of the NHS's services included"):
             expect(200, server.get("DocumentReference?_id=hurt"))
             expect(200, server.request("PATCH", "DocumentReference/hurt", [{"op": "add", "path": "/description", "value": "x"}], PATCH))
@@ -308,7 +310,7 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
     cluster = clusters.serving(nodes=1, flags=spinectl.ok("fhir", "keygen", folder / "keys").stdout.split())
     root = cluster.ctl(environment=auth.Users(cluster, cluster.binaries).ctl("root").environment)
     give_bucket(root, minio, "live")
-    root.ok("audit", "set", "all")
+    root.ok("audit", "set", "all", "--keyspace", "fhir")
 
     def caller(*words):
         token = spinectl.ok("fhir", "token", "--signing-key", folder / "keys/signing-key.pem", "--scope", *words).stdout.strip()
@@ -320,7 +322,7 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
     expect(201, system.put("DocumentReference/l", letter("l", data)))
     link = f"DocumentReference/l/$content?sha256={hashlib.sha256(data).hexdigest()}"
     assert caller("patient/*.rs", "--patient", "ada").get(link).body == data
-    entries = eventually("the entry", lambda: [entry for entry in root.json("audit", "search", "--patient", "ada") if "$content" in entry["operation"]])
+    entries = eventually("the entry", lambda: [entry for entry in root.json("audit", "search", "--patient", "ada") if "$content" in entry["operation"]], pause=1)
     assert "DocumentReference/l" in json.dumps(entries)
     for other in (caller("patient/*.rs", "--patient", "ben"), caller("system/Patient.rs"), caller("system/*.s"), fhir.Server(cluster.nodes[0].fhir)):
         assert other.get(link).status == other.get("DocumentReference/l").status != 200

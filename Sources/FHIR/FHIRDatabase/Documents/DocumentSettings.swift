@@ -55,7 +55,7 @@ extension Database {
             )
         }
         return FHIRFailure(
-            503, .transient,
+            503, .noStore,
             "Not done, try again later: the content of \(owner) needs the document bucket, which is unavailable",
             retryAfterSeconds: 5)
     }

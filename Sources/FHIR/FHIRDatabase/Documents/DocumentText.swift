@@ -122,7 +122,7 @@ package struct DocumentText: Sendable {
     ) async throws(FHIRFailure) -> Bytes {
         guard let settings = db.settings.documents else {
             throw FHIRFailure(
-                503, .transient,
+                503, .noStore,
                 "The content of \(document.owner) is in a document bucket, and the setting document-bucket names none"
             )
         }

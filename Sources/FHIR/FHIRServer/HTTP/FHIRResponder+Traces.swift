@@ -37,6 +37,8 @@ extension FHIRFailure {
     func noteAsCause() {
         RequestTrace.current?.note {
             $0.cause = [503, 504, 507].contains(status) ? diagnostics : code.rawValue
+            // These diagnostics name a resource.
+            if status == 503, code == .noStore { $0.cause = "the document bucket is unavailable" }
         }
     }
 }
