@@ -18,6 +18,7 @@ final class FHIRInspection {
         var version: Revision
         /// A search that must find it.
         var query: String?
+        var hasDocuments: Bool
     }
 
     /// Keys of resources with an empty value, and targets of references with one byte.
@@ -54,7 +55,9 @@ final class FHIRInspection {
         {
             query = "identifier=\(Self.escaped(value))"
         }
-        samples[key.type] = Sample(key: key, version: record.modRevision, query: query)
+        samples[key.type] = Sample(
+            key: key, version: record.modRevision, query: query,
+            hasDocuments: StoredDocument.areNamed(in: record.terms))
     }
 
     private static func target(_ reference: String) -> ResourceKey? {
@@ -105,11 +108,14 @@ final class FHIRInspection {
             Self.typesSampled)
         {
             guard let sample = samples[type] else { continue }
+            // The node has no document bucket, and a history needs none.
+            let suffix: String = sample.hasDocuments ? "/_history?_count=1" : ""
+            func isSample(_ body: JSONValue?) -> Bool {
+                let found = sample.hasDocuments ? body?["entry"]?.array?.first?["resource"] : body
+                return found?["meta"]?["versionId"]?.string == "\(sample.version)"
+            }
             var probes: [(name: String, path: String, holds: (JSONValue?) -> Bool)] = [
-                (
-                    "read", "\(type)/\(sample.key.id)",
-                    { $0?["meta"]?["versionId"]?.string == "\(sample.version)" }
-                ),
+                ("read", "\(type)/\(sample.key.id)\(suffix)", isSample),
                 ("count", "\(type)?_summary=count", { $0?["total"] == .number("\(count)") }),
             ]
             if let query = sample.query {
