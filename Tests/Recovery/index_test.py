@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-import re
 import subprocess
 
 import pytest
@@ -256,9 +255,13 @@ def test_a_deferred_prescription_is_derived_again(site):
     assert retention_test.failed(eps.ok(prescriptions.nominated_release(code))) == [broken.id]
     wait_indexed(source)
     source.ok("snapshot", "create", point, "--recipient", site.recipient)
-    drill = site.ctl.ok("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
-    ((covered, records),) = re.findall(r"covers (\d+) of (\d+)", drill.stderr)
-    assert int(covered) == int(records) - 1
+    queued = f"{code}\0urn:spine:eps:nominated".encode()
+    assert queued + b"\0\3" in index_bytes(site, point)
+    restored, said = restore(site, point)
+    assert "search index covers" in said and repaired(restored) == 0
+    wait_indexed(restored)
+    restored.ok("snapshot", "create", again := site.path("point"), "--recipient", site.recipient)
+    assert queued in index_bytes(site, again) and queued + b"\0\3" not in index_bytes(site, again)
 
 
 @pytest.mark.full
@@ -320,13 +323,13 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
     with check("before it, holds keep the erased and the restricted patients out of searches"):
         restored, said = restored_to("--to-time", clean)
         held = [[key for key in found if key not in ("p20", "p21", "p22")] for found in before]
-        assert "covers 15 of 20" in said and searches(restored, queries) == held
+        assert "covers 15 of 22" in said and searches(restored, queries) == held
         assert count(restored, "erased") == count(restored, "hidden") == 0
     with check("a point of the held base keeps the holds, and clearing them shows the whole index"):
         restored.ok("snapshot", "create", repository := site.path("point"), "--recipient", site.recipient)
         restored.kill()
         restored, said = restored_to()
-        assert "covers 20 of 20" in said and searches(restored, queries) == held
+        assert "covers 22 of 22" in said and searches(restored, queries) == held
         restored.ok("backup", "holds", "clear", "--all")
         assert searches(restored, queries) == before
     with check("a repeated erasure removes the restored terms"):

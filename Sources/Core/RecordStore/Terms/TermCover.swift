@@ -63,11 +63,13 @@ package struct TermCover: Sendable {
         }
         return terms.filter { term in
             guard let range = range(of: term) else { return false }
-            let at = binarySearch(from: 0, to: listed.count) {
-                !listed[$0].lexicographicallyPrecedes(range.lower)
+            let at = range.lower.withUnsafeBytes { lower in
+                binarySearch(from: 0, to: listed.count) {
+                    PackedRows.compare(listed[$0], lower) >= 0
+                }
             }
-            return at == listed.count || listed[at].lexicographicallyPrecedes(range.lower)
-                || !listed[at].lexicographicallyPrecedes(range.upper)
+            return at == listed.count
+                || range.upper.withUnsafeBytes { PackedRows.compare(listed[at], $0) >= 0 }
         }
     }
 

@@ -91,11 +91,12 @@ final class PostingBuffer {
         count = 0
         reserve(term.count)
         let target = base
-        var (read, written) = (0, 0)
-        while read < term.count {
-            let byte = term[read]
+        var (written, follows) = (0, false)
+        // No address depends on the byte just read, so the loads overlap.
+        for byte in term {
             target[written] = byte
-            (read, written) = (read &+ (byte == OrderedBytes.escape ? 2 : 1), written &+ 1)
+            written &+= follows ? 0 : 1
+            follows = byte == OrderedBytes.escape
         }
         count = written
     }

@@ -3,7 +3,8 @@ import RecordModel
 
 /// Merges a point's blocks with the postings of other entries into engine rows. For one task at a time.
 ///
-/// It cuts the blocks afresh, so the same postings give the same rows whichever side they came from.
+/// It cuts the blocks afresh, so the same postings give the same rows whichever side they came from. With nothing to
+/// drop or to add, it keeps the point's blocks, which the same writer has cut.
 package final class PostingMerge: @unchecked Sendable {
     /// Postings with their lengths.
     private struct Queue {
@@ -22,6 +23,8 @@ package final class PostingMerge: @unchecked Sendable {
     private let nextRun: () throws -> PackedRows?
     private var pack: IndexPack?
     private var packOffset = 0
+    /// False once a posting may have to be dropped or added.
+    private var keepsBlocks: Bool
     private var archived = Queue()
     private var inverted = Queue()
     private var writer = PostingBlock.Writer()
@@ -36,6 +39,7 @@ package final class PostingMerge: @unchecked Sendable {
     ) {
         (layout, isPacked) = (loader.layout, loader.isPacked)
         (self.dropped, nextRun) = (dropped, runs)
+        keepsBlocks = loader.isPacked && dropped.rangeCount == 0
     }
 
     /// Call it first, and whenever `next` has returned nil.
@@ -49,10 +53,10 @@ package final class PostingMerge: @unchecked Sendable {
     /// nil if it needs the next pack, or after the last rows.
     package func next(bytesTarget: Int) throws -> PackedRows? {
         while rows.count < bytesTarget {
-            if archived.isEmpty, !archived.hasEnded {
-                guard try readBlock() else { return nil }
-            } else if inverted.isEmpty, !inverted.hasEnded {
+            if inverted.isEmpty, !inverted.hasEnded {
                 try readRuns()
+            } else if archived.isEmpty, !archived.hasEnded {
+                guard try readBlock() else { return nil }
             } else if archived.isEmpty, inverted.isEmpty {
                 if let block = writer.finish() { add(block) }
                 break
@@ -70,6 +74,10 @@ package final class PostingMerge: @unchecked Sendable {
         let (buffer, dropped) = (archived.buffer, dropped)
         return try pack.bytes.withUnsafeBytes { raw in
             guard let body = try pack.nextBlock(in: raw, at: &packOffset) else { return false }
+            guard !keepsBlocks else {
+                try keep(body)
+                return true
+            }
             try PostingBlock.forEach(in: body) { posting, _, position in
                 if !dropped.contains(position) { buffer.append(field: posting) }
             }
@@ -77,9 +85,21 @@ package final class PostingMerge: @unchecked Sendable {
         }
     }
 
+    private func keep(_ body: PackedRows.Raw) throws {
+        let last = term
+        var offset = 1
+        last.count = 0
+        while offset < body.count {
+            let (shared, rest) = try PostingBlock.entry(in: body, at: &offset, after: last.count)
+            last.replace(from: shared, with: rest)
+        }
+        add(PostingBlock(body: Bytes(body.bytes(from: 0)), last: Bytes(last.bytes.bytes(from: 0))))
+    }
+
     private func readRuns() throws {
         inverted.clear()
         guard let piece = try nextRun() else { return inverted.hasEnded = true }
+        keepsBlocks = false
         let (buffer, term) = (inverted.buffer, term)
         try piece.forEach { key, positions in
             term.set(escaping: key)

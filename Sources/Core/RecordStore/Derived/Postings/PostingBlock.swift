@@ -144,10 +144,11 @@ package struct PostingBlock: Sendable {
     static func commonPrefix(_ one: Raw, _ other: Raw) -> Int {
         let common = min(one.count, other.count)
         var offset = 0
-        while offset &+ 8 <= common,
-            one.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-                == other.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-        {
+        while offset &+ 8 <= common {
+            let difference: UInt64 =
+                one.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+                ^ other.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+            if difference != 0 { return offset &+ difference.littleEndian.trailingZeroBitCount / 8 }
             offset &+= 8
         }
         while offset < common, one[offset] == other[offset] { offset &+= 1 }
