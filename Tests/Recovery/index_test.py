@@ -255,6 +255,8 @@ def test_a_deferred_prescription_is_derived_again(site):
     assert retention_test.failed(eps.ok(prescriptions.nominated_release(code))) == [broken.id]
     wait_indexed(source)
     source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    # The drill's node writes lists of exceptions, which are no difference from the backup.
+    site.ctl.ok("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
     queued = f"{code}\0urn:spine:eps:nominated".encode()
     assert queued + b"\0\3" in index_bytes(site, point)
     restored, said = restore(site, point)

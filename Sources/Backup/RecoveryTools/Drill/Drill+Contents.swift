@@ -20,17 +20,16 @@ extension Drill {
             let base = bases[whole] ?? FHIRInspection(scratch: workspace.scratch)
             let isLastPart = source.keyspaces.last { $0.id.whole == whole }?.id == keyspace.id
             bases[whole] = isLastPart ? nil : base
-            var (records, hasMarker) = (0, false)
+            var (records, ofServer) = (0, 0)
             while let newest = try await cursor.nextKey() {
-                if keyspace.id.isFHIR, !newest.isDeletion, RecoveryHold.isOwn(newest.key) {
-                    if newest.key.starts(with: RecoveryHold.prefix) {
-                        base.hasHolds = true
-                    } else {
-                        hasMarker = !keyspace.id.isShard
-                    }
+                if keyspace.id.isFHIR, !newest.isDeletion,
+                    newest.key.starts(with: RecoveryHold.prefix)
+                {
+                    base.hasHolds = true
                 }
                 guard !newest.isDeletion, !keyspace.id.isBookkeeping(newest.key) else { continue }
                 records += 1
+                if keyspace.id.isServersOwn(newest.key) { ofServer += 1 }
                 if keyspace.id.isFHIR, let record = try newest.record() { try base.add(record) }
                 if records % 1_024 == 0 {
                     workspace.progress("inspecting the records of \(keyspace.id)", records, of: 0)
@@ -41,7 +40,7 @@ extension Drill {
                 options.countOnly = true
                 let keys = shards.first { $0.0 == keyspace.id }?.1 ?? .everything
                 let lower = keys.lower.isEmpty ? [0] : keys.lower
-                if keyspace.id.isFHIR, keyspace.id.isShard {
+                if keyspace.id.isFHIR {
                     let below = try await client.get(.range(lower, upTo: Bytes("$".utf8)), options)
                         .count
                     return try await below + client.get(.from(Bytes("%".utf8)), options).count
@@ -50,9 +49,9 @@ extension Drill {
                     keys.upper.map { .range(lower, upTo: $0) } ?? .from(lower), options
                 ).count
             }
-            // The node deletes a marker that has outlasted its holds.
-            if served != records, !(hasMarker && !base.hasHolds && served == records - 1) {
-                miscounted.append("\(keyspace.id) serves \(served) of \(records) records")
+            if served != records - ofServer {
+                miscounted.append(
+                    "\(keyspace.id) serves \(served) of \(records - ofServer) records")
             }
             report.keyspaces.append(
                 DrillReport.Keyspace(
@@ -112,9 +111,7 @@ extension Drill {
                     let restored = source.keyspaces.first { $0.id.name == name }
                     while !rest.isEmpty {
                         let row = try RowView(taking: &rest)
-                        // The node rebuilds the directory of a partitioned base as soon as it serves, and the drill clears holds.
-                        if let restored,
-                            restored.id.isBookkeeping(row.key) || RecoveryHold.isOwn(row.key),
+                        if let restored, restored.id.isServersOwn(row.key),
                             row.modRevision > restored.point.revision
                         {
                             continue
@@ -171,5 +168,13 @@ extension Drill {
             "\(requests - failures.count) of \(requests) sample reads, counts and searches gave the expected result."
                 + (failures.isEmpty
                     ? "" : " Failed: \(failures.prefix(10).joined(separator: ", "))."))
+    }
+}
+
+extension KeyspaceID {
+    /// The node changes such records as soon as it serves: directories, lists of exceptions and the marker of holds.
+    /// The digest still covers their restored versions.
+    fileprivate func isServersOwn(_ key: some Collection<UInt8>) -> Bool {
+        isFHIR && key.first == UInt8(ascii: "$")
     }
 }
