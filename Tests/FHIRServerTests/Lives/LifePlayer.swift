@@ -92,13 +92,15 @@ final class LifePlayer {
                 return try await observer.send(RuleRequest([line], [:]), as: caller)
             }
             let status = try await send("GET", url)
-            var files: [JSONValue?] = (status.body["output"]?.array ?? []).map { $0["url"] }
+            var files: [String] = (status.body["output"]?.array ?? []).map {
+                $0["url"]?.string ?? ""
+            }
             // An export of views.
             if let result = status.headers[.location] {
                 let output = try await send("GET", result).body["parameter"]?.array?.last
-                files = (output?["part"]?.array ?? []).compactMap { $0["valueUri"] }
+                files = (output?["part"]?.array ?? []).compactMap { $0["valueUri"]?.string }
             }
-            for file in files { _ = try await send("GET", file?.string ?? "") }
+            for file in files { _ = try await send("GET", file) }
             _ = try await send("DELETE", url)
         }
     }
