@@ -357,9 +357,11 @@ def test_the_largest_resources_can_be_imported(single, spinectl, folder):
         single.ok("keyspace", "create", base, "--replicas", 1)
     source, data = at(node, "fhir-from"), content(16 * MIB)
     assert served(lambda: upload(source, "b", data)).status == 201
-    fits, exceeds = (letter("l", data[:12 * MIB - less]) for less in (4 * KIB, KIB))
-    assert "Binary" in diagnostics(413, source.put("DocumentReference/l", exceeds))
-    expect(201, source.put("DocumentReference/l", fits))
+    fits = letter("l", data[:12 * MIB - KIB]) | {"description": ""}
+    fits["description"] = "x" * (16 * MIB - len(json.dumps(fits, separators=",:")))
+    expect(201, source.put("DocumentReference/l", json.dumps(fits, separators=",:").encode()))
+    growth = [{"op": "add", "path": "/language", "value": "en"}]
+    assert "Binary" in diagnostics(413, source.request("PATCH", "DocumentReference/l", growth, PATCH))
     round_trip(spinectl, folder, url(node, "fhir-from"), url(node, "fhir-to"), "Binary,DocumentReference")
     assert download(at(node, "fhir-to"), "b").body == data and read(at(node, "fhir-to"), "DocumentReference/l") == fits
 

@@ -18,6 +18,20 @@ struct ImportUnit: Sendable {
     /// Whether it needs a request of its own.
     var isAlone: Bool { isTransaction || binary != nil }
 
+    /// The resource of an update that may fit into a request only without a Bundle, and without what a read has added.
+    var bareResource: [UInt8]? {
+        guard !isTransaction, entries.count > LongBinary.lineBytesMax,
+            let entry = try? JSONParser.parse(entries),
+            entry["request"] == ["method": "PUT", "url": .string(targets[0])],
+            var resource = entry["resource"]?.object
+        else { return nil }
+        if var meta = resource["meta"]?.object {
+            (meta["versionId"], meta["lastUpdated"]) = (nil, nil)
+            resource["meta"] = meta.members.isEmpty ? nil : .object(meta)
+        }
+        return JSONValue.object(resource).serialized()
+    }
+
     init(origin: Origin, entries: [UInt8], targets: [String], isTransaction: Bool) {
         self.origin = origin
         self.entries = entries

@@ -154,10 +154,17 @@ package final class Importer: Sendable {
             return ready
         }
         guard let first = group.first else { return }
-        let response = try post(group, client)
+        // A unit of this size is alone in its group.
+        let bare: [UInt8]? = first.bareResource
+        let isUpdate: Bool = bare != nil || first.binary != nil
+        let response =
+            try isUpdate
+            ? client.send(
+                .PUT, first.targets[0], headers: ["Prefer": "return=minimal"], body: bare ?? [],
+                chunks: first.binary?.chunks) : post(group, client)
         if response.isSuccess {
             let result: JSONValue? = response.json
-            guard first.binary != nil || result?["type"] == "transaction-response" else {
+            guard isUpdate || result?["type"] == "transaction-response" else {
                 throw ToolError("the response is not a transaction-response Bundle; check --url")
             }
             for text in response.warnings { notify(Notice(.warning, first.origin, text)) }
@@ -182,11 +189,6 @@ package final class Importer: Sendable {
     private func post(_ group: [ImportUnit], _ client: FHIRClient) throws
         -> FHIRClient.Response
     {
-        if let binary = group[0].binary {
-            return try client.send(
-                .PUT, group[0].targets[0], headers: ["Prefer": "return=minimal"],
-                chunks: binary.chunks)
-        }
         var body = Array(#"{"resourceType":"Bundle","type":"transaction","entry":["#.utf8)
         for unit in group {
             body += unit.entries

@@ -36,7 +36,7 @@ package struct Base64Decoder: Sendable {
         // Foundation accepts some misplaced padding, which shows in the length.
         guard let data = Data(base64Encoded: Data(text[..<end])),
             data.count == end / 4 * 3 - padding,
-            padding == 0 || text[end - 1] == UInt8(ascii: "=")
+            padding == 0 || text[end - 1] == UInt8(ascii: "=") && text[end - 3] != UInt8(ascii: "=")
         else { return nil }
         (carried, hasPadding) = (Bytes(text[end...]), hasPadding || padding > 0)
         return Bytes(data)

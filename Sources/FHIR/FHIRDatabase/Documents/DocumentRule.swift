@@ -11,16 +11,13 @@ import RecordModel
 /// 2. A document belongs to one resource. A version gets it from its own request, or from the version that it replaces.
 /// 3. A resource with its content in place fits into a request, so its export can be imported.
 struct DocumentRule: Sendable {
-    /// For `meta.versionId`, `meta.lastUpdated`, the tags that a read adds, and an import's Bundle.
-    private static let importOverheadBytes = 4 << 10
-
     private let db: Database
     /// These three are positions in `WriteSet.resources`.
     private var marked: [Int] = []
     private var large: [Int] = []
     private var mayBeTooLarge: [Int] = []
 
-    private var bytesMax: Int { db.limits.bodyBytesMax - Self.importOverheadBytes }
+    private var bytesMax: Int { db.limits.bodyBytesMax }
 
     /// nil if the writes have nothing for it to do.
     init?(_ writes: WriteSet, db: Database) {

@@ -52,7 +52,8 @@ extension FHIRResponder {
             throw FHIRFailure(
                 503, .throttled, "Not done: \(memory.exhaustedMessage)", retryAfterSeconds: 1)
         }
-        let (db, start) = (service.db, try await text.begin(service.db))
+        let db: Database = service.db
+        let start: Bytes = try await text.begin(db)
         if text.isSmall {
             reservation.forceResize(to: 0)
             let response: ServerResponse =
