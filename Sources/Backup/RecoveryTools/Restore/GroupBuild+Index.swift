@@ -133,7 +133,8 @@ extension GroupBuild {
         async throws
     {
         let inverted = try await offload { try ExternalSorter.Cursor(runs) }
-        let merge = PostingMerge(loader, dropping: plan.dropped) {
+        // Each step is awaited, so only one thread uses it at a time.
+        nonisolated(unsafe) let merge = PostingMerge(loader, dropping: plan.dropped) {
             try inverted.nextPiece(bytesTarget: 16 << 10)?.rows
         }
         var bytes = 0

@@ -75,10 +75,8 @@ extension OnlineRestore {
                     let isEarly: Bool = servesEarly && keyspace.id.isFHIR && builder.level >= .five
                     let build = try await builder.begin(keyspace, defersTerms: isEarly)
                     tasks.addTask { [client, id] in
-                        (
-                            build, try await Self.attempt(build, isEarly: isEarly, id, client),
-                            attempts + 1
-                        )
+                        let outcome = try await Self.attempt(build, isEarly: isEarly, id, client)
+                        return (build, outcome, attempts + 1)
                     }
                     running += 1
                 }

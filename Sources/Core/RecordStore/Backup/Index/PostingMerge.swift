@@ -5,7 +5,7 @@ import RecordModel
 ///
 /// It cuts the blocks afresh, so the same postings give the same rows whichever side they came from. With nothing to
 /// drop or to add, it keeps the point's blocks, which the same writer has cut.
-package final class PostingMerge: @unchecked Sendable {
+package final class PostingMerge {
     /// Postings with their lengths.
     private struct Queue {
         let buffer = PostingBuffer()
