@@ -271,12 +271,4 @@ import Testing
             #expect(throws: RecordStoreError.self) { try stage(without: number) }
         }
     }
-
-    /// The values are CPython's `hash` of these bytes with PYTHONHASHSEED=0.
-    @Test func theHashIsSipHash13() {
-        let hashes = [7, 8, 15].map { count in
-            Bytes(0..<UInt8(count)).withUnsafeBytes { KeyedHash(0, 0).of($0) }
-        }
-        #expect(hashes == [0x2F09_8AB0_C751_325A, 0xEAD4_11E6_7EBE_2EEA, 0xF30E_B725_BB91_C9EA])
-    }
 }

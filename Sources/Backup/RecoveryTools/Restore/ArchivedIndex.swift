@@ -89,11 +89,8 @@ struct ArchivedIndex: Sendable {
 }
 
 extension KeyedHash {
-    /// - Parameter key: at least 16 bytes.
-    init(key: Bytes) throws {
-        var reader = ByteReader(key)
-        self.init(try reader.read(UInt64.self, "key"), try reader.read(UInt64.self, "key"))
+    static func random() throws -> KeyedHash {
+        var reader = ByteReader(try Crypto.randomBytes(16))
+        return KeyedHash(try reader.read(UInt64.self, "key"), try reader.read(UInt64.self, "key"))
     }
-
-    static func random() throws -> KeyedHash { try KeyedHash(key: try Crypto.randomBytes(16)) }
 }

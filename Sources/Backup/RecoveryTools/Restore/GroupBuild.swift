@@ -39,7 +39,7 @@ final class GroupBuild: @unchecked Sendable {
     let archive: ArchivedIndex?
     let source: any RestoreSource
     /// For `ShardLoader.Entries.digest`.
-    let digestHash: KeyedHash
+    let digestHash: @Sendable (PackedRows.Raw) throws -> UInt64
     let workspace: Workspace
     /// Of the rows that one job sorts or merges. Longer runs keep the merge of a national base to one pass.
     let runBytes: Int
@@ -53,7 +53,8 @@ final class GroupBuild: @unchecked Sendable {
 
     init(
         _ keyspace: RestoredKeyspace, _ loader: ShardLoader, archive: ArchivedIndex?,
-        _ source: any RestoreSource, digestHash: KeyedHash, _ meter: RestoreMeter,
+        _ source: any RestoreSource,
+        digestHash: @escaping @Sendable (PackedRows.Raw) throws -> UInt64, _ meter: RestoreMeter,
         _ workspace: Workspace
     ) {
         (self.keyspace, self.loader, self.archive, self.source) = (

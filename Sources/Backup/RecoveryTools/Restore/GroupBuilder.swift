@@ -56,7 +56,19 @@ final class GroupBuilder {
         return GroupBuild(
             keyspace, loader, archive: archive, source,
             // The ID covers the hashes of the packs, so their author cannot have known it.
-            digestHash: try KeyedHash(key: try Crypto.sha256(source.id.utf8)), meter, workspace)
+            digestHash: { [salt = Bytes(source.id.utf8)] (entry: PackedRows.Raw) -> UInt64 in
+                let input = Bytes(unsafeUninitializedCapacity: salt.count + entry.count) {
+                    buffer, count in
+                    let raw = UnsafeMutableRawBufferPointer(buffer)
+                    salt.withUnsafeBytes { raw.copyMemory(from: $0) }
+                    UnsafeMutableRawBufferPointer(rebasing: raw[salt.count...]).copyMemory(
+                        from: entry)
+                    count = salt.count + entry.count
+                }
+                return try Crypto.sha256(input).withUnsafeBytes {
+                    $0.loadUnaligned(as: UInt64.self).littleEndian
+                }
+            }, meter, workspace)
     }
 
     private static func sampleSize() throws -> UInt64 {

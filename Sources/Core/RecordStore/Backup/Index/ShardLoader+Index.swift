@@ -133,7 +133,7 @@ extension ShardLoader {
     ///   - seed: as for `SortSlot.sort`.
     package func entryRows(
         _ slice: IndexSlice, dropping dropped: PositionSet, invertsArchived: Bool,
-        pieceBytes: Int, hash: KeyedHash, seed: UInt64
+        pieceBytes: Int, hash: (PackedRows.Raw) throws -> UInt64, seed: UInt64
     ) throws -> Entries {
         var result = Entries()
         let (rows, key, value, inverter) = (
@@ -157,7 +157,7 @@ extension ShardLoader {
             crc.update(key.bytes)
             crc.update(value.bytes)
             withUnsafeBytes(of: crc.value.littleEndian) { value.append($0) }
-            result.digest &+= hash.of(value.bytes)
+            result.digest &+= try hash(value.bytes)
             rows.append(field: key.bytes)
             rows.append(field: value.bytes)
             if rows.count >= pieceBytes { result.pieces.append(rows.take()) }
