@@ -15,6 +15,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from FHIR import views
 from FHIR.subscriptions_test import Receiver
 from Harness.calls import eventually
 from Harness.checks import check
@@ -235,6 +236,8 @@ def test_a_transaction_and_a_notification_have_the_content(server, receiver):
 def test_a_refused_or_broken_upload_stores_nothing(site, minio, route):
     server, before = reach(site, route), objects(minio)
     expect(412, upload(server, "never", content(PART + 1), **{"If-Match": 'W/"1"'}))
+    for size in (10, 9 * KIB):
+        assert "in parts" in diagnostics(400, upload(server, "never", content(size), **{"Content-Range": f"bytes 0-{size - 1}/{MIB}"}))
     assert "base64" in diagnostics(400, server.put("Binary/never", in_chunks(
         b'{"resourceType":"Binary","id":"never","data":"' + b"AAAA" * MIB + b'AA*A"}')))
     for length, status in ((2 * PART, None), (5 << 30, b"413")):
@@ -333,6 +336,35 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
         reader, photo = caller("system/*.rs"), link.replace("DocumentReference/l", "Patient/ben")
         assert "photo" not in read(reader, "Patient/ben")
         assert [each.get(photo).status for each in (system, reader, caller("user/*.rs"))] == [200, 404, 403]
+    with check("a Binary has the label of its securityContext, unless that is a person or the caller may override it"):
+        user = caller("user/*.rs")
+        for name, context in (("scan", "DocumentReference/l"), ("own", "Patient/ben")):
+            expect(201, upload(system, name, data, **{"X-Security-Context": context}))
+        assert download(user, "scan").body == data
+        expect(200, system.put("DocumentReference/l", letter("l", data) | {"meta": {"security": [label]}}))
+        assert [download(each, "scan").status for each in (user, reader, caller("user/*.rs spine/restricted"))] == [403, 200, 200]
+        assert views.ids(views.run(user, views.view("Binary"))) == ["own"]
+        assert system.request("DELETE", "DocumentReference/l").status == 204
+        assert download(user, "scan").status == 403
+
+
+@pytest.mark.parametrize("route", ["direct", "partitioned"])
+def test_a_view_may_be_in_the_bucket_and_never_shows_content_as_empty(site, route):
+    server = reach(site, route)
+    expect(201, server.put("DocumentReference/viewed", letter("viewed", content(9 * KIB))))
+
+    def view(path):
+        return views.view("DocumentReference", views.columns(id="id", value=f"content.attachment.{path}"), where=[{"path": "id = 'viewed'"}])
+
+    for path in ("data", "data.length()", "where(data.hasValue()).size"):
+        views.refuses(views.run(server, view(path)), 422, "document bucket")
+    text = json.dumps(view("data.exists()")).encode() + b" " * THRESHOLD
+    expect(201, server.put("Library/long", {
+        "resourceType": "Library", "id": "long", "url": "urn:long", "status": "active", "type": {"text": "view"},
+        "content": [{"contentType": "application/json", "data": encoded(text)}]}))
+    for subject in ("Reference=Library/long", "Canonical=urn:long"):
+        assert views.rows(server.get(f"$sql-run?subject{subject}", Accept="*/*")) == [{"id": "viewed", "value": True}]
+    assert server.request("DELETE", "DocumentReference/viewed").status == 204
 
 
 def round_trip(spinectl, folder, source, target, types):

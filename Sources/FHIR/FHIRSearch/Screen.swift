@@ -146,6 +146,13 @@ extension SearchView {
             && screen?.guarded.contains(where: key.starts(with:)) != true
     }
 
+    /// The last content of a literal reference's target, also if it has been deleted.
+    package func lastContent(at reference: String) throws -> Resource? {
+        guard let target = localReference(reference), let newest = try lastVersion(of: target.key)
+        else { return nil }
+        return try content(of: newest)
+    }
+
     /// nil if no later version has other content.
     package func latestContent(after resource: Resource) throws -> Resource? {
         guard let newest = try lastVersion(of: resource.record.key),

@@ -29,11 +29,11 @@ struct PolicyCheck: Sendable {
         caller.mode == .enforced && services.has(.summaries) && !caller.rights.contains(.override)
     }
 
-    /// The prefixes of the services' records that may be withheld.
+    /// The prefixes of the records that may be withheld without a label of their own.
     private var guarded: [String] {
         redacts
             ? services.owners.filter { $0.role != .registry }.flatMap(\.prefixes)
-                + (caller.kind == .user ? ["Bundle/"] : [])
+                + (caller.kind == .user ? ["Bundle/", "Binary/"] : [])
             : hidesSummaries ? [summaryPrefix] : []
     }
 
@@ -80,7 +80,7 @@ struct PolicyCheck: Sendable {
         guard caller.kind != .administrator else {
             return key.starts(with: summaryPrefix.utf8)
         }
-        return mayBeOwned(key)
+        return mayBeOwned(key) || caller.kind == .user && key.starts(with: "Binary/".utf8)
             || filing.map { $0.label != .unrestricted || !$0.people.isEmpty } == true
     }
 
@@ -108,6 +108,11 @@ struct PolicyCheck: Sendable {
             else { continue }
             facts.label = max(facts.label, inner.label)
             entries += inner.tree["entry"]?.array ?? []
+        }
+        if caller.kind == .user, filing.type == "Binary" {
+            for binary in [filing.tree] + (latest.map { [$0.tree] } ?? []) {
+                facts.label = max(facts.label, try contextLabel(of: binary, in: view))
+            }
         }
         let name = "\(filing.type)/\(filing.id)"
         if services.has(.summaries), name.hasPrefix(summaryPrefix) {
@@ -160,6 +165,18 @@ struct PolicyCheck: Sendable {
             if facts.service == nil, people.isEmpty { facts.restriction = .unrestricted }
         }
         return facts
+    }
+
+    /// The label of a Binary's `securityContext`, which counts after its deletion too. That of a person does not
+    /// extend to their records.
+    private func contextLabel(of binary: JSONObject, in view: SearchView) throws
+        -> Demographics.Confidentiality
+    {
+        guard let text = binary["securityContext"]?["reference"]?.string,
+            let context = try view.lastContent(at: text),
+            !Filing.personTypes.contains(context.key.type)
+        else { return .unrestricted }
+        return Filing(context.tree).label
     }
 }
 

@@ -27,6 +27,13 @@ struct ReceivedBody {
         of request: FHIRRequest, _ head: RequestHead, from upload: inout Upload, db: Database,
         reservation: MemoryReservation
     ) async throws(FHIRFailure) {
+        // RFC 9110, 14.5: the part would be stored as the whole content.
+        if request.route.carriesBinary(request.method), head.fields.contains(.contentRange) {
+            throw FHIRFailure(
+                400, .notSupported,
+                "A Binary cannot be written in parts. Send all its content in one request, without Content-Range"
+            )
+        }
         let memory: MemoryBudget = reservation.budget
         decoder = try BodyDecoder(head.fields, request, memory: memory)
         guard

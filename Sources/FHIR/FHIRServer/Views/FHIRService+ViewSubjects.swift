@@ -38,12 +38,20 @@ extension FHIRService {
         }
         var resource: JSONValue = named[0].value
         if let reference = try call.text("subjectReference") {
-            resource = try await library(at: reference, base: call.request.base)
+            resource = try await withContent(library(at: reference, base: call.request.base))
         } else if let canonical = try call.text("subjectCanonical") {
-            resource = try await library(canonical: canonical, base: call.request.base)
+            resource = try await withContent(library(canonical: canonical, base: call.request.base))
         }
         return try ViewSubject(
             resource["resourceType"] == "Library" ? try Self.view(in: resource) : resource)
+    }
+
+    /// Fetches the content that a Library, which the caller has read, has in the document bucket.
+    private func withContent(_ library: JSONValue) async throws(FHIRFailure) -> JSONValue {
+        // A resource other than a Binary is small enough for `begin` to give all of it.
+        var text: DocumentText = try await db.withDocuments(library.serialized())
+        let whole: Bytes = try await text.begin(db)
+        do { return try JSONParser.parse(whole) } catch { throw FHIRFailure(wrapping: error) }
     }
 
     private func library(at reference: String, base: String) async throws(FHIRFailure) -> JSONValue
