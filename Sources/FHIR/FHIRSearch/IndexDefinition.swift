@@ -127,7 +127,9 @@ package struct IndexDefinition: Sendable {
 
     /// As `inherited`, for the index as it is now.
     func complete(in state: DerivedIndexState) -> Set<UInt64>? {
-        state.cursor == nil ? Set(specs.map(\.digest)) : inherited
+        // A restore may have taken this definition from a recovery point, without the entries that its pass inherited.
+        guard state.restoring == nil else { return nil }
+        return state.cursor == nil ? Set(specs.map(\.digest)) : inherited
     }
 
     /// The terms of a resource; none for a value that is not one.

@@ -95,7 +95,8 @@ enum Term {
             }
             return Int64(bitPattern: UInt64(bigEndian: bits) ^ (1 << 63))
         }
-        precondition(term.count >= 16, "a date term has \(term.count) bytes")
+        // A restored entry is searched before it is verified. That finds and reports a term that is too short.
+        guard term.count >= 16 else { return TimeSpan(lower: 0, upper: 0) }
         return TimeSpan(lower: time(at: term.count - 16), upper: time(at: term.count - 8))
     }
 
