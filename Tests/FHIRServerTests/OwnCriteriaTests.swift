@@ -1,5 +1,6 @@
 import FHIRDatabase
 import FHIRServer
+import HTTPTypes
 import JSON
 import Testing
 
@@ -7,6 +8,11 @@ import Testing
 @Suite struct OwnCriteriaTests {
     private static let oakes =
         "{'resourceType':'Patient','identifier':[{'system':'urn:bar','value':'Oakes,7'}]}"
+
+    private static func patch(_ path: String, _ value: String) -> String {
+        "{'resourceType':'Parameters','parameter':[{'name':'operation','part':[{'name':'type','valueCode':'replace'},"
+            + "{'name':'path','valueString':'\(path)'},{'name':'value',\(value)}]}]}"
+    }
 
     private func withBase(
         _ partitions: Int?, _ test: @Sendable (FHIRClient) async throws -> Void
@@ -49,17 +55,12 @@ import Testing
     }
 
     @Test(arguments: [nil, 4], [nil, "batch", "transaction"])
-    func aWriteMayEndAStateButNotAnIdentity(partitions: Int?, form: String?) async throws {
-        func patch(_ path: String, _ value: String) -> String {
-            "{'resourceType':'Parameters','parameter':[{'name':'operation','part':[{'name':'type','valueCode':'replace'},"
-                + "{'name':'path','valueString':'\(path)'},{'name':'value',\(value)}]}]}"
-        }
+    func anUpdateMayEndAStateButNotAnIdentity(partitions: Int?, form: String?) async throws {
         let cases: [(Int, String)] = [
-            (400, "PATCH Task?identifier=1 " + patch("Task.identifier.value", "'valueString':'2'")),
             (
                 200,
                 "PATCH Task?identifier=1&status=ready "
-                    + patch("Task.status", "'valueCode':'accepted'")
+                    + Self.patch("Task.status", "'valueCode':'accepted'")
             ),
             (400, "PUT Task?identifier=1 {'resourceType':'Task','status':'failed'}"),
             (200, "POST Task?identifier=1 {'resourceType':'Task'}"),
@@ -81,6 +82,27 @@ import Testing
             try await fhir.store("Task/t 'identifier':[{'value':'1'}],'status':'ready'")
             for (expected, request) in cases {
                 #expect(try await status(request, in: form, fhir) == expected, "\(request)")
+            }
+        }
+    }
+
+    @Test(arguments: [nil, 4], [nil, "batch", "transaction"])
+    func aPatchMayChangeTheIdentifierThatFoundIt(partitions: Int?, form: String?) async throws {
+        try await withBase(partitions) { fhir in
+            try await fhir.store("Task/t 'identifier':[{'value':'1'}],'status':'ready'")
+            let change = Self.patch("Task.identifier.value", "'valueString':'2'")
+            for expected in [200, 404] {
+                #expect(
+                    try await status("PATCH Task?identifier=1 " + change, in: form, fhir)
+                        == expected)
+            }
+            #expect(try await fhir.ids("Task?identifier=2") == "t")
+            for (value, warns) in [("2", false), ("3", true)] {
+                let reply = try await fhir.run(
+                    "PATCH Task?identifier=2 "
+                        + Self.patch("Task.identifier.value", "'valueString':'\(value)'"))
+                let warning: String = reply.headers[.init("Warning")!] ?? ""
+                #expect(reply.status == 200 && warning.contains("no longer matches") == warns)
             }
         }
     }

@@ -43,9 +43,9 @@ final class Commit: Sendable {
         assert(
             findings.count == writes.resources.count,
             "\(writes.resources.count) resources have \(findings.count) lists of findings")
-        if !writes.guards.isEmpty {
-            try await OwnCriteriaRule(db, base: base).check(sent, guards: writes.guards)
-        }
+        let unmatched: [Bytes: String] =
+            try await writes.guards.isEmpty
+            ? [:] : OwnCriteriaRule(db, base: base).check(sent, guards: writes.guards)
         let uploads = try await documents?.upload(first.resources)
         var unique = UniquenessRule(db: unscreened)
         var (allowed, rules, attempts) = (first, broken, 0)
@@ -82,6 +82,10 @@ final class Commit: Sendable {
                 if !checked.separations.isEmpty || !checked.mergedInRegistry.isEmpty {
                     result.warning =
                         await db.followSeparations(of: checked, result.applied) ?? result.warning
+                }
+                for (key, text) in unmatched {
+                    let earlier: String? = result.warnings[key] ?? result.warning
+                    result.warnings[key] = earlier.map { "\($0). \(text)" } ?? text
                 }
                 return result
             }

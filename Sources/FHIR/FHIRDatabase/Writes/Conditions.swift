@@ -229,9 +229,9 @@ package struct Matches: Sendable {
     var mayBeHeld = true
 
     /// `stillAll`, for the write of the match or of a new resource in its place.
-    package func guarding(_ key: Bytes) -> WriteGuard {
+    package func guarding(_ key: Bytes, isPatched: Bool = false) -> WriteGuard {
         var criteria = stillAll
-        criteria.subject = (key, record == nil)
+        criteria.subject = (key, record == nil, isPatched)
         return criteria
     }
 }

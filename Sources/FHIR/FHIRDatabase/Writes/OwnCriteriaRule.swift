@@ -3,10 +3,11 @@ import FHIRSearch
 import JSON
 import Primitives
 
-/// The resource of a conditional create, update or patch must match the request's own criteria (docs/fhir.md, "Writes").
+/// The resource of a conditional create or update must match the request's own criteria (docs/fhir.md, "Writes").
 ///
 /// A new resource must meet all of them, or each repetition would create another. If the criteria have a match, it must
 /// meet those that identify it, or the match may be somebody else's. The others may describe a state that the write ends.
+/// A patch starts from its match and creates nothing, so it may change those too, and only gets a warning.
 package struct OwnCriteriaRule: Sendable {
     private struct Claim: Sendable {
         var tree: JSONObject
@@ -33,11 +34,15 @@ package struct OwnCriteriaRule: Sendable {
             let failed = try await firstFailure(
                 [Claim(tree: sent, items: items, isNew: false)], [:])
         else { return }
-        throw failed.failure
+        throw Self.failure(failed.item, isNew: false)
     }
 
     /// - Parameter resources: with their links resolved.
-    func check(_ resources: [KeptResource], guards: [WriteGuard]) async throws(FHIRFailure) {
+    /// - Returns: a warning for each patched resource that its criteria no longer identify, by key.
+    func check(_ resources: [KeptResource], guards: [WriteGuard]) async throws(FHIRFailure)
+        -> [Bytes: String]
+    {
+        var warnings: [Bytes: String] = [:]
         let written = Dictionary(resources.map { ($0.key, $0.tree) }) { $1 }
         var groups: [[(key: Bytes, claim: Claim)]] = [[]]
         for criteria in guards {
@@ -45,7 +50,11 @@ package struct OwnCriteriaRule: Sendable {
             let items: [QueryItem] = Self.items(of: criteria, isNew: subject.isNew)
             guard !items.isEmpty else { continue }
             let member = (subject.key, Claim(tree: tree, items: items, isNew: subject.isNew))
-            if items.contains(where: { $0.name.contains(".") }) {
+            if subject.isPatched {
+                guard let failed = try await firstFailure([member.1], written) else { continue }
+                warnings[subject.key] =
+                    "The patched resource no longer matches the request's criterion '\(failed.item.name)', so a repetition will not find it"
+            } else if items.contains(where: { $0.name.contains(".") }) {
                 groups.append([member])
             } else {
                 if groups[0].count == Self.claimsPerView { groups.insert([], at: 0) }
@@ -55,8 +64,10 @@ package struct OwnCriteriaRule: Sendable {
         for group in groups where !group.isEmpty {
             guard let failed = try await firstFailure(group.map(\.claim), written) else { continue }
             let resource: KeptResource? = resources.first { $0.key == group[failed.index].key }
-            throw resource?.located(failed.failure) ?? failed.failure
+            let failure = Self.failure(failed.item, isNew: group[failed.index].claim.isNew)
+            throw resource?.located(failure) ?? failure
         }
+        return warnings
     }
 
     private static func items(of criteria: WriteGuard, isNew: Bool) -> [QueryItem] {
@@ -65,17 +76,17 @@ package struct OwnCriteriaRule: Sendable {
     }
 
     private func firstFailure(_ claims: [Claim], _ written: [Bytes: JSONObject])
-        async throws(FHIRFailure) -> (index: Int, failure: FHIRFailure)?
+        async throws(FHIRFailure) -> (index: Int, item: QueryItem)?
     {
         // The search has just brought a plain base's replica up to date.
         try await db.withView(base: base, linearizable: !db.router.hasWholeViews) {
-            view -> (index: Int, failure: FHIRFailure)? in
+            view -> (index: Int, item: QueryItem)? in
             for (index, claim) in claims.enumerated() {
                 for item in claim.items
                 where try !view.wouldFind(
                     claim.tree, by: item.name, item.value, writtenWith: written)
                 {
-                    return (index, Self.failure(item, isNew: claim.isNew))
+                    return (index, item)
                 }
             }
             return nil
@@ -87,7 +98,7 @@ package struct OwnCriteriaRule: Sendable {
         let effect: String =
             isNew
             ? "so each repetition of the request would create another. Correct the criteria or the resource"
-            : "so the stored resource that does may be another one. Correct the criteria, or write to Type/id to change this value"
+            : "so the stored resource that does may be another one. Correct the criteria, or change this value with a patch or a write to Type/id"
         let hint: String =
             SearchValue.split(item.value, at: ",").count > 1
             ? ". A comma separates alternatives: write one within a value as \\," : ""

@@ -114,7 +114,7 @@ package struct WriteGuard: Sendable {
     /// Identifies the criteria.
     package var criteria: Set<QueryItem>
     /// The resource that is written under these criteria, for `OwnCriteriaRule`.
-    var subject: (key: Bytes, isNew: Bool)?
+    var subject: (key: Bytes, isNew: Bool, isPatched: Bool)?
     package var query: QueryGuard?
     package var derived: [DerivedGuard] = []
     /// In a partitioned base, in place of the above: the guard for each partition that was read.

@@ -115,7 +115,7 @@ extension FHIRService {
             } else {
                 audit?.noteRead(match)
             }
-            (target, guards) = (match, [matches.guarding(match.key)])
+            (target, guards) = (match, [matches.guarding(match.key, isPatched: true)])
         }
         let precondition = try Precondition(request)
         guard precondition.isMet(by: target) else {
