@@ -95,6 +95,27 @@ extension IndexOracleTests {
         }
     }
 
+    @Test func aSortedRangeKeepsAResourceWhoseValuesMeetOneBoundEach() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            try await fhir.store(
+                """
+                Observation/both 'effectiveDateTime':'2019-01-01','effectiveInstant':'2023-01-01T00:00:00Z'
+                Observation/within 'effectiveDateTime':'2021-01-01'
+                """)
+            let (indexed, plain) = try (
+                SearchView(fhir.service.reader()), SearchView(fhir.service.reader())
+            )
+            indexed.preferIndexOrder()
+            plain.ignoreIndex()
+            for order in ["date", "-date"] {
+                let items = [("date", "ge2020"), ("date", "lt2022"), ("_sort", order)]
+                let expected = try Self.run("Observation", items, plain, pageSize: 10)
+                #expect(expected.count == 2)
+                #expect(try Self.run("Observation", items, indexed, pageSize: 1) == expected)
+            }
+        }
+    }
+
     /// - Returns: the revision before it, if that can still be searched.
     private static func change(_ fhir: FHIRClient, _ chance: inout Chance) async throws -> Revision?
     {

@@ -122,7 +122,20 @@ private struct SortedWalk {
             return false
         case .end:
             if required.isEmpty { try addResourcesWithoutValue() }
+            if required.count > 1 { try addResourcesWithSeveralValues() }
             return true
+        }
+    }
+
+    /// An invalid resource can meet each bound with another value. It then has no sort value, and the walk passes it by.
+    private func addResourcesWithSeveralValues() throws {
+        try view.chargeSeek()
+        let marked = try view.reader.postings(
+            of: Term.make(parameter.id, .repeated),
+            in: selection.window.clamped(to: view.positions), descending: false)
+        while let position = try marked.next() {
+            try view.charge(steps: 1)
+            _ = try rank(position)
         }
     }
 
