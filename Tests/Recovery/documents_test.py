@@ -135,6 +135,23 @@ def test_damage_is_found_and_repaired_and_a_restore_needs_only_the_repository(si
         assert report(target, "check")["other_clusters"] == 0
 
 
+@pytest.mark.full
+def test_a_restore_has_the_documents_although_the_setting_was_cleared(site, minio):
+    source = Source(site, minio)
+    parts = source.put("Binary/a")
+    source.back_up()
+    for part in parts:
+        source.delete(part)
+    source.cluster.ok("settings", "set", "document-bucket", "")
+    assert source.server.put("Patient/later", {"resourceType": "Patient", "id": "later"}).status == 201
+    source.archived()
+    source.cluster.kill()
+    site.ctl.fails("snapshot", "restore", source.repository, *source.keys, "--latest", "--data-dir", site.path("refused"),
+                   saying="its settings name no bucket")
+    with site.restored(source.repository, "--latest", "--document-bucket", elsewhere(minio)) as target:
+        assert source.library.wrong(at(target)) == []
+
+
 def test_only_unused_objects_of_an_unshared_folder_are_deleted(site, minio):
     def collect(cluster):
         report(cluster, "check", "--quick")

@@ -192,6 +192,23 @@ extension Archive {
         #expect(foreign.allSatisfy(documents.memory.keys.contains))
     }
 
+    @Test(.timeLimit(.minutes(1))) func aRecoveryThatOutlastsThePeriodKeepsItsObjects() async throws
+    {
+        let cluster = Cluster()
+        let (bucket, copied) = (
+            cluster.documents.bucket, try await cluster.documents.add(bytes: 20)
+        )
+        let mark = try await StandingMark(in: bucket, every: .milliseconds(5), quiet)
+        defer { withExtendedLifetime(mark) {} }
+        for seconds in [0, 100, 200, 300] {
+            while try await bucket.marks().isSubset(of: [.cluster("own")]) {
+                try await Task.sleep(for: .milliseconds(5))
+            }
+            try await cluster.check(at: seconds)
+        }
+        #expect(cluster.documents.has(copied))
+    }
+
     @Test(arguments: ["incomplete", "recovery", "cluster"])
     func aDoubtStartsThePeriodAgain(doubt: String) async throws {
         let cluster = Cluster()

@@ -56,8 +56,10 @@ package struct DocumentRepair {
     }
 
     /// Before a replay or a revert writes versions that need these documents.
-    func provide(_ uses: [DocumentUse], from chain: Chain) async throws {
-        guard !uses.isEmpty else { return }
+    ///
+    /// - Returns: keep it until they are written.
+    func provide(_ uses: [DocumentUse], from chain: Chain) async throws -> StandingMark? {
+        guard !uses.isEmpty else { return nil }
         guard let location = try await location() else {
             throw BackupProblem(
                 .refused,
@@ -65,18 +67,19 @@ package struct DocumentRepair {
             )
         }
         let bucket: DocumentBucket = try location.open(workspace)
-        try await bucket.placeRecoveryMark()
+        let mark = try await StandingMark(in: bucket, workspace)
         var restore = DocumentRestore(
             from: chain, identities: backups.identities, into: bucket, workspace: workspace)
         let lacking: [DocumentUse] = try await restore.copy(uses)
-        guard !lacking.isEmpty else { return }
+        guard !lacking.isEmpty else { return mark }
         workspace.warn(
             "neither the bucket nor a backup has the documents of \(lacking.resources); reading them will fail"
         )
+        return mark
     }
 
-    func provide(for plan: RevertPlan, from chain: Chain) async throws {
-        guard chain.entries.contains(where: { $0.documents > 0 }) else { return }
+    func provide(for plan: RevertPlan, from chain: Chain) async throws -> StandingMark? {
+        guard chain.entries.contains(where: { $0.documents > 0 }) else { return nil }
         var uses: [DocumentUse] = []
         try await plan.forEach { step in
             guard step.action == .restore, step.keyspace.isFHIR, let earlier = step.earlier else {
@@ -84,11 +87,11 @@ package struct DocumentRepair {
             }
             uses += DocumentUse.all(of: earlier)
         }
-        try await provide(uses, from: chain)
+        return try await provide(uses, from: chain)
     }
 
     func provide(for later: LaterTransactions, until: UTCTime?, excluding exclusions: Exclusions)
-        async throws
+        async throws -> StandingMark?
     {
         var uses: [DocumentUse] = []
         try await later.forEach { transaction in
@@ -99,7 +102,7 @@ package struct DocumentRepair {
                 if case .put(let record) = change.after.kind { uses += DocumentUse.all(of: record) }
             }
         }
-        try await provide(uses, from: later.origin.chain)
+        return try await provide(uses, from: later.origin.chain)
     }
 
     private func location() async throws -> DocumentLocation? {

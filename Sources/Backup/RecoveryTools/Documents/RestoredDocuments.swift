@@ -13,6 +13,9 @@ final class RestoredDocuments {
     /// Documents that are looked up at once after a list has been lost.
     private static let batchMax = 50_000
 
+    /// For a backup that has documents, but whose settings are from before the first.
+    private static let spareFolder = String(repeating: "0", count: 32)
+
     /// nil unless the backup is a repository.
     var origin: (plan: RestorePlan, chain: Chain, identities: [AgeIdentity])?
     /// The cluster is in use, and its own backups would miss documents that came after their rows. Otherwise the
@@ -20,6 +23,7 @@ final class RestoredDocuments {
     private(set) var comeFirst = false
     /// nil if there is nothing to copy.
     private var work: (source: any RestoreSource, bucket: DocumentBucket)?
+    private var mark: StandingMark?
     private let workspace: Workspace
 
     init(_ workspace: Workspace) { self.workspace = workspace }
@@ -36,7 +40,9 @@ final class RestoredDocuments {
         _ source: any RestoreSource, for restore: RestoreOperation,
         on connection: (any ClusterAccess)?
     ) async throws -> any RestoreSource {
-        guard var location = source.settings?.documentLocation else {
+        var location: DocumentLocation? = source.settings?.documentLocation
+        // The setting can be cleared once the bucket has lost its objects, which the backup still has.
+        guard try await location != nil ? true : needsAny(source) else {
             guard restore.documentBucket == nil else {
                 throw BackupProblem(.refused, "the backup has no documents; omit --document-bucket")
             }
@@ -44,13 +50,21 @@ final class RestoredDocuments {
         }
         if let url = restore.documentBucket {
             _ = try DocumentBucket.location(url)
-            location.url = url
+            let folder: String = source.settings?[.documentFolder] ?? ""
+            location = DocumentLocation(
+                url: url, folder: folder.isEmpty ? Self.spareFolder : folder)
         }
         let own: DocumentLocation? = try await ask(connection, restore.administrator)
         if let own, own.url != restore.documentBucket ?? own.url {
             throw BackupProblem(
                 .refused,
                 "the cluster keeps its documents in \(own.url); omit --document-bucket; nothing was done"
+            )
+        }
+        guard let chosen = own ?? location else {
+            throw BackupProblem(
+                .refused,
+                "the backup has documents, and its settings name no bucket; name one with --document-bucket or the cluster's setting; nothing was done"
             )
         }
         if restore.member == nil, try await hasAny(of: source) {
@@ -60,8 +74,10 @@ final class RestoredDocuments {
                     "the keyspace has documents, and the cluster has no bucket; name one with `spinectl settings set document-bucket`; nothing was done"
                 )
             }
-            let bucket: DocumentBucket = try (own ?? location).open(workspace)
-            do { try await bucket.placeRecoveryMark() } catch let error as ObjectStoreError {
+            let bucket: DocumentBucket = try chosen.open(workspace)
+            do { mark = try await StandingMark(in: bucket, workspace) } catch let error
+                as ObjectStoreError
+            {
                 throw BackupProblem(
                     .refused,
                     "cannot write to the bucket for the documents: \(error); give this command access to it, or name another with --document-bucket or the cluster's setting; nothing was done"
@@ -70,7 +86,7 @@ final class RestoredDocuments {
             work = (source, bucket)
             if restore.newKeyspace != nil { comeFirst = true }
         }
-        return Relocated(source, to: own ?? location)
+        return Relocated(source, to: chosen)
     }
 
     private func ask(_ connection: (any ClusterAccess)?, _ administrator: Administrator?)
@@ -97,6 +113,18 @@ final class RestoredDocuments {
             let groups = try await origin?.chain.manifest(of: entry).keyspaces ?? []
             let names = groups.filter { $0.documents != nil }.map { $0.name.prefix { $0 != "." } }
             if names.contains(where: { bases.contains(String($0)) }) { return true }
+        }
+        return false
+    }
+
+    /// The lists also name the documents of versions that have been erased since, so the rows decide.
+    private func needsAny(_ source: any RestoreSource) async throws -> Bool {
+        guard try await hasAny(of: source) else { return false }
+        for keyspace in source.keyspaces where keyspace.id.isFHIR {
+            let rows = try source.rows(of: keyspace.id, skippingThrough: nil)
+            while let piece = try await rows.next() {
+                if try !DocumentUse.all(inRows: piece[...]).isEmpty { return true }
+            }
         }
         return false
     }

@@ -52,8 +52,9 @@ package struct ReplayOperation: Sendable {
         }
         let report = ImpactReport(workspace: workspace)
         if !isDryRun {
-            try await DocumentRepair(from: backups, on: cluster).provide(
+            let mark = try await DocumentRepair(from: backups, on: cluster).provide(
                 for: later, until: until, excluding: exclusions)
+            defer { withExtendedLifetime(mark) {} }
             try await replay.merges.placeMarks(on: cluster, workspace)
             var connection = cluster
             connection.timeout = max(connection.timeout, Self.timeoutSecondsMin)

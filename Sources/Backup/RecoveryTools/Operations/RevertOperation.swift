@@ -183,9 +183,9 @@ package struct RevertOperation {
                     action: step.action.words, reason: step.action == .review ? step.note : nil)
             )
         }
-        if !isDryRun {
-            try await DocumentRepair(from: backups, on: connection).provide(for: plan, from: chain)
-        }
+        let repair = DocumentRepair(from: backups, on: connection)
+        let mark: StandingMark? = try await isDryRun ? nil : repair.provide(for: plan, from: chain)
+        defer { withExtendedLifetime(mark) {} }
         let subscriptions = try await holdSubscriptions(before: plan, connection, workspace)
         let holds = try await placeHolds(before: plan, in: keyspaces, chain, backups, connection)
         if !isDryRun || mergedList != nil {
