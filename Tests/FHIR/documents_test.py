@@ -25,6 +25,7 @@ from Keyspaces.support import split, wait_placed
 from lib import auth, fhir, processes, s3
 from lib.timing import timing
 from NHS import people
+from NHS.clients import PDS
 
 BUCKET, FAR, MARKER, PDF = "documents", "fhir-far", "urn:spine:content", "application/pdf"
 KIB, MIB = 1 << 10, 1 << 20
@@ -307,6 +308,23 @@ def test_the_settings_refuse_what_would_not_work(single, minio):
                                 ("document-folder", "0" * 32, "the server chooses it"),
                                 ("document-threshold", "1KB", "1KiB to 8MiB"), ("document-size-max", "1MiB", "16MiB")):
         single.refuses("settings", "set", name, value, saying=saying)
+
+
+def test_pds_keeps_a_photo_from_before_the_base_was_its_own(clusters, minio):
+    cluster = clusters.serving(nodes=1)
+    cluster.ok("keyspace", "create", FAR, "--replicas", 1)
+    give_bucket(cluster, minio, "live")
+    server, photo = at(cluster.nodes[0], FAR), [{"contentType": "image/png", "data": encoded(content(9 * KIB))}]
+    patient, before = people.patient(photo=photo), objects(minio)
+    served(lambda: server.get("Patient?name=x"))
+    expect(201, server.put(f"Patient/{patient['id']}", patient))
+    assert objects(minio) - before
+    cluster.ok("settings", "set", "pds-base", FAR)
+    pds = PDS(cluster.nodes[0])
+    eventually("the new setting", lambda: pds.read(patient["id"]).status == 200)
+    pds.update(patient["id"], [{"op": "replace", "path": "/gender", "value": "male"}]).ok()
+    updated = read(server, f"Patient/{patient['id']}")
+    assert (updated["gender"], updated["photo"]) == ("male", photo)
 
 
 def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio, spinectl, folder):

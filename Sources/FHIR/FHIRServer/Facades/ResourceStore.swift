@@ -19,12 +19,15 @@ package struct ResourceStore: Sendable {
         package init() {}
 
         /// - Parameter method: `POST`, `PUT` or `PATCH`, for the resource's history.
-        package mutating func put(_ resource: JSONValue, type: String, id: String, method: String)
-            throws(FHIRFailure)
-        {
-            writes.resources.append(
-                try KeptResource(
-                    resource, type: type, id: id, method: .init(rawValue: method) ?? .put))
+        /// - Parameter origin: the version that it was made from, which may have documents.
+        package mutating func put(
+            _ resource: JSONValue, type: String, id: String, method: String,
+            madeFrom origin: SealedResource? = nil
+        ) throws(FHIRFailure) {
+            var kept = try KeptResource(
+                resource, type: type, id: id, method: .init(rawValue: method) ?? .put)
+            if let origin { kept.keepDocuments(of: origin.unscreened.record) }
+            writes.resources.append(kept)
         }
 
         /// Adds a resource whose id came from `newID`. In a partitioned base that saves the commit of a claim.

@@ -42,7 +42,8 @@ extension DemographicsAPI {
                     var changes = ResourceStore.Changes()
                     changes.require(record.patient.identity)
                     try changes.put(
-                        .object(patient), type: "Patient", id: record.number, method: "PATCH")
+                        .object(patient), type: "Patient", id: record.number, method: "PATCH",
+                        madeFrom: record.resource)
                     receipt.add(to: &changes, id: record.number)
                     guard let version = try await store.commit(changes) else { return nil }
                     mayStrand = record.stopsPrescriptions(patient)
