@@ -183,7 +183,8 @@ private func restoreIndexPack(_ bytes: Bytes) throws {
     let slice = IndexSlice(pack, rows: PackedRows())
     _ = try loader.join(slice)
     var run = try loader.entryRows(
-        slice, dropping: PositionSet(), invertsArchived: true, pieceBytes: 64, hash: hash, seed: 1
+        slice, dropping: PositionSet(), invertsArchived: true, pieceBytes: 64, hash: hash.of,
+        seed: 1
     ).run[...]
     let merge = PostingMerge(loader, dropping: PositionSet()) { run.popFirst() }
     for next in [pack, nil] {
