@@ -1,4 +1,4 @@
-"""A full, hung or crashing member hurts only itself (docs/operations/stalls.md, "Sick members")."""
+"""A full, hung or crashing member hurts only itself (docs/operations/health.md, "Sick members")."""
 
 import os
 

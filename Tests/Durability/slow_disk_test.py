@@ -1,5 +1,5 @@
 """A member with a slow disk leaves the load balancer, and no operation counts on a disk that has just hung
-(docs/operations/stalls.md, "Slow disks"; docs/operations/health.md)."""
+(docs/operations/health.md, "Slow disks")."""
 
 import time
 from collections.abc import Callable

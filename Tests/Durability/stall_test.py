@@ -1,4 +1,4 @@
-"""Members whose log or state machine stalls, on real processes (docs/operations/stalls.md). strace(1) attaches to a
+"""Members whose log or state machine stalls, on real processes (docs/operations/health.md). strace(1) attaches to a
 running node and delays its system calls."""
 
 import queue

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// The reconciliation checks the planner, so a fault in shared logic would hide itself (docs/reference/later-writes.md).
+/// The reconciliation checks the planner, so a fault in shared logic would hide itself (docs/reference/recovery.md).
 @Suite struct ReconciliationHygieneTests {
     private static let planner: [String] = [
         "Incident", #"\w*Timeline"#, "Outlier", "ArchiveWalk", "DamageScan", #"Later[A-Z]\w*"#,

@@ -1,4 +1,4 @@
-"""Reverts in FHIR bases, and the impact report (docs/reference/recovery.md, later-writes.md)."""
+"""Reverts in FHIR bases, and the impact report (docs/reference/recovery.md)."""
 
 import csv
 import json
