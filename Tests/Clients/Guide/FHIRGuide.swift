@@ -34,7 +34,7 @@ struct FHIRGuide {
         var settings = FHIRClient.Settings()
         settings.security = .init(authorities: caFile)
         settings.authentication = .login(try .init(file: credentialsFile), at: endpoints)
-        let fhir = try FHIRClient(endpoints: urls, settings: settings)  // https://HOST:2381/fhir
+        let fhir = try FHIRClient(endpoints: urls, settings: settings)  // https://HOST:8080/fhir
         return fhir
     }
 
