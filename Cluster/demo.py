@@ -22,7 +22,7 @@ TO_TRY: list[tuple[str, ...]] = [
     ("Cluster/run down --delete", "Stop that cluster and delete its data"),
     ("Cluster/run demo --data DIR", "Run this story with your own FHIR transaction bundles"),
     ("Cluster/run drill", "Attack a cluster and its backups, and recover"),
-    ("docs/tutorial.md", "Secure a cluster, and write a Swift service for it")]
+    ("docs/tutorial.md", "Register a patient yourself, and recover her record after an attack")]
 
 
 def parse_options() -> argparse.Namespace:

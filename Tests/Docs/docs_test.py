@@ -7,7 +7,7 @@ import shlex
 import subprocess
 
 import pytest
-from Docs import reference
+from Docs import overview, reference
 from Harness import ROOT
 from Harness.checks import check
 
@@ -117,6 +117,11 @@ def test_references_are_up_to_date(binaries):
                for line in difflib.unified_diff(page.read_text().splitlines(), text.splitlines(),
                                                 str(page.relative_to(ROOT)), "generated", n=0, lineterm="")]
     assert not changes, "\n".join([*changes[:40], f"To regenerate them, run: {reference.COMMAND} {binaries}"])
+
+
+def test_the_overview_is_up_to_date():
+    """The picture of the system is the one that its script draws."""
+    assert overview.PICTURE.read_text() == overview.svg(), f"To redraw it, run: {overview.COMMAND}"
 
 
 def shell_script(markdown, binaries):

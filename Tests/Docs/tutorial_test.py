@@ -39,5 +39,5 @@ def test_commands_run_as_printed(binaries, folder):
     if not shutil.which("age-keygen"):
         pytest.skip("install the Debian package age")
     script, expectations = shell_script(PAGE.read_text(), binaries)
-    assert expectations >= 10, script
+    assert expectations >= 20, script
     run_script(WITHOUT_BUILDS + script, folder, BIN=str(binaries), PYTHON=sys.executable, ROOT=str(ROOT))
