@@ -53,7 +53,19 @@ private func largestIndex(in state: String) throws -> (blocks: [PostingBlock], r
     func size(_ group: UInt32) -> UInt64 {
         engine.approximateBytes(from: prefix(group, 0), to: prefix(group, 255))
     }
-    let group: UInt32 = (0..<4_096).max { size($0) < size($1) } ?? 0
+    // The groups of created keyspaces have numbers from 2^31.
+    var groups: [UInt32] = []
+    do {
+        let rows = try engine.makeReadView().makeIterator(
+            lower: [Table.derived.rawValue], upper: [Table.derived.rawValue + 1])
+        rows.seek(to: prefix(0, 0))
+        while rows.isValid {
+            groups.append(rows.key[1..<5].reduce(0) { $0 << 8 | UInt32($1) })
+            rows.seek(to: prefix(groups[groups.count - 1], 255))
+        }
+        try rows.checkStatus()
+    }
+    let group: UInt32 = groups.max { size($0) < size($1) } ?? 0
     func forEachRow(of kind: UInt8, _ body: (any EngineIterator) throws -> Void) throws {
         let rows = try engine.makeReadOnceView().makeIterator(
             lower: prefix(group, kind), upper: prefix(group, kind + 1))

@@ -132,7 +132,8 @@ import Testing
     @Test func aConditionalWriteIsCompleted() async throws {
         let service = try SlowService(delay: .seconds(1))
         let update = Self.request(
-            "PUT /fhir/Patient?family=x", "application/json", #"{"resourceType":"Patient"}"#)
+            "PUT /fhir/Patient?family=x", "application/json",
+            #"{"resourceType":"Patient","name":[{"family":"x"}]}"#)
         try await abandon(update, at: service) { service.executed == 1 }
     }
 }

@@ -38,7 +38,7 @@ extension RaftMessage.Kind {
 
 // Heartbeats and their responses touch no disk, so Raft alone keeps a leader whose log or state machine
 // has stopped. These rules move leadership away from such a replica and keep it away
-// (docs/operations/stalls.md). They affect liveness only: no vote is refused and no entry is committed because of
+// (docs/operations/health.md). They affect liveness only: no vote is refused and no entry is committed because of
 // them.
 extension RaftGroup {
     /// Unapplied entries above which a follower is behind, however recent they are. Half the default of

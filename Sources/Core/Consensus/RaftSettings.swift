@@ -56,7 +56,7 @@ package struct RaftSettings: Hashable, Sendable {
     /// what stands without it.
     package var registersStarts: Bool
     /// Whether elections, transfers and promotions take account of stalled logs and unapplied entries
-    /// (docs/operations/stalls.md). Off only in tests and traces of plain Raft.
+    /// (docs/operations/health.md). Off only in tests and traces of plain Raft.
     package var detectsStalls: Bool
 
     package init(

@@ -4,7 +4,7 @@ import Primitives
 import RecordModel
 import RecordStore
 
-/// The facts about a base's records that both ends of a replay need (docs/reference/later-writes.md).
+/// The facts about a base's records that both ends of a replay need (docs/reference/recovery.md).
 package enum ReplayedRecords {
     package static let blockPrefix = Bytes("$nhs-numbers/".utf8)
     package static let receiptPrefix = Bytes("$request/".utf8)

@@ -5,7 +5,7 @@ import Primitives
 import RecordModel
 
 /// Tells which changes forbid, use up, separate or erase something, so that a recovery must not undo them
-/// (docs/reference/later-writes.md). An ordinary deletion does not, or an attacker's would hold every record.
+/// (docs/reference/recovery.md). An ordinary deletion does not, or an attacker's would hold every record.
 package enum Protection {
     package typealias Reasons = Set<RecoveryHold.Reason>
 

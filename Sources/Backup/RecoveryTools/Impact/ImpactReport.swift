@@ -7,7 +7,7 @@ import FHIRSearch
 import Primitives
 import RecordModel
 
-/// Archived changes in clinical terms, by patient and organisation (docs/reference/later-writes.md).
+/// Archived changes in clinical terms, by patient and organisation (docs/reference/recovery.md).
 ///
 /// A change does not say which medicines a prescription has, nor which practice a patient has. The report is therefore
 /// made in two rounds: `add` the transactions, then `lookUp` those facts. Both meet in sorted scratch files.

@@ -4,7 +4,7 @@ import FHIRSearch
 import Primitives
 import RecordModel
 
-/// Applies the archived transactions after a restore point to a live cluster (docs/reference/later-writes.md).
+/// Applies the archived transactions after a restore point to a live cluster (docs/reference/recovery.md).
 ///
 /// The plan depends on the archive alone, so it can be approved before the cluster exists. The cluster decides for each
 /// transaction whether it still fits, and recognises those that it has applied.

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The totals of a reconciliation (docs/reference/later-writes.md). It names no record, so a signed report can hold it.
+/// The totals of a reconciliation (docs/reference/recovery.md). It names no record, so a signed report can hold it.
 package struct Account: Codable, Equatable, Sendable {
     /// Why a record differs from the end of the archive. If several apply, the first counts.
     package enum Kind: String, CaseIterable, Sendable {

@@ -3,7 +3,7 @@ import Cryptography
 import Primitives
 import RecordModel
 
-/// Compares a recovered cluster with the end of the archive (docs/reference/later-writes.md).
+/// Compares a recovered cluster with the end of the archive (docs/reference/recovery.md).
 ///
 /// It takes the plan's data and none of the planner's logic, so that a fault there does not hide itself. A hygiene test
 /// keeps it so.

@@ -4,7 +4,7 @@ import Primitives
 import RecordModel
 import Synchronization
 
-/// The records that a revert or replay leaves to people (docs/reference/later-writes.md, "Reconciliation").
+/// The records that a revert or replay leaves to people (docs/reference/recovery.md, "Reconciliation").
 ///
 /// Its file has a sorted line for each reason of a record: the keyspace, the key in hexadecimal and the reason, with tabs
 /// between them.

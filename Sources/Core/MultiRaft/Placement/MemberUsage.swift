@@ -35,7 +35,7 @@ package struct MemberUsage: Hashable, Sendable {
     package var diskTotalBytes: UInt64 = 0
     /// By how much the data can grow, within the disk and the quota.
     package var diskFreeBytes: UInt64 = 0
-    /// Its log or state machine has stalled lately (docs/operations/stalls.md).
+    /// Its log or state machine has stalled lately (docs/operations/health.md).
     package var hasStalled = false
     /// It has lately given up a replica for lack of space, and takes none.
     package var isShortOfSpace = false

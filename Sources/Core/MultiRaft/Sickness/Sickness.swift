@@ -1,6 +1,6 @@
 import Primitives
 
-/// Why a member that responds to its peers cannot be relied on (docs/operations/stalls.md, "Sick members"). The raw
+/// Why a member that responds to its peers cannot be relied on (docs/operations/health.md, "Sick members"). The raw
 /// values are those of the peer protocol.
 package enum Sickness: UInt8, Sendable, CaseIterable {
     case full = 1

@@ -1,5 +1,5 @@
 /// Decides from samples, two a second, whether this member's disk is much slower than its peers'
-/// (docs/operations/stalls.md, "Slow disks"). Times are in milliseconds.
+/// (docs/operations/health.md, "Slow disks"). Times are in milliseconds.
 package struct SlowDiskDetector: Sendable {
     /// What the disk has done since the previous sample.
     package struct Sample: Sendable {

@@ -5,7 +5,7 @@ import Primitives
 import RecordModel
 
 extension Database {
-    /// Repeats archived transactions of this base, each whole and at most once (docs/reference/later-writes.md).
+    /// Repeats archived transactions of this base, each whole and at most once (docs/reference/recovery.md).
     ///
     /// - Parameter transactions: in their original order, with all their changes.
     /// - Throws: if the base is unavailable. The call can then be repeated.

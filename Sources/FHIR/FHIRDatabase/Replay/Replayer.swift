@@ -25,7 +25,7 @@ package protocol ReplayTarget: Sendable {
     func found(_ changes: [Probed]) async throws
 }
 
-/// Decides which transactions of a batch to repeat, and repeats each at most once (docs/reference/later-writes.md).
+/// Decides which transactions of a batch to repeat, and repeats each at most once (docs/reference/recovery.md).
 ///
 /// It keeps no state between batches: each decision follows from the keys' histories.
 package struct Replayer: Sendable {

@@ -5,7 +5,7 @@ import JSON
 import Synchronization
 
 /// The marks on the patients that one read of a facade has looked up. They go into its response without the handler's
-/// help (docs/reference/later-writes.md).
+/// help (docs/reference/recovery.md).
 struct MarkedPatients: Sendable {
     /// By id or NHS number. The empty name stands for the patients of a search.
     private var reasons: [String: Set<RecoveryHold.Reason>] = [:]

@@ -3,7 +3,7 @@ import Logging
 import MultiRaft
 import Primitives
 
-/// Reports stalls of this node's log and state machines in its own log and metrics (docs/operations/stalls.md).
+/// Reports stalls of this node's log and state machines in its own log and metrics (docs/operations/health.md).
 /// Any thread.
 final class StallMonitor: Sendable {
     private let logStalled = Counter()

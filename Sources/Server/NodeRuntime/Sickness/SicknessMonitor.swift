@@ -7,7 +7,7 @@ import StoreAPI
 import Synchronization
 import Threading
 
-/// Finds out whether this member is sick, and has consensus isolate the sick members (docs/operations/stalls.md).
+/// Finds out whether this member is sick, and has consensus isolate the sick members (docs/operations/health.md).
 /// Once started, it never waits for the disk.
 final class SicknessMonitor: NodeComponent {
     /// After a start, peers that have not been heard yet do not count as down.
