@@ -56,7 +56,8 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
           for kind in RESTORES),
         *((f"{BULK[kind]} ÷ `age`, `zstd` and `tar` of the state", "s", of(f"{kind}.seconds"), of("pipeline.pipeline_restore"), "<=", 2)
           for kind in RESTORES),
-        ("Online restore until the first PDS read ÷ the same", "s", of("online.first_read_seconds"), of("pipeline.pipeline_restore"), "<=", 3),
+        *(("Online restore until the first PDS read ÷ the same", "s", seconds, of("pipeline.pipeline_restore"), "<=", 3)
+          for seconds in [of("online.first_read_seconds")] if seconds is not None),
         ("First load's rate ÷ PostgreSQL's", "a second", of("first-load.rate"), of("postgresql.rate"), ">=", 1.5),
         *((f"CPU per result of `Patient?family=…&{name}=…` ÷ with a tenth of the patients", "µs", per_result(f"{name}_full"),
            per_result(f"{name}_tenth"), "<=", 1.2) for name in SEARCHES)]

@@ -10,7 +10,7 @@ struct FHIRViewCommand: AsyncParsableCommand {
         commandName: "view", abstract: "Run a SQL on FHIR view, and write its rows as a table.",
         examples: [
             "spinectl fhir view prescriptions --file prescriptions.csv",
-            "spinectl fhir view allergies.json --format ndjson --since 2025-01-31T00:00:00Z",
+            "spinectl fhir view meds.json --format ndjson --since 2025-01-31T00:00:00Z",
         ])
 
     @OptionGroup var connection: FHIRConnectionOptions
