@@ -8,6 +8,19 @@ import Testing
 
 /// The store's table of parameter numbers must agree with the extractor, or records would keep their rows.
 @Suite struct TermCoverTests {
+    /// As a restore finds them.
+    private func uncovered(_ list: PackedRows, by entry: [Bytes], _ cover: TermCover) throws
+        -> [IndexTerm]
+    {
+        var packed = PackedRows()
+        for term in entry { term.withUnsafeBytes { packed.append(field: $0) } }
+        return try packed.bytes.withUnsafeBytes { raw in
+            var (offset, terms) = (0, [PackedRows.Raw]())
+            while offset < raw.count { terms.append(try PackedRows.field(in: raw, at: &offset)) }
+            return try list.bytes.withUnsafeBytes { try cover.uncovered(listed: $0, by: terms) }
+        }
+    }
+
     @Test func theEntryOfEveryTypeCoversItsRecordTerms() throws {
         let index = Reindexing.index(restoring: [])
         let identifier = #"{"system":"urn:local","value":"A1"}"#
@@ -31,6 +44,15 @@ import Testing
             #expect(terms.allSatisfy { cover.claim(of: $0) != .row }, "\(type)")
             #expect(cover.uncovered(terms, by: index.terms(record).terms).isEmpty, "\(type)")
             covered += terms.count
+            var list = PackedRows()
+            for term in terms { _ = cover.claim(of: term, listingIn: &list) }
+            let entry: [Bytes] = index.terms(record).terms ?? []
+            for missing in 0...entry.count {
+                let rest: [Bytes] = entry.indices.filter { $0 != missing }.map { entry[$0] }
+                #expect(
+                    try uncovered(list, by: rest, cover) == cover.uncovered(terms, by: rest),
+                    "\(type) without term \(missing)")
+            }
         }
         #expect(covered > 146 + 2 * 112)
     }

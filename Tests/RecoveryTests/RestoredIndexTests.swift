@@ -231,6 +231,44 @@ import Testing
         }
     }
 
+    @Test func anOfflineRestoreKeepsNothingOfACopyThatItsAuditRefuses() async throws {
+        var random = SeededGenerator(seed: 6)
+        let packs = try await point(&random)
+        func restored(from packs: [Bytes], lost: Int? = nil) async throws -> [Bytes] {
+            base.index = try archive(packs, at: base.revision, lost: lost)
+            let reader = try await load(base).store.makeReader()
+            var (export, found) = (try IndexExport(reader, withPostings: true), [Bytes]())
+            while let rows = try export?.next(bytesTarget: 300) { found.append(rows.bytes) }
+            return found
+        }
+        #expect(try await restored(from: packs) == packs)
+        for number in 1..<packs.count {
+            var changed = packs
+            changed[number][packs[number].count - 1] &+= 1
+            #expect(try await restored(from: changed) == packs, "changed pack \(number)")
+            #expect(try await restored(from: packs, lost: number) == packs, "lost pack \(number)")
+        }
+    }
+
+    @Test func anUnchangedIndexIsCopiedDuringItsAudit() async throws {
+        var random = SeededGenerator(seed: 7)
+        base.index = try archive(try await point(&random), at: base.revision)
+        func build() async throws -> GroupBuild {
+            let build = try await GroupBuilder(
+                base, settings: nil, level: .five, meter: RestoreMeter([], workspace: quiet), quiet
+            ).begin(base.keyspaces[0])
+            try await build.streamRecords(adding: { _, _ in [] }, to: { _ in })
+            return build
+        }
+        var (copied, streamed) = (Bytes(), Bytes())
+        let plan = try await build().prepareIndex { copied += $0.bytes }
+        let plain = try await build()
+        let digest = try await plain.streamDerived(try await plain.prepareIndex()) {
+            streamed += $0.bytes
+        }
+        #expect(plan.copiedDigest == digest && copied == streamed && !copied.isEmpty)
+    }
+
     @Test(arguments: [ClusterLevel.four, .five]) func aReplicaAcceptsTheRowsAndMissesNone(
         level: ClusterLevel
     )

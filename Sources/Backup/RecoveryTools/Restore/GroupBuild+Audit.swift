@@ -4,7 +4,7 @@ import RecordModel
 import RecordStore
 import Threading
 
-/// What a pass over a point's index packs has found. Nothing of the index has been written by then.
+/// What a pass over a point's index packs has found.
 struct IndexAudit {
     /// The dropped positions stay in memory, at 32 bytes for each range.
     static let droppedRangesMax = 4 << 20
@@ -16,6 +16,8 @@ struct IndexAudit {
     var blockPacks: [Int]?
     /// Why the packs are forged or damaged; nil if nothing shows that.
     var fault: String?
+    /// The digest of the entries, if the pass has copied the whole index and nothing in it needs to change.
+    var copiedDigest: UInt64?
 
     var isTooChanged: Bool { join.dropped.rangeCount > Self.droppedRangesMax }
 }
@@ -23,22 +25,43 @@ struct IndexAudit {
 extension GroupBuild {
     /// After the pass over the records: matches the archived entries with the live versions, and the postings with the
     /// entries.
-    func audit(_ archive: ArchivedIndex) async throws -> IndexAudit {
+    ///
+    /// - Parameter copy: receives the engine rows of the entries and blocks in ascending order, for as long as all of them
+    ///   fit. They are not to be trusted unless the result has a `copiedDigest`.
+    func audit(_ archive: ArchivedIndex, copyingTo copy: Emit? = nil) async throws -> IndexAudit {
         let (hash, live) = (try KeyedHash.random(), try await cursor(of: lanes.map(\.awaiting)))
-        var (audit, sequence) = (IndexAudit(), PackSequence())
+        var (audit, sequence, digest) = (IndexAudit(), PackSequence(), UInt64(0))
+        var isCopying: Bool { copy != nil && !sequence.hasGap && audit.join.isExact }
+        func emit(_ pieces: [PackedRows]) async throws {
+            for piece in pieces where isCopying { try await copy?(piece) }
+        }
         try await OrderedJobs.run { jobs in
             func join(_ slice: IndexSlice) async throws {
-                try await run(in: jobs) { [loader] lane -> ShardLoader.Join in
+                try await run(in: jobs) {
+                    [loader, digestHash, isCopying] lane -> (ShardLoader.Join, ShardLoader.Entries?)
+                    in
                     let (found, uncovered) = try loader.join(slice)
                     try lane.uncovered.add(uncovered)
-                    return found
-                } then: {
-                    audit.join.append($0)
+                    guard isCopying, found.isExact else { return (found, nil) }
+                    let entries = try loader.entryRows(
+                        IndexSlice(
+                            slice.pack, after: slice.after, through: slice.through,
+                            rows: PackedRows()),
+                        dropping: PositionSet(), invertsArchived: false,
+                        pieceBytes: Self.pieceBytes, hash: digestHash, seed: 0)
+                    return (found, entries)
+                } then: { found, entries in
+                    audit.join.append(found)
+                    digest &+= entries?.digest ?? 0
+                    try await emit(entries?.pieces ?? [])
                 }
             }
             let numbers = Array(0..<archive.packCount)
+            let target: ShardLoader? = copy == nil ? nil : loader
             var packs = archive.prefetching(numbers) { [group = keyspace.id, workspace] in
-                try await archive.readOrWarn($0, of: group, workspace) { ($0, try $0.audit(hash)) }
+                try await archive.readOrWarn($0, of: group, workspace) {
+                    ($0, try $0.audit(hash, rowsFor: target))
+                }
             }
             for number in numbers {
                 workspace.progress(
@@ -50,10 +73,14 @@ extension GroupBuild {
                 guard sequence.take(pack, found, number: number) else {
                     return audit.fault = "its packs are out of order"
                 }
-                guard pack.positions != nil else { continue }
-                audit.entryPacks.append(number)
-                try await live.forEachSlice(with: pack, bytesTarget: 2 * runBytes, join)
-                if audit.isTooChanged { return }
+                if pack.positions != nil {
+                    audit.entryPacks.append(number)
+                    try await live.forEachSlice(with: pack, bytesTarget: 2 * runBytes, join)
+                    if audit.isTooChanged { return }
+                }
+                guard !found.rows.isEmpty else { continue }
+                try await jobs.collect(leaving: 0)
+                try await emit(found.rows)
             }
             try await live.forEachSlice(with: nil, bytesTarget: runBytes, join)
         }
@@ -63,6 +90,7 @@ extension GroupBuild {
         } else if sequence.hasEnded, !sequence.hasGap, audit.fault == nil {
             audit.blockPacks = sequence.blockPacks
             if sequence.balance != 0 { audit.fault = "its postings are not those of its entries" }
+            if isCopying, audit.fault == nil { audit.copiedDigest = digest }
         }
         return audit
     }

@@ -10,6 +10,7 @@ struct IndexPlan: Sendable {
     /// As in `IndexAudit`. Without the blocks, the postings are sorted out of the entries.
     var entryPacks: [Int] = []
     var blockPacks: [Int]?
+    var copiedDigest: UInt64?
 }
 
 /// The derived index of a group: a point's entries and blocks as they are, merged with those of the derived records.
@@ -23,17 +24,21 @@ extension GroupBuild {
     }
 
     /// Decides which archived entries are used, and derives the entries that are still missing.
-    func prepareIndex() async throws -> IndexPlan {
+    ///
+    /// - Parameter copy: as for `audit`. It is used only if no record has changed since the point.
+    func prepareIndex(copyingTo copy: Emit? = nil) async throws -> IndexPlan {
         if let plan { return plan }
         var chosen = IndexPlan()
         var missing: (lower: Bytes, upper: Bytes?)?
         if loader.index?.derivedAfter ?? .none > .none { missing = ([], nil) }
         if let archive {
-            let audit = try await audit(archive)
+            let isUnchanged = lanes.allSatisfy { $0.entries.count + $0.oversized.count == 0 }
+            let audit = try await audit(
+                archive, copyingTo: isUnchanged && loader.isPacked ? copy : nil)
             if accepts(audit) {
                 chosen = IndexPlan(
                     dropped: audit.join.dropped, entryPacks: audit.entryPacks,
-                    blockPacks: audit.blockPacks)
+                    blockPacks: audit.blockPacks, copiedDigest: audit.copiedDigest)
                 missing = audit.join.missing.map { ($0.lower, $0.upper) }
             } else {
                 for lane in lanes.indices {

@@ -151,13 +151,23 @@ final class GroupBuild: @unchecked Sendable {
 
     /// After `check`: emits the sorted rows with the index, in ascending order.
     ///
+    /// - Parameter skipCopied: runs in place of the entries and blocks, if `prepareIndex` has copied them.
     /// - Returns: the digest of the index's entries.
-    func streamRest(adding rows: [(Bytes, Bytes)], to emit: @escaping Emit) async throws -> UInt64 {
+    func streamRest(
+        adding rows: [(Bytes, Bytes)], to emit: @escaping Emit,
+        skipCopied: () async throws -> Void = {}
+    ) async throws -> UInt64 {
         try add(rows)
         let plan = try await prepareIndex()
         let sorted = try await cursor(of: lanes.flatMap { [$0.tables, $0.uncovered] })
         try await drain(sorted, through: loader.keyBeforeEntries, to: emit)
-        let digest = try await streamDerived(plan, to: emit)
+        let digest: UInt64
+        if let copied = plan.copiedDigest {
+            try await skipCopied()
+            digest = copied
+        } else {
+            digest = try await streamDerived(plan, to: emit)
+        }
         try await drain(sorted, to: emit)
         return digest
     }

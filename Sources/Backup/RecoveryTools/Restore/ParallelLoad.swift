@@ -9,8 +9,6 @@ import Threading
 /// Fills the engine of an offline restore. Table files are written in parallel, and a group begins while earlier ones
 /// get their sorted rows and their index.
 final class ParallelLoad {
-    /// One merge keeps about this many threads writing.
-    private static let writersMax = min(GroupBuild.jobsMax - 1, 4)
     /// Groups that are finished at once. Each has its own sorters' files and memory.
     private static let groupsMax = min(GroupBuild.jobsMax - 1, 4)
 
@@ -100,28 +98,26 @@ final class ParallelLoad {
         _ build: GroupBuild, as restoreID: String, in engine: any StorageEngine, fileBytes: Int
     ) async throws {
         let loader = build.loader
-        var digest: UInt64 = 0
-        try await OrderedJobs.run { writers in
-            var (lower, pieces, bytes) = (Bytes(), [PackedRows](), 0)
-            // The ranges cover whatever an interrupted run has left. RocksDB would merge files that touch.
-            func install(below upper: Bytes) async throws {
-                try await writers.collect(leaving: writersMax - 1)
-                writers.start { [pieces, range = KeySpan(lower: lower, upper: upper)] in
-                    try loader.install(pieces, in: range, of: engine)
-                }
-                (pieces, bytes) = ([], 0)
-            }
-            let state = loader.stateRows(restoreID: restoreID, build.tally)
-            digest = try await build.streamRest(adding: state) { piece in
-                if bytes >= fileBytes, let last = try pieces.last?.keys.last {
-                    let upper: Bytes = last + [0]
-                    try await install(below: upper)
-                    lower = try piece.keys.first == upper ? upper : upper + [0]
-                }
-                pieces.append(piece)
-                bytes += piece.bytes.count
-            }
-            try await install(below: [0xFF])
+        var (digest, copiedEnd) = (UInt64(0), loader.keyBeforeEntries)
+        // If the audit refuses what it has copied, the ranges below replace that. The shard is not complete until then.
+        try await OrderedJobs.run { jobs in
+            let writer = RangeWriter(loader, engine, jobs, fileBytes: fileBytes)
+            writer.lower = loader.keyBeforeEntries
+            let plan = try await build.prepareIndex { try await writer.add($0) }
+            guard plan.copiedDigest != nil, let end = try writer.end else { return }
+            try await writer.install(below: end)
+            copiedEnd = end
+        }
+        try await OrderedJobs.run { jobs in
+            let writer = RangeWriter(loader, engine, jobs, fileBytes: fileBytes)
+            digest = try await build.streamRest(
+                adding: loader.stateRows(restoreID: restoreID, build.tally),
+                to: { try await writer.add($0) },
+                skipCopied: {
+                    try await writer.install(below: loader.keyBeforeEntries)
+                    writer.lower = copiedEnd
+                })
+            try await writer.install(below: [0xFF])
         }
         let state = loader.stateRows(restoreID: restoreID, build.tally, entriesDigest: digest)
         try await offload { try loader.complete(state, in: engine) }

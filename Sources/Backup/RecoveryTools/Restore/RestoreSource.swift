@@ -47,6 +47,12 @@ package struct RestoredKeyspace: Sendable {
 package protocol RowStream: AnyObject {
     /// nil after the last piece.
     func next() async throws -> Bytes?
+    /// As `next`, for a reader that cuts the rows itself. A piece may be as large as a pack.
+    func nextOfAnySize() async throws -> Bytes?
+}
+
+extension RowStream {
+    package func nextOfAnySize() async throws -> Bytes? { try await next() }
 }
 
 /// The state of a cluster at one moment: from a repository, a version 1 point or an etcd snapshot.

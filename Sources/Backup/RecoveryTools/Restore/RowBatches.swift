@@ -21,7 +21,7 @@ final class RowBatches {
         var (pieces, bytes, last) = ([ArraySlice<UInt8>](), 0, Bytes())
         while true {
             if rest.isEmpty {
-                guard let piece = try await stream.next() else { break }
+                guard let piece = try await stream.nextOfAnySize() else { break }
                 rest = piece[...]
             }
             if let key = skipped {

@@ -79,6 +79,13 @@ final class MergedRows: RowStream {
         change = try changes.next()
     }
 
+    func nextOfAnySize() async throws -> Bytes? {
+        guard change == nil, keys == nil, expunged.isEmpty, rest.isEmpty else {
+            return try await next()
+        }
+        return try await earlier?.nextOfAnySize()
+    }
+
     func next() async throws -> Bytes? {
         var piece: Bytes = []
         piece.reserveCapacity(Self.pieceBytes + (64 << 10))

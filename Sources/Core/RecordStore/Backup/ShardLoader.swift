@@ -263,15 +263,11 @@ package struct ShardLoader: Sendable {
 
     private func addLive(_ record: Record, at position: VersionPosition, to rows: inout Output) {
         let cover = cover(of: record.key)
-        var coverable: [IndexTerm] = []
-        for term in record.terms {
-            switch cover?.claim(of: term) ?? .row {
-            case .row: rows.tables.append(layout.index(term, record.key), StoredIndexEntry.value)
-            case .key: break
-            case .entry:
-                coverable.reserveCapacity(record.terms.count)
-                coverable.append(term)
-            }
+        var coverable = PackedRows()
+        if cover != nil { coverable.bytes.reserveCapacity(512) }
+        for term in record.terms where cover?.claim(of: term, listingIn: &coverable) ?? .row == .row
+        {
+            rows.tables.append(layout.index(term, record.key), StoredIndexEntry.value)
         }
         if record.lease != 0, leases.contains(LeaseID(record.lease)) {
             rows.tables.append(

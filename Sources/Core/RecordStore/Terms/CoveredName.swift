@@ -6,7 +6,7 @@ import RecordModel
 ///
 /// Invariant: for the values of one token system, and for all values of the other forms, the ranges that `terms(for:)`
 /// returns are disjoint and in the order of the values.
-struct CoveredName: Sendable {
+final class CoveredName: Sendable {
     enum Form: Sendable {
         /// The rest of the key.
         case id
@@ -29,10 +29,32 @@ struct CoveredName: Sendable {
             case .day, .dayEnd: 7
             }
         }
+
+        /// Whether a derived term can cover the value.
+        func admits(_ value: PackedRows.Raw) -> Bool {
+            guard headBytes + value.count < termBytesMax, let first = value.first else {
+                return false
+            }
+            switch self {
+            case .id: return false
+            case .token, .systemToken:
+                var zeros = 0
+                for byte in value.bytes(from: 0) { zeros &+= byte == 0 ? 1 : 0 }
+                return zeros == (self == .token ? 0 : 1)
+            case .folded: return true
+            case .capitalised: return capitals.contains(first)
+            case .day, .dayEnd:
+                guard value.count == (self == .day ? 16 : 8) else { return false }
+                let start = time(in: value, at: 0)
+                guard times.contains(start), start % CoveredName.day == 0 else { return false }
+                return self == .dayEnd || time(in: value, at: 8) == start + CoveredName.day
+            }
+        }
     }
 
     /// A derived term of this length may have been cut.
     private static let termBytesMax = 256
+    private static let headBytes = 3
     private static let day: Int64 = 86_400_000_000
     /// Keeps sums of times from overflowing.
     private static let times: ClosedRange<Int64> = -(1 << 62)...(1 << 62)
@@ -46,30 +68,15 @@ struct CoveredName: Sendable {
     /// The start of its derived terms: the type, the parameter and the tag.
     let head: Bytes
 
-    var needsPostings: Bool { form != .id }
-
-    /// Whether a derived term can cover the value.
-    func admits(_ value: Bytes) -> Bool {
-        guard head.count + value.count < Self.termBytesMax, let first = value.first else {
-            return false
-        }
-        switch form {
-        case .id: return false
-        case .token: return !value.contains(0)
-        case .systemToken: return value.count { $0 == 0 } == 1
-        case .folded: return true
-        case .capitalised: return Self.capitals.contains(first)
-        case .day, .dayEnd:
-            let time = Self.time(value[...])
-            guard Self.times.contains(time), time % Self.day == 0 else { return false }
-            return form == .dayEnd
-                ? value.count == 8 : value.count == 16 && Self.time(value[8...]) == time + Self.day
-        }
+    init(name: Bytes, keyPrefix: Bytes, form: Form, head: Bytes) {
+        (self.name, self.keyPrefix, self.form, self.head) = (name, keyPrefix, form, head)
     }
+
+    var needsPostings: Bool { form != .id }
 
     /// The derived terms of which any one covers the value; nil if none can.
     func terms(for value: Bytes) -> TermRange? {
-        guard admits(value) else { return nil }
+        guard value.withUnsafeBytes({ form.admits($0) }) else { return nil }
         switch form {
         case .id: return nil
         case .token: return .prefix(term(value[...], separator: 0))
@@ -83,6 +90,54 @@ struct CoveredName: Sendable {
             let start = Self.time(value[...]) - (form == .day ? 0 : Self.day)
             return TermRange(
                 lower: term(at: start - Self.day / 2), upper: term(at: start + Self.day / 2))
+        }
+    }
+
+    /// Whether one of the terms is in `terms(for:)`. It allocates nothing.
+    ///
+    /// - Parameters:
+    ///   - value: one that the form admits.
+    ///   - terms: ascending.
+    ///   - bound: scratch memory.
+    func isCovered(_ value: PackedRows.Raw, by terms: [PackedRows.Raw], _ bound: PostingBuffer)
+        -> Bool
+    {
+        func append(time: Int64) {
+            let ordered = (UInt64(bitPattern: time) ^ (1 << 63)).bigEndian
+            withUnsafeBytes(of: ordered) { bound.append($0) }
+        }
+        var start: Int64 = 0
+        head.withUnsafeBytes { bound.replace(from: 0, with: $0) }
+        switch form {
+        case .id: return false
+        case .token:
+            bound.append(value)
+            bound.append(0)
+        case .systemToken:
+            guard let zero = value.firstIndex(of: 0) else { return false }
+            bound.append(PackedRows.Raw(rebasing: value[(zero + 1)...]))
+            bound.append(0)
+            bound.append(PackedRows.Raw(rebasing: value[..<zero]))
+        case .folded: bound.append(value)
+        case .capitalised:
+            bound.append(value[0] | Self.caseBit)
+            bound.append(PackedRows.Raw(rebasing: value[1...]))
+        case .day, .dayEnd:
+            start = Self.time(in: value, at: 0) - (form == .day ? 0 : Self.day)
+            append(time: start - Self.day / 2)
+        }
+        let lower = bound.bytes
+        let at = binarySearch(from: 0, to: terms.count) {
+            PackedRows.compare(terms[$0], lower) >= 0
+        }
+        guard at < terms.count else { return false }
+        switch form {
+        case .token: return PostingBlock.commonPrefix(terms[at], lower) == lower.count
+        case .day, .dayEnd:
+            bound.count = Self.headBytes
+            append(time: start + Self.day / 2)
+            return PackedRows.compare(terms[at], bound.bytes) < 0
+        default: return PackedRows.compare(terms[at], lower) == 0
         }
     }
 
@@ -150,6 +205,11 @@ struct CoveredName: Sendable {
     private func value(ofDay start: Int64) -> Bytes {
         let end = Self.bytes(start + Self.day)
         return form == .day ? Self.bytes(start) + end : end
+    }
+
+    private static func time(in value: PackedRows.Raw, at offset: Int) -> Int64 {
+        let number = value.loadUnaligned(fromByteOffset: offset, as: UInt64.self).bigEndian
+        return Int64(bitPattern: number ^ (1 << 63))
     }
 
     /// Of the first eight bytes. Missing ones count as zero.

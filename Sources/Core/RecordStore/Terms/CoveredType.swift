@@ -52,7 +52,11 @@ final class CoveredType: Sendable {
         return types
     }()
 
-    private let names: [CoveredName]
+    let names: [CoveredName]
+    /// The length and the form of each name. Reading them counts no references, on which threads would contend.
+    let shapes: [(bytes: Int, form: CoveredName.Form)]
+    /// The names, one after the other.
+    private let spellings: Bytes
 
     private init(_ type: Substring, number: UInt8, parameters: ArraySlice<Substring>) {
         func name(_ code: String, _ form: CoveredName.Form, _ parameter: UInt8) -> CoveredName {
@@ -79,6 +83,8 @@ final class CoveredType: Sendable {
             }
         }
         self.names = names
+        shapes = names.map { ($0.name.count, $0.form) }
+        spellings = names.flatMap(\.name)
     }
 
     /// The type whose name is followed by `separator` at the start of `text`.
@@ -86,5 +92,23 @@ final class CoveredType: Sendable {
         text.firstIndex(of: UInt8(ascii: separator)).flatMap { byName[text[..<$0]] }
     }
 
-    func name(_ name: Bytes) -> CoveredName? { names.first { $0.name == name } }
+    func name(_ name: Bytes) -> CoveredName? { number(of: name).map { names[$0] } }
+
+    /// Its place in `names`.
+    func number(of name: Bytes) -> Int? {
+        name.withUnsafeBytes { wanted in
+            spellings.withUnsafeBytes { all in
+                var start = 0
+                for number in shapes.indices {
+                    let end = start + shapes[number].bytes
+                    let own = PackedRows.Raw(rebasing: all[start..<end])
+                    if own.count == wanted.count, PackedRows.compare(own, wanted) == 0 {
+                        return number
+                    }
+                    start = end
+                }
+                return nil
+            }
+        }
+    }
 }

@@ -28,12 +28,26 @@ package struct TermCover: Sendable {
         (self.key, self.type) = (key, type)
     }
 
-    package func claim(of term: IndexTerm) -> Claim {
-        guard let name = type.name(term.name), !Self.isNHSNumber(term.name, term.value) else {
-            return .row
+    package func claim(of term: IndexTerm) -> Claim { numberedClaim(of: term).claim }
+
+    /// Adds the term to a list for `uncovered(listed:by:)` if its claim is `entry`.
+    package func claim(of term: IndexTerm, listingIn list: inout PackedRows) -> Claim {
+        let (claim, number) = numberedClaim(of: term)
+        guard claim == .entry else { return claim }
+        list.append(varint: UInt64(number))
+        term.value.withUnsafeBytes { list.append(field: $0) }
+        return claim
+    }
+
+    private func numberedClaim(of term: IndexTerm) -> (claim: Claim, number: Int) {
+        guard let number = type.number(of: term.name) else { return (.row, 0) }
+        let form = type.shapes[number].form
+        if form == .id {
+            let id = key[type.names[number].keyPrefix.count...]
+            return (id == term.value[...] ? .key : .row, number)
         }
-        if name.form == .id { return key[name.keyPrefix.count...] == term.value[...] ? .key : .row }
-        return name.admits(term.value) ? .entry : .row
+        if form == .systemToken, Self.isNHSNumber(term.name, term.value) { return (.row, number) }
+        return (term.value.withUnsafeBytes { form.admits($0) } ? .entry : .row, number)
     }
 
     /// The derived terms of which any one covers it; nil unless its claim is `entry`.
@@ -51,26 +65,23 @@ package struct TermCover: Sendable {
         }
     }
 
-    /// - Parameter entry: the count of its terms, then each with its length.
-    package func uncovered(_ terms: [IndexTerm], by entry: PackedRows.Raw) throws(DecodingFailure)
-        -> [IndexTerm]
+    /// As `uncovered(_:by:)`, without an allocation for a term that is covered.
+    ///
+    /// - Parameter list: from `claim(of:listingIn:)` for the same key.
+    /// - Parameter entry: its terms, ascending.
+    package func uncovered(listed list: PackedRows.Raw, by entry: [PackedRows.Raw])
+        throws(DecodingFailure) -> [IndexTerm]
     {
-        var offset = 0
-        var listed: [PackedRows.Raw] = []
-        listed.reserveCapacity(64)
-        for _ in 0..<(try PackedRows.varint(in: entry, at: &offset)) {
-            listed.append(try PackedRows.field(in: entry, at: &offset))
-        }
-        return terms.filter { term in
-            guard let range = range(of: term) else { return false }
-            let at = range.lower.withUnsafeBytes { lower in
-                binarySearch(from: 0, to: listed.count) {
-                    PackedRows.compare(listed[$0], lower) >= 0
-                }
+        var (offset, terms) = (0, [IndexTerm]())
+        let bound = PostingBuffer()
+        while offset < list.count {
+            let name = type.names[Int(try PackedRows.varint(in: list, at: &offset))]
+            let value = try PackedRows.field(in: list, at: &offset)
+            if !name.isCovered(value, by: entry, bound) {
+                terms.append(IndexTerm(name: name.name, value: Bytes(value)))
             }
-            return at == listed.count
-                || range.upper.withUnsafeBytes { PackedRows.compare(listed[at], $0) >= 0 }
         }
+        return terms
     }
 
     /// The name, if a term that matches may have no row.

@@ -5,6 +5,7 @@ import RecordModel
 package struct IndexPack: Sendable {
     /// A larger block is malformed. Its postings could take its size squared.
     static let blockBytesMax = 16 << 10
+    private static let pieceBytes = 1 << 20
 
     /// What `audit` has found.
     package struct Audit: Sendable {
@@ -12,6 +13,8 @@ package struct IndexPack: Sendable {
         package fileprivate(set) var postings: (first: Bytes, last: Bytes)?
         /// The hashes of the entries' postings minus those of the blocks'. Over a whole index they cancel.
         package fileprivate(set) var balance: UInt64 = 0
+        /// The blocks as engine rows, if they were asked for.
+        package fileprivate(set) var rows: [PackedRows] = []
     }
 
     let bytes: Bytes
@@ -62,44 +65,67 @@ package struct IndexPack: Sendable {
 
     /// Checks the terms, the blocks and their order.
     ///
-    /// A posting's hash is the product of its term's and its position's. Two different sets of postings have the same
-    /// sum with a probability of about 2⁻⁵⁸, provided that their author did not know the key.
-    package func audit(_ hash: KeyedHash) throws -> Audit {
+    /// A posting's hash is the product of its term's and its position's factors. Two different sets of postings have the
+    /// same sum with a probability of about 2⁻⁵⁰, provided that their author did not know the key.
+    ///
+    /// - Parameter loader: asks for `Audit.rows`.
+    package func audit(_ hash: KeyedHash, rowsFor loader: ShardLoader? = nil) throws -> Audit {
         var audit = Audit()
+        let factors = PositionFactors(hash)
+        let terms = TermHashes(hash)
         try bytes.withUnsafeBytes { raw in
             var offset = entries.lowerBound
             while let entry = try nextEntry(in: raw, at: &offset) {
                 var sum: UInt64 = 0
-                try entry.forEachTerm { sum &+= hash.of($0) }
-                audit.balance &+= sum &* hash.of(entry.position)
+                try entry.forEachTerm { sum &+= terms.of($0) }
+                audit.balance &+= sum &* factors.product(of: entry.position)
             }
             guard !blocks.isEmpty else { return }
-            let (last, term) = (PostingBuffer(), PostingBuffer())
-            var (first, termHash, sum) = (Bytes(), UInt64(0), UInt64(0))
+            let (term, rows) = (PostingBuffer(), PostingBuffer())
+            var (first, last) = (Bytes(), Bytes())
             offset = blocks.lowerBound
             while let body = try nextBlock(in: raw, at: &offset) {
-                try PostingBlock.forEach(in: body) { posting, termBytes, position in
-                    let shared = PostingBlock.commonPrefix(last.bytes, posting)
-                    guard shared < posting.count,
-                        shared == last.count || last.bytes[shared] < posting[shared]
-                    else { throw PostingBlock.malformed }
-                    if last.count == 0 { first = Bytes(posting) }
-                    if shared < termBytes {
-                        term.set(unescaping: PackedRows.Raw(rebasing: posting[..<(termBytes - 2)]))
-                        termHash = hash.of(term.bytes)
-                    }
-                    last.replace(from: shared, with: PackedRows.Raw(rebasing: posting[shared...]))
-                    // A longer form of a number would sort elsewhere, where no search looks.
-                    guard posting.count - termBytes == position.encodedBytes else {
-                        throw PostingBlock.malformed
-                    }
-                    sum &+= termHash &* hash.of(position)
+                let block = try Self.audit(block: body, hash, factors, term)
+                guard last.precedes(block.first) else { throw PostingBlock.malformed }
+                if first.isEmpty { first = block.first }
+                last = block.last
+                audit.balance &-= block.sum
+                guard
+                    let row = loader?.layout.derived(
+                        block: .init(body: Bytes(body.bytes(from: 0)), last: last))
+                else {
+                    continue
                 }
+                row.key.withUnsafeBytes { rows.append(field: $0) }
+                row.value.withUnsafeBytes { rows.append(field: $0) }
+                if rows.count >= Self.pieceBytes { audit.rows.append(rows.take()) }
             }
-            audit.balance &-= sum
-            audit.postings = (first, Bytes(last.bytes))
+            if rows.count > 0 { audit.rows.append(rows.take()) }
+            audit.postings = (first, last)
         }
         return audit
+    }
+
+    /// - Parameter term: scratch memory.
+    private static func audit(
+        block body: PackedRows.Raw, _ hash: KeyedHash, _ factors: borrowing PositionFactors,
+        _ term: PostingBuffer
+    ) throws -> (first: Bytes, last: Bytes, sum: UInt64) {
+        var (first, last, termHash, sum) = (Bytes(), Bytes(), UInt64(0), UInt64(0))
+        try PostingBlock.scan(body) { posting, termBytes, position, place in
+            if place.isFirst { first = Bytes(posting.bytes(from: 0)) }
+            if place.isLast { last = Bytes(posting.bytes(from: 0)) }
+            if place.startsTerm {
+                term.set(unescaping: PackedRows.Raw(rebasing: posting[..<(termBytes - 2)]))
+                termHash = hash.of(term.bytes)
+            }
+            // A longer form of a number would sort elsewhere, where no search looks.
+            guard posting.count - termBytes == position.encodedBytes else {
+                throw PostingBlock.malformed
+            }
+            sum &+= termHash &* factors.product(of: position)
+        }
+        return (first, last, sum)
     }
 
     func nextEntry(in raw: PackedRows.Raw, at offset: inout Int) throws(DecodingFailure)

@@ -19,6 +19,9 @@ extension ShardLoader {
 
         package init() {}
 
+        /// Each live version has its entry, each entry has its version, and the sample agrees.
+        package var isExact: Bool { dropped.rangeCount == 0 && differing == 0 }
+
         /// - Parameter next: of the following positions.
         package mutating func append(_ next: Join) {
             dropped.append(next.dropped)
@@ -61,8 +64,9 @@ extension ShardLoader {
     /// - Returns: also the rows of table `index` for record terms that their entries do not cover.
     package func join(_ slice: IndexSlice) throws -> (Join, uncovered: PackedRows) {
         var (join, uncovered, isInGap) = (Join(), PackedRows(), false)
+        var terms: [PackedRows.Raw] = []
         try slice.forEach { archived, live in
-            guard let archived, let live, try describes(archived, live) else {
+            guard let archived, let live, try describes(archived, live, terms: &terms) else {
                 if let live { join.miss(Bytes(live.key)) }
                 if let position = (archived ?? live)?.position {
                     join.drop(position, extending: isInGap)
@@ -78,28 +82,26 @@ extension ShardLoader {
                 if PackedRows.compare(expected, archived.terms) != 0 { join.differing += 1 }
             }
             guard offset < live.terms.count else { return }
-            var terms: [IndexTerm] = []
-            terms.reserveCapacity(16)
-            while offset < live.terms.count {
-                let name = try PackedRows.field(in: live.terms, at: &offset)
-                let value = try PackedRows.field(in: live.terms, at: &offset)
-                terms.append(
-                    IndexTerm(name: Bytes(name.bytes(from: 0)), value: Bytes(value.bytes(from: 0))))
-            }
+            let list = PackedRows.Raw(rebasing: live.terms[offset...])
             let key = Bytes(live.key.bytes(from: 0))
-            for term in try cover(of: key)?.uncovered(terms, by: archived.terms) ?? [] {
+            for term in try cover(of: key)?.uncovered(listed: list, by: terms) ?? [] {
                 uncovered.append(layout.index(term, key), StoredIndexEntry.value)
             }
         }
         return (join, uncovered)
     }
 
-    private func describes(_ entry: RawEntry, _ live: RawEntry) throws -> Bool {
+    /// - Parameter terms: receives those of the entry.
+    private func describes(_ entry: RawEntry, _ live: RawEntry, terms: inout [PackedRows.Raw])
+        throws -> Bool
+    {
         guard let isTransient = index?.isTransient, entry.microseconds == live.microseconds,
             PackedRows.compare(entry.key, live.key) == 0
         else { return false }
         var (last, isUsable) = (PackedRows.Raw(start: nil, count: 0), true)
+        terms.removeAll(keepingCapacity: true)
         try entry.forEachTerm { term in
+            terms.append(term)
             if PackedRows.compare(last, term) >= 0 || isTransient(term) { isUsable = false }
             last = term
         }
@@ -183,10 +185,10 @@ extension ShardLoader {
         rows.entries.append(position.sortKey, value.bytes)
     }
 
-    /// - Parameter coverable: the record terms that need rows unless the entry covers them.
+    /// - Parameter coverable: the record terms that need rows unless the entry covers them, as `TermCover` lists them.
     /// - Parameter expected: set for a version of the sample.
     func addAwaiting(
-        _ record: Record, at position: VersionPosition, _ coverable: [IndexTerm],
+        _ record: Record, at position: VersionPosition, _ coverable: PackedRows,
         expecting expected: DerivedTerms?, to rows: inout Output
     ) {
         var (value, list) = (Self.head(of: record), ByteWriter())
@@ -196,10 +198,7 @@ extension ShardLoader {
             list.writeRaw(Self.oversizedSample)
         }
         value.writeLengthPrefixed(list.bytes)
-        for term in coverable {
-            value.writeLengthPrefixed(term.name)
-            value.writeLengthPrefixed(term.value)
-        }
+        value.writeRaw(coverable.bytes)
         rows.awaiting.append(position.sortKey, value.bytes)
     }
 

@@ -75,21 +75,42 @@ package struct PostingBlock: Sendable {
         in body: Raw,
         _ visit: (_ posting: Raw, _ termBytes: Int, _ position: VersionPosition) throws -> Void
     ) throws {
+        try scan(body) { posting, termBytes, position, _ in try visit(posting, termBytes, position)
+        }
+    }
+
+    /// Of a posting within its block.
+    typealias Place = (isFirst: Bool, isLast: Bool, startsTerm: Bool)
+
+    /// As `forEach`.
+    @inline(__always)
+    static func scan(_ body: Raw, _ visit: (Raw, Int, VersionPosition, Place) throws -> Void) throws
+    {
         try checkVersion(of: body)
         // No posting is longer than all the rests together.
-        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: body.count, alignment: 8)
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: body.count + 8, alignment: 8)
         defer { buffer.deallocate() }
         var (offset, length, termBytes) = (1, 0, 0)
         while offset < body.count {
             let (shared, rest) = try entry(in: body, at: &offset, after: length)
             guard shared == length || buffer[shared] < rest[0] else { throw malformed }
-            UnsafeMutableRawBufferPointer(rebasing: buffer[shared...]).copyMemory(from: rest)
+            let start = offset &- rest.count
+            if rest.count <= 8, start &+ 8 <= body.count {
+                // Most rests are a few bytes of a position, and one word costs less than a call.
+                let word = body.loadUnaligned(fromByteOffset: start, as: UInt64.self)
+                buffer.storeBytes(of: word, toByteOffset: shared, as: UInt64.self)
+            } else {
+                UnsafeMutableRawBufferPointer(rebasing: buffer[shared...]).copyMemory(from: rest)
+            }
+            let place: Place = (
+                length == 0, offset == body.count, length == 0 || shared < termBytes
+            )
             length = shared + rest.count
             let posting = Raw(start: buffer.baseAddress, count: length)
-            if termBytes == 0 || shared < termBytes { termBytes = try Self.termBytes(of: posting) }
+            if place.startsTerm { termBytes = try Self.termBytes(of: posting) }
             let typed = posting.bytes(from: 0)
             let position = try KeyLayout.position(in: typed.span, from: termBytes)
-            try visit(posting, termBytes, position)
+            try visit(posting, termBytes, position, place)
         }
     }
 
