@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The areas of `Cluster/run test`. Sourced by run and test.sh.
 #
-# Columns: the name, and other names after commas; what makes it wait for --full (root, a browser, another build), or
+# Columns: the name, and other names after commas; what makes it wait for --full (root, a browser, another build, only long tests), or
 # `-`; the stage; the pytest file.
 # Stages `apart` and `online` run a few at a time, because tests mostly wait for their servers. Each `apart` area has
 # a network of its own; `online` ones download something. Stage `last` follows, because a busy machine starves its
@@ -129,7 +129,7 @@ fhir-views                -       apart  Tests/FHIR/views_test.py
 fhir-http                 -       apart  Tests/FHIR/http_test.py
 fhir-http2                -       apart  Tests/FHIR/http2_test.py
 fhir-index-size           -       apart  Tests/FHIR/index_size_test.py
-fhir-index-history        -       apart  Tests/FHIR/index_history_test.py
+fhir-index-history        long    apart  Tests/FHIR/index_history_test.py
 fhir-load                 -       apart  Tests/FHIR/load_test.py
 fhir-migrate              -       apart  Tests/FHIR/migrate_test.py
 fhir-migrate              -       apart  Tests/FHIR/whole_migration_test.py

@@ -30,6 +30,17 @@ import Testing
                 timestamp: record.timestamp, kind: .put(record)))
     }
 
+    /// The indexer proposes this before any step, so a refusal would stop a move for ever.
+    @Test func aTargetCanSwitchItsIndexToCoveredTerms() throws {
+        let shard = try Shard(.fhir)
+        try shard.run(.derived(.begin(generation: 7, definition: [], replacing: 0)))
+        _ = try step(.begin(cursor: []), shard).get()
+        #expect(try shard.refusal(.derived(.pack(epoch: 0, rows: 0))) == nil)
+        #expect(try shard.refusal(.derived(.pack(epoch: 1, rows: 0))) == nil)
+        let index = try #require(try shard.store.makeReader().derivedState())
+        #expect(index.coversTerms && index.packing == nil)
+    }
+
     private func following(_ rows: Bytes, at revision: Int64) throws -> Shard {
         let shard = try Shard()
         _ = try step(.begin(cursor: []), shard).get()

@@ -39,6 +39,7 @@ GROUPS = [
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
                    "Recovery/IngestRestoreRows Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy Settings/Restore")),
     ({"recovery"}, "Settings/GetLoadRules Access/LockUser Keyspaces/ListDoubts Keyspaces/SettleDoubt"),
+    ({"recovery"}, "Backup/CheckDocuments Backup/GetDocumentReport Backup/AdoptDocuments"),
     # It also needs permission on the whole keyspace.
     (set(), "Reconcile/Replay"),
     ({"recovery"}, "Reconcile/Revert Reconcile/ListHolds Reconcile/PlaceHolds Reconcile/ClearHolds"),

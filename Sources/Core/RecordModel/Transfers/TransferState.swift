@@ -54,7 +54,7 @@ package struct TransferState: Hashable, Sendable {
         guard phase != .serving else { return true }
         switch body {
         case .transfer, .alarms, .retention(.hold), .retention(.release),
-            .derived(.begin), .derived(.step):
+            .derived(.begin), .derived(.step), .derived(.pack):
             return true
         case .transaction(let command): return command.settles
         default: return false
