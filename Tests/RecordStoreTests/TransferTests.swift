@@ -33,8 +33,11 @@ import Testing
     /// The indexer proposes this before any step, so a refusal would stop a move for ever.
     @Test func aTargetCanSwitchItsIndexToCoveredTerms() throws {
         let shard = try Shard(.fhir)
-        try shard.run(.derived(.begin(generation: 7, definition: [], replacing: 0)))
         _ = try step(.begin(cursor: []), shard).get()
+        let point = RestoreCommand.Point(revision: Revision(5), compactRevision: .none)
+        _ = try step(.copy(rows: [], cursor: [], point), shard).get()
+        #expect(try shard.store.makeReader().transfer.phase == .following)
+        try shard.run(.derived(.begin(generation: 7, definition: [], replacing: 0)))
         #expect(try shard.refusal(.derived(.pack(epoch: 0, rows: 0))) == nil)
         #expect(try shard.refusal(.derived(.pack(epoch: 1, rows: 0))) == nil)
         let index = try #require(try shard.store.makeReader().derivedState())
