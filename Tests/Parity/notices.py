@@ -33,6 +33,9 @@ def _stripped(value: Any) -> Any:
 
 
 def without_notices(old: Response, new: Response) -> tuple[Response, Response]:
+    # 0.4.0 has no ranges, so it does not expose their headers.
+    new = replace(new, headers={name: type(values)(value.removesuffix(", Accept-Ranges, Content-Range") for value in values)
+                                if name == "access-control-expose-headers" else values for name, values in new.headers.items()})
     if new.status == 404:
         old, new = (replace(each, body=NEW_ROUTES.sub(b"", each.body), headers={
             name: values for name, values in each.headers.items() if name != "content-length"}) for each in (old, new))
