@@ -309,4 +309,12 @@ import Testing
             #expect(throws: RecordStoreError.self) { try stage(without: number) }
         }
     }
+
+    @Test func aPartHasFewRowsForWhichApplyReadsARecord() throws {
+        var rows = PackedRows()
+        for number in 0..<250 { rows.append([Table.index.rawValue, UInt8(number)], [1]) }
+        let parts = try IndexSender.parts(of: rows)
+        #expect(parts.map(\.count) == [500, 500, 250])
+        #expect(Bytes(parts.joined()) == rows.bytes)
+    }
 }

@@ -12,6 +12,8 @@ final class IndexSender: Sendable {
     private static let heartbeatInterval: Duration = .seconds(2)
     /// The bytes of an index for each byte of its entries.
     private static let bytesPerEntryByte = 1.4
+    /// Apply reads a record for each such row, and the group's writes wait meanwhile.
+    static let termRowsMax = 100
 
     private struct Progress {
         let versions: UInt64
@@ -71,13 +73,14 @@ final class IndexSender: Sendable {
         var inFlight: Task<Void, any Error>?
         defer { inFlight?.cancel() }
         try await build.streamIndex { rows in
-            guard !rows.bytes.isEmpty else { return }
-            part.rows = rows.bytes
-            try await inFlight.take()?.cancellableValue
-            if part.sequence >= first {
-                inFlight = Task { [part] in try await self.send(part, to: group) }
+            for piece in try Self.parts(of: rows) {
+                part.rows = piece
+                try await inFlight.take()?.cancellableValue
+                if part.sequence >= first {
+                    inFlight = Task { [part] in try await self.send(part, to: group) }
+                }
+                (part.sequence, part.follows) = (part.sequence + 1, part.checksum)
             }
-            (part.sequence, part.follows) = (part.sequence + 1, part.checksum)
 
             try rows.forEach { key, value in
                 let size = Double(key.count + value.count)
@@ -94,6 +97,23 @@ final class IndexSender: Sendable {
         try await inFlight.take()?.cancellableValue
         (part.rows, part.isLast) = ([], true)
         try await send(part, to: group)
+    }
+
+    /// Cuts rows so that no part has more than `termRowsMax` of table `index`.
+    static func parts(of rows: PackedRows) throws -> [Bytes] {
+        guard !rows.bytes.isEmpty else { return [] }
+        guard try rows.keys.first.first == Table.index.rawValue else { return [rows.bytes] }
+        var (parts, piece, count) = ([Bytes](), PackedRows(), 0)
+        try rows.forEach { key, value in
+            if count == termRowsMax {
+                parts.append(piece.bytes)
+                (piece, count) = (PackedRows(), 0)
+            }
+            piece.append(field: key)
+            piece.append(field: value)
+            if key.first == Table.index.rawValue { count += 1 }
+        }
+        return parts + [piece.bytes]
     }
 
     private func send(_ part: RestoredIndex.Part, to group: KeyspaceID) async throws(SpineError) {
