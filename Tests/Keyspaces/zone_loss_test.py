@@ -92,7 +92,7 @@ def test_built_in_keyspaces_outlive_the_zone_of_a_replacement(site):
 
 @pytest.mark.full
 def test_the_runbook_for_a_lost_zone(site):
-    """docs/operations/lose-zone.md, with storage members"""
+    """docs/operations/zones.md, "Lose a zone", with storage members"""
     site.wait_serving([site.add_storage("z1")])
     with check("doctor, zones and the metric show a zone with three of five replicas"):
         site.ok("keyspace", "create", "five", "--replicas", 5)
