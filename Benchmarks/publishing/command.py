@@ -15,7 +15,7 @@ from lib.spinectl import is_unoptimised
 from suites import fhir, load, national, results, stores
 from suites.results import ROOT
 
-from . import files, pages, separate_size
+from . import files, pages, separate_size, versions
 from .run import (
     FINISHED,
     SUITES,
@@ -30,8 +30,8 @@ from .run import (
 )
 
 BENCH = ROOT / "Benchmarks" / "bench.py"
-# The directory option that each of these suites gets.
-PASSED_ON = {"size": "keep", "national": "before"}
+# The options with a path that only one suite gets, and that suite.
+PASSED_ON = {"keep": "size", "before": "national", "nginx": "national"}
 # The first of these suites hands its loaded clusters to the second.
 SHARING = ("head-to-head", "security")
 
@@ -59,6 +59,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--only", type=suite_names, metavar="SUITES", help=f"measure these, and write no pages: {','.join(SUITES)}")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="for `size`, whose finished phases in DIR are not repeated")
     parser.add_argument("--before", type=Path, metavar="DIR", help="for `national`: the programs of an earlier release")
+    parser.add_argument("--nginx", type=Path, metavar="PROGRAM", help="for `national`: compare saturated PDS reads with this nginx")
     parser.add_argument("--rate", type=national.positive, help=f"for `national`, if {national.PLAN.rate} requests a second overload the machine")
     parser.add_argument("--quick", action="store_true", help="tiny sizes, to try the command; needs --output")
     parser.add_argument("--output", type=Path, default=ROOT, metavar="DIR",
@@ -73,7 +74,7 @@ def main(options: argparse.Namespace) -> None:
 
 
 def publish(options: argparse.Namespace) -> None:
-    for name in ("quick", "only", "rate", *PASSED_ON.values()):
+    for name in ("quick", "only", "rate", *PASSED_ON):
         if (options.source or options.size_from) and getattr(options, name):
             raise Refusal(f"--{name} has no effect with {'--from' if options.source else '--size-from'}")
     if options.rate and "national" not in (options.only or SUITES):
@@ -112,7 +113,7 @@ def assembled(parts: list[list[Line]]) -> list[Line]:
 
 
 def passed_on(options: argparse.Namespace, *suites: str) -> list[str]:
-    return [f"--{name}={getattr(options, name)}" for suite, name in PASSED_ON.items() if suite in suites and getattr(options, name)]
+    return [f"--{name}={getattr(options, name)}" for name, suite in PASSED_ON.items() if suite in suites and getattr(options, name)]
 
 
 def rate_words(options: argparse.Namespace) -> list[str]:
@@ -131,7 +132,7 @@ def tree_conditions(options: argparse.Namespace) -> Line:
 def conditions(options: argparse.Namespace) -> Line:
     """Under which a suite would run now."""
     is_debug = is_unoptimised(options.bin)
-    return {"case": FINISHED, **tree_conditions(options), "is_debug": is_debug, "programs": results.programs_digest(options.bin),
+    return {"case": FINISHED, **tree_conditions(options), "is_debug": is_debug, "version": versions.of_tree(), "programs": results.programs_digest(options.bin),
             "etcd": results.etcd_version(), "machine": results.machine(options.dir)}
 
 

@@ -12,6 +12,8 @@ PATIENTS = 90_000_000
 CPU_UTILISATION = 0.5
 # The rest is for compactions and snapshots.
 DISK_UTILISATION = 0.5
+# The default of `spined --cache-bytes`, as a share of the memory.
+CACHE_SHARE_OF_MEMORY = 0.25
 # The runbook's example: 64 shards with three replicas on 24 members, of which two cores each do the work.
 DATA_GB, MEMBER_GB, WORKING_CORES, FIRST_SHARD_GB = 2_000, 250, 24 * 2, 250 / 8
 
@@ -21,33 +23,19 @@ class Sizing:
     """Of a member that holds all patients and serves the whole peak."""
 
     cores: int
-    cache_gb: float
+    memory_gb: int
     disk_gb: int
     table_reads_per_second: float
     offline_seconds: float
     online_seconds: float
 
 
-def held_rates(size: Line) -> dict[float, float]:
-    """The CPU of a request at each rate that held."""
-    return {step["rate"]: step["cpu_us"] for step in size.get("highest", {}).get("steps", []) if step["holds"]}
-
-
-def steepest_growth(small: Line, large: Line) -> tuple[float, float, float]:
-    """The rate at which the larger population costs most against the smaller, and the CPU of a request with each.
-
-    Wake-ups dilute the growth at a low rate, so all rates that held at both sizes count.
-    """
-    before, after = held_rates(small), held_rates(large)
-    pairs = [(large["rate"], large["cpu_us"], small["cpu_us"]), *((rate, after[rate], before[rate]) for rate in after if rate in before)]
-    return max(pairs, key=lambda pair: pair[1] / pair[2])
-
-
 def size_nation(run: Run) -> Sizing:
     mix = run.one("size", "mix")
     loaded = (run.of("size", "prescriptions") or [mix])[0]
     scale, state_gb = PATIENTS / mix["patients"], loaded["state_bytes"] * PATIENTS / 1e9
-    return Sizing(math.ceil(mix["cpu_us"] / 1e6 * NATIONAL_PEAK / CPU_UTILISATION), state_gb * mix["cache_percent"] / 100,
+    cache_gb, other_gb = state_gb * mix["cache_percent"] / 100, (mix["peak_mib"] - mix["cache_mib"]) * 2**20 / 1e9
+    return Sizing(math.ceil(mix["cpu_us"] / 1e6 * NATIONAL_PEAK / CPU_UTILISATION), math.ceil(max(cache_gb / CACHE_SHARE_OF_MEMORY, cache_gb + other_gb)),
                   math.ceil(state_gb / DISK_UTILISATION), mix["table_reads"] * NATIONAL_PEAK,
                   run.one("size", "offline")["seconds"] * scale, run.one("size", "online")["seconds"] * scale)
 

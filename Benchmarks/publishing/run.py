@@ -65,7 +65,7 @@ def read_lines(file: Path) -> list[Line]:
             raise Refusal(f"{file}, line {number}, is not a JSON object")
         needed: dict[str, type] = dict.fromkeys(("suite", "case", "commit", "etcd", "command", "time"), str) | {"machine": dict}
         if line.get("case") == FINISHED:
-            needed |= {"programs": str, "lines": int, **dict.fromkeys(("is_quick", "is_debug", "has_synthea"), bool)}
+            needed |= {"programs": str, "version": str, "lines": int, **dict.fromkeys(("is_quick", "is_debug", "has_synthea"), bool)}
         if missing := [name for name, kind in needed.items() if not isinstance(line.get(name), kind)]:
             raise Refusal(f"{file}, line {number}, has no valid {', '.join(missing)}")
         lines.append(line)

@@ -26,6 +26,8 @@ SIZES = [100_000, 1_000_000]
 QUICK_SIZES = [3_000, 30_000]
 SYNTHEA = ROOT.parent / "shared" / "fhir" / "synthea"
 CLIENTS, MANY_CLIENTS = 16, 64
+# The target for the import's rate over PostgreSQL's.
+IMPORT_RATIO_MIN = 1.5
 # Over the whole population. Each is timed so many times.
 WIDE_SEARCHES = [
     "Observation?_sort=-date&_count=5",
@@ -125,7 +127,7 @@ def bars(measured: dict[int, Figures]) -> list[tuple[str, float | None, str, flo
             (f"the same with {MANY_CLIENTS} clients", "read_many_cpu_us", "get_many_cpu_us", "<=", 2),
             ("CPU of an Observation's create over a put's", "create_cpu_us", "put_cpu_us", "<=", 5),
             ("CPU of a Patient's create over a put's", "patient_create_cpu_us", "patient_put_cpu_us", "<=", 5),
-            ("import rate over PostgreSQL's", "import_rate", "postgresql_rate", ">=", 1),
+            ("import rate over PostgreSQL's", "import_rate", "postgresql_rate", ">=", IMPORT_RATIO_MIN),
             ("disk over compact JSON", "state_bytes", "json_bytes", "<=", 1.5))
         for size, figures in measured.items() if ours in figures]
     small, large = min(measured), max(measured)

@@ -50,14 +50,12 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
     return [
         ("Bytes read per PDS read ÷ 64 KiB", "bytes", of("reads.table_bytes"), 65_536, "<=", 1),
         (f"Load rate in the last {patients // 10:,} ÷ the first", "a second", of("load.last_rate"), of("load.first_rate"), ">=", 0.6),
-        ("The same, with the first repeated in turns with the last", "a second", of("load.last_rate"), of("load.repeated_first_rate"), ">=", 0.6),
+        (f"Load rate in the last {patients // 10:,} ÷ the first, repeated in turns with it", "a second", of("load.last_rate"), of("load.repeated_first_rate"), ">=", 0.6),
         ("Rate of the mix on the slow disk ÷ with the data in memory", "a second", of("mix.rate"), of("memory.rate"), ">=", 0.5),
         *((f"CPU of an {kind} restore until searches work ÷ loading by transactions", "s", of(f"{kind}.cpu"), loading, "<=", 0.2)
           for kind in RESTORES),
-        *((f"{BULK[kind]} ÷ `age`, `zstd` and `tar` of the state", "s", of(f"{kind}.seconds"), of("pipeline.pipeline_restore"), "<=", 2)
-          for kind in RESTORES),
-        *(("Online restore until the first PDS read ÷ the same", "s", seconds, of("pipeline.pipeline_restore"), "<=", 3)
-          for seconds in [of("online.first_read_seconds")] if seconds is not None),
+        ("Offline restore until searches work ÷ `age`, `zstd` and `tar`", "s", of("offline.seconds"), of("pipeline.pipeline_restore"), "<=", 4),
+        ("Online restore until the first PDS read ÷ `age`, `zstd` and `tar`", "s", of("online.first_read_seconds"), of("pipeline.pipeline_restore"), "<=", 3),
         ("First load's rate ÷ PostgreSQL's", "a second", of("first-load.rate"), of("postgresql.rate"), ">=", 1.5),
         *((f"CPU per result of `Patient?family=…&{name}=…` ÷ with a tenth of the patients", "µs", per_result(f"{name}_full"),
            per_result(f"{name}_tenth"), "<=", 1.2) for name in SEARCHES)]

@@ -19,8 +19,8 @@ import pytest
 from Docs.docs_test import anchors, links
 from Harness import ROOT
 from lib.spinectl import UNOPTIMISED_LIBRARY
-from publishing import command, estimates, files, pages, readme
-from publishing.markdown import Target
+from publishing import command, estimates, files, pages, summary, versions
+from publishing.markdown import Target, table
 from publishing.run import SUITES, Refusal, Run, encoded, read_lines
 from suites.histogram import Histogram
 
@@ -89,15 +89,49 @@ def page_of(lines):
     return pages.render(Run(lines))["docs/benchmarks.md"]
 
 
-def rows(page, block):
-    text = page.split(f"<!-- begin {block} -->")[1].split(f"<!-- end {block} -->")[0]
-    return [line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| ")][1:]
+def rows(page, name):
+    return [line[2:-2].split(" | ") for line in block(page, name).splitlines() if line.startswith("| ")][1:]
 
 
-def test_the_page_opens_with_the_nine_ratios(lines):
-    change(lines, "national", "300 patients", cpu_us=250)
-    change(lines, "national", "3000 patients", cpu_us=301)
-    change(lines, "national", "postgresql", cpu_us=215)
+def block(page, name):
+    return page.split(f"<!-- begin {name} -->")[1].split(f"<!-- end {name} -->")[0]
+
+
+def verdicts(page):
+    """The ratio, target and result of each measure on the page."""
+    cells = (line[2:-2].split(" | ") for line in page.splitlines())
+    return {row[0]: row[3:] for row in cells if row[-1] in ("met", "**missed**")}
+
+
+def add_line(lines, suite, case, **figures):
+    finished = Run(lines).one(suite, "finished")
+    finished["lines"] += 1
+    lines.insert(lines.index(finished), {name: finished[name] for name in ("suite", "commit", "etcd", "machine")} | {"case": case} | figures)
+
+
+def saturated(rate, cpu):
+    return {"rate": rate, "cpu_us": cpu, "generator_cores": 0.1, "retries": 0}
+
+
+def test_both_pages_open_with_a_buyers_questions(lines):
+    change(lines, "national", "3000 patients", saturated=saturated(600, 2500), p50_ms=3.0, p99_ms=40.0, holds=True, zone_loss={"slowest_ms": 1500})
+    for phase, figures in {"mix": {"cpu_us": 2000, "cache_percent": 2}, "prescriptions": {"state_bytes": 1000}, "offline": {"seconds": 600},
+                           "online": {"first_read_seconds": 120}}.items():
+        Run(lines).one("size", phase).update(figures, patients=10_000_000)
+    texts = pages.render(Run(lines))
+    for text in (texts["docs/benchmarks.md"], texts["README.md"].split(pages.BEGIN)[1]):
+        first = re.search(r"(?m)(^\|.*\n)+", text)[0]
+        assert re.findall(r"\*\*(\d.*?)\*\*", first) == [
+            "400", "500", "3.00 ms", "40.0 ms", "1.50 s", "10 minutes", "14 cores, 8 GB of memory and 180 GB of disk"]
+        assert "reads after 2 minutes" in first
+
+
+def test_the_targets_are_those_of_today(lines):
+    change(lines, "national", "300 patients", cpu_us=250, holds=True)
+    change(lines, "national", "3000 patients", cpu_us=301, holds=True, highest={"rate": 290, "cpu_us": 1, "limit": ""})
+    change(lines, "national", "postgresql", cpu_us=140)
+    add_line(lines, "national", "before", version="spinectl 0.4.0-dev (commit f657c308)", rate=100)
+    add_line(lines, "national", "nginx", spined_cpu_us=420, cpu_us=60)
     for case, ours in (("put", 70), ("get", 50)):
         change_case(lines, case, 256, "spined", server_cpu_us=ours)
         change_case(lines, case, 256, "etcd", server_cpu_us=200)
@@ -106,20 +140,71 @@ def test_the_page_opens_with_the_nine_ratios(lines):
     change(lines, "security", "put, on", cpu_us=132)
     change(lines, "security", "put, etcd", cpu_us=300)
     change(lines, "fhir", "resources", read_cpu_us=190, get_cpu_us=100, read_many_cpu_us=150, get_many_cpu_us=50,
-           patient_create_cpu_us=1800, patient_put_cpu_us=400, import_rate=900, postgresql_rate=1000)
+           patient_bytes=3000, patient_create_cpu_us=1800, patient_put_cpu_us=400, import_rate=1400, postgresql_rate=1000)
+    expected = {
+        "CPU of a national request ÷ PostgreSQL's storage work": ["2.15", "≤ 2.5", "met"],
+        "CPU of a saturated PDS read ÷ nginx's": ["7.00", "≤ 8", "met"],
+        "Highest national rate ÷ that of release 0.4.0": ["**2.90**", "≥ 3", "**missed**"],
+        "CPU of a request with 3,000 patients ÷ with 300": ["**1.204**", "≤ 1.2", "**missed**"],
+        "CPU of a put ÷ etcd's, 256 clients": ["0.35", "≤ 0.35", "met"],
+        "CPU of a secured put ÷ etcd's, 256 clients": ["0.44", "≤ 0.45", "met"],
+        "CPU of a linearizable get ÷ etcd's, 256 clients": ["**0.25**", "≤ 0.2", "**missed**"],
+        "Put p50 ÷ etcd's, one client": ["0.50", "≤ 0.8", "met"],
+        "CPU of a read ÷ a get, 16 clients": ["1.90", "≤ 2", "met"],
+        "CPU of a read ÷ a get, 64 clients": ["**3.00**", "≤ 2", "**missed**"],
+        "CPU of a Patient's create ÷ a put, 3,000 bytes": ["4.50", "≤ 5", "met"],
+        "Import rate ÷ PostgreSQL's": ["**1.40**", "≥ 1.5", "**missed**"]}
+    change(lines, "national", "3000 patients", fuzzy=Run(lines).of("national", " patients")[-1]["fuzzy"] | {"first_percent": 90})
+    found = verdicts(page := page_of(lines))
+    assert {title: found.get(title) for title in expected} == expected
+    # The fuzzy searches are one more target.
+    assert f"meets {sum(row[-1] == 'met' for row in found.values())} of the {len(found) + 1} targets" in page
+
+
+def test_a_figure_that_was_not_measured_is_left_out_and_named_once(lines):
+    change(lines, "national", "postgresql", case="other")
+    change(lines, "national", "3000 patients", highest={"rate": None, "cpu_us": None, "limit": ""})
+    change(lines, "fhir", "resources", export_rate=None, get_many_cpu_us=0)
+    change_case(lines, "watch", 100, "etcd", case="failed", failure="timed out")
+    Run(lines).one("size", "finished")["omitted"] = {"first-load": "not finished"}
+    # The suite measures these only with the larger population.
+    for phase in ("highest", "zone_loss", "restore"):
+        Run(lines).of("national", " patients")[0].pop(phase, None)
+    texts = pages.render(Run(lines))
+    page = texts["docs/benchmarks.md"]
+    for title in ("÷ PostgreSQL's storage work", "Highest rate with", "Export, resources", "÷ a get, 64 clients", "Watch, 100 clients",
+                  "First load's rate", "`first-load`", "÷ nginx's", "÷ that of release 0.4.0", "until the first PDS read", "CPU per saturated request"):
+        assert (page.count(title), block(page, "gaps").count(title)) == (1, 1), title
+    drawn = page + "".join(texts[name].split(pages.BEGIN)[1].split(pages.END)[0] for name in pages.BLOCKS)
+    assert not re.findall(r"(?m)^\|.*(?:\| +\|| - |None).*", drawn)
+
+
+@pytest.mark.parametrize("cell", [None, ""])
+def test_a_table_refuses_an_empty_cell(cell):
+    with pytest.raises(ValueError, match="not measured|empty cell"):
+        table(["Measure", "Figure"], [["Rate", cell]])
+
+
+@pytest.mark.parametrize(("printed", "name"), [
+    ("spinectl 0.2.0-dev", "release 0.3.0"), ("spinectl 0.4.0-dev (commit f657c308)", "release 0.4.0"),
+    ("spinectl 0.4.0-dev (commit f657c308-modified)", "a development build of release 0.4.0"),
+    ("spinectl 0.5.0-dev (commit 0123abcd)", "a development build of release 0.5.0"), ("spinectl 0.6.0 (commit 0123abcd)", "release 0.6.0")])
+def test_a_baseline_has_its_releases_name(lines, printed, name):
+    add_line(lines, "national", "before", version=printed, rate=100)
     page = page_of(lines)
-    assert page.index("<!-- begin targets -->") < page.index("\n| ") < page.index("<!-- end targets -->")
-    assert [row[3:] for row in rows(page, "targets")] == [
-        ["1.40", "≤ 1.5", "met"], ["**1.204**", "≤ 1.2", "**missed**"], ["0.35", "≤ 0.35", "met"], ["0.44", "≤ 0.45", "met"],
-        ["**0.25**", "≤ 0.2", "**missed**"], ["0.50", "≤ 0.8", "met"], ["1.90 and **3.00**", "≤ 2", "**missed**"],
-        ["4.50", "≤ 5", "met"], ["**0.90**", "≥ 1", "**missed**"]]
-    change(lines, "national", "postgresql", case="before", version="0.3.0", rate=100)
-    change(lines, "national", "3000 patients", highest={"rate": 240, "steps": [], "limit": ""})
-    assert rows(page_of(lines), "targets")[0][3:] == ["**2.40**", "≥ 2.5", "**missed**"]
+    assert f"÷ that of {name}" in block(page, "national-targets") and "-dev" not in page
+    assert any("÷ that of" in title for title in verdicts(page)) == (name == "release 0.4.0")
+
+
+def test_every_page_names_the_release_that_was_measured(lines):
+    texts = pages.render(Run([line | {"version": "0.7.0-dev"} for line in lines]))
+    assert all("describe **a development build of release 0.7.0** (commit abc1234" in texts[name] for name in ("docs/benchmarks.md", *pages.BLOCKS))
+    Run(lines).one("size", "finished").update(is_separate=True, version="0.3.1")
+    assert "but those of `bench size` describe **release 0.3.1**" in page_of(lines)
 
 
 def test_a_miss_never_reads_as_its_limit():
-    assert [Target(1, is_minimum=True).marked(value) for value in (0.9996, 1, None)] == ["**0.9996**", "1", "-"]
+    assert [Target(1, is_minimum=True).marked(value) for value in (0.9996, 1)] == ["**0.9996**", "1"]
 
 
 def test_a_peers_wins_are_marked_and_listed(lines):
@@ -139,7 +224,7 @@ def test_a_peers_wins_are_marked_and_listed(lines):
 def test_a_case_that_etcd_failed_is_named(lines):
     change_case(lines, "watch", 100, "etcd", case="failed", failure="etcd, watch: <b>|\ntimed out")
     page = page_of(lines)
-    assert r"left out: etcd, watch: \<b\>\| timed out" in page and rows(page, "key-value")[-1][2].endswith(" / -")
+    assert r"left out: etcd, watch: \<b\>\| timed out" in page and "/" not in rows(page, "key-value")[-1][2]
 
 
 def test_other_work_makes_a_run_provisional(lines):
@@ -150,12 +235,12 @@ def test_other_work_makes_a_run_provisional(lines):
 
 
 def test_the_readme_has_no_figure_from_a_disturbed_suite(lines):
-    shown = {"national": "ms of CPU", "size": "GB of disk", "fhir": "resources a second"}
-    for suite, case in (("national", "postgresql"), ("size", "mix"), ("fhir", "finished")):
-        assert shown[suite] in readme.headlines(Run(lines))
+    shown = {"national": "at p99", "size": "GB of disk"}
+    for suite, case in (("national", "postgresql"), ("size", "mix")):
+        assert shown[suite] in summary.readme(Run(lines))
         change(lines, suite, case, cores_used_by_others=0.21)
-        assert shown[suite] not in readme.headlines(Run(lines))
-    assert not re.search(r"\d|svg", text := readme.headlines(Run(lines))) and text in pages.render(Run(lines))["README.md"]
+        assert shown[suite] not in summary.readme(Run(lines))
+    assert not re.search(r"\d|svg", text := summary.readme(Run(lines))) and text in pages.render(Run(lines))["README.md"]
 
 
 def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
@@ -163,21 +248,21 @@ def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
             "load": {"cpu": 900, "first_rate": 2000, "repeated_first_rate": 1250, "last_rate": 1000}, "reads": {"table_bytes": 16_384},
             "prescriptions": {"state_bytes": 1000, "cpu": 100}, "memory": {"rate": 1000}, "pipeline": {"pipeline_restore": 100},
             "mix": {"cpu_us": 1100, "cache_percent": 2, "table_reads": 3, "busiest_thread_percent": 40, "rate": 600},
-            "offline": {"seconds": 200, "cpu": 150}, "online": {"seconds": 800, "cpu": 300}, "postgresql": {"rate": 10}, "first-load": {"rate": 16},
+            "offline": {"seconds": 200, "cpu": 150}, "online": {"seconds": 800, "cpu": 300, "first_read_seconds": 350}, "postgresql": {"rate": 10}, "first-load": {"rate": 16},
             "searches": {"address-postalcode_tenth_cpu_us": 10, "address-postalcode_full_cpu_us": 11, "given_tenth_cpu_us": 20,
                          "given_full_cpu_us": 60}}.items():
         Run(lines).one("size", phase).update(figures, patients=10_000_000)
     page = page_of(lines)
-    assert [row[1] for row in rows(page, "sizing")] == ["8", "40", "1.80", "180", "10,500", "30 minutes", "2.0 hours"]
-    assert [row[3] for row in rows(page, "size")[:11]] == [
-        "0.25", "**0.50**", "0.80", "0.60", "0.15", "**0.30**", "2.00", "**8.00**", "1.60", "1.10", "**3.00**"]
+    assert [row[1] for row in rows(page, "sizing")] == ["8", "40", "8", "180", "10,500", "30 minutes", "2.0 hours"]
+    assert [row[0] for row in verdicts(block(page, "size")).values()] == [
+        "0.25", "**0.50**", "0.80", "0.60", "0.15", "**0.30**", "2.00", "**3.50**", "1.60", "1.10", "**3.00**"]
 
 
 def test_the_page_says_how_its_puts_were_measured(lines):
     """Rounds of a compaction cycle are weighted by their puts. Those of the earlier method keep their plain mean."""
     def cpu_and_methods():
         page = page_of(lines)
-        return rows(page, "targets")[2][1], page.count("had settled"), page.count("cover a whole [compaction cycle]")
+        return rows(page, "key-value-targets")[0][1], page.count("had settled"), page.count("cover a whole [compaction cycle]")
 
     change_case(lines, "put", 256, "spined", operations=300, server_cpu_us=200)
     first, = [line for line in lines if (line["case"], line.get("clients"), line.get("server")) == ("put", 256, "spined")]
@@ -191,18 +276,14 @@ def test_the_page_says_how_its_puts_were_measured(lines):
     assert cpu_and_methods() == ("300 µs", 0, 2)
 
 
-def test_the_saturated_mix_is_shown_or_named_as_missing(lines):
-    def saturated(rate, cpu):
-        return {"rate": rate, "cpu_us": cpu, "generator_cores": 0.1, "retries": 0}
-
-    page = page_of(lines)
-    assert "its CPU were **not measured**" in page and "aturated" not in str(rows(page, "national"))
+def test_the_saturated_mix_is_shown(lines):
     change(lines, "national", "300 patients", saturated=saturated(900, 2000))
     change(lines, "national", "3000 patients", saturated=saturated(600, 3000))
-    change(lines, "national", "postgresql", case="before", version="0.4.0", rate=100, saturated=saturated(200, 6000))
+    add_line(lines, "national", "before", version="spinectl 0.4.0-dev (commit f657c308)", rate=100, saturated=saturated(200, 6000))
     page = page_of(lines)
-    assert [row[1:] for row in rows(page, "national") if "aturated" in row[0]] == [["900", "600"], ["2,000", "3,000"]]
-    assert [row[3] for row in rows(page, "growth")] == ["**1.50**", "3.00", "0.50"] and "its CPU were" not in page
+    assert [row[1] for row in rows(page, "national") if "aturated" in row[0]] == ["600", "3,000"]
+    assert verdicts(page)["CPU of a saturated request with 3,000 patients ÷ with 300"][0] == "**1.50**"
+    assert "Saturated rate ÷ that of release 0.4.0 is 3.00" in page
 
 
 def test_the_runbook_scales_the_rates():
@@ -215,14 +296,15 @@ def test_the_runbook_scales_the_rates():
 def test_a_run_in_which_no_rate_holds_says_so(lines):
     change(lines, "national", "patients", holds=False, highest={"rate": None, "cpu_us": None, "steps": [], "limit": "the servers"})
     texts = pages.render(Run(lines))
-    assert "No rate held" in texts["README.md"] and "The fixed rate did not hold" in texts["docs/benchmarks.md"]
+    assert "overloaded the machine" in texts["README.md"]
+    assert all(text in texts["docs/benchmarks.md"] for text in ("No rate held", "The fixed rate did not hold"))
 
 
 @pytest.mark.parametrize("holds", [True, False])
 def test_figures_from_an_overloaded_machine_are_marked(lines, holds):
     change(lines, "national", "300 patients", holds=True)
     change(lines, "national", "3000 patients", holds=holds)
-    texts = [readme.headlines(Run(lines)), *(row[0] for row in rows(page_of(lines), "targets")[:2])]
+    texts = [summary.readme(Run(lines)), *(row[0] for row in rows(page_of(lines), "national-targets")[:2])]
     assert ["overloaded" in text for text in texts] == [not holds] * 3
 
 
@@ -275,7 +357,8 @@ def test_a_draft_goes_only_to_another_directory(repository, lines, everywhere, c
     (lambda lines: change(lines, "fhir", "finished", programs="other"), "mix builds"),
     (lambda lines: change(lines, "fhir", "finished", is_quick=True), "mix quick and full"),
     (lambda lines: change(lines, "size", "mix", programs="other"), "mix builds"),
-    (lambda lines: Run(lines).one("size", "load").update(last_rate=None), "cannot be used"),
+    (lambda lines: Run(lines).one("size", "mix").update(cpu_us=None), "cannot be used"),
+    (lambda lines: change(lines, "national", "finished", version="new"), "unknown version 'new'"),
     (lambda lines: lines.pop(), "lack backups"),
     (lambda lines: lines.clear(), "lack national, head-to-head"),
     (lambda lines: lines.remove(next(line for line in lines if line["case"] == "range")), r"have \d+ lines of head-to-head, but"),
@@ -370,7 +453,7 @@ def test_a_run_resumes_after_a_failed_suite(repository, fake_suites):
         (fake_suites / name).write_text(original)
     publish("--resume", file, *words)
     assert (fake_suites / "started").read_text().split() == [*SUITES, "security"]
-    assert "commit abc1234" in (repository / "docs/benchmarks.md").read_text()
+    assert f"**{versions.name(versions.of_tree())}** (commit abc1234" in (repository / "docs/benchmarks.md").read_text()
 
 
 def test_two_suites_share_their_loaded_clusters(fake_suites, capsys):
@@ -390,6 +473,11 @@ def test_a_lower_rate_goes_to_national_and_survives_a_failure(fake_suites):
     with pytest.raises(Refusal, match="--resume .* --rate 150"):
         publish("--rate", 150, "--results", fake_suites / "results", "--bin", fake_suites, "--dir", fake_suites / "data")
     assert {line["suite"] for line in read_lines(fake_suites / "results") if "--rate 150" in line["command"]} == {"national"}
+
+
+def test_the_baselines_go_to_national():
+    options = argparse.Namespace(keep=None, before="old", nginx="nginx")
+    assert [command.passed_on(options, suite) for suite in ("national", "size")] == [["--before=old", "--nginx=nginx"], []]
 
 
 def test_a_rate_without_national_is_refused(fake_suites):
@@ -423,15 +511,15 @@ def publish_size(folder, phases):
 def test_a_separate_size_names_its_commit_and_its_gaps(repository, fake_suites, lines, phases):
     publish("--from", saved(repository, lines))
     phases["load"].update(cores_used_by_others=0.21, last_rate=987_654)
-    phases["mix"].update(rate=123_456, state_bytes=1000)
+    phases["mix"].update(cpu_us=8, state_bytes=1000)
     phases["prescriptions"]["programs"] = "other"
     del phases["first-load"]
     publish_size(fake_suites, phases)
     page, front, kept = ((repository / name).read_text() for name in ("docs/benchmarks.md", "README.md", pages.RESULTS))
-    assert all(text in own for own in (page, front) for text in ("commit abc1234", "`bench size` are from commit def5678", "123,456"))
-    assert "`load` (disturbed by other work), `prescriptions` (run with another build), `first-load` (not finished)." in page
+    assert all(text in own for own in (page, front) for text in ("commit abc1234", "commit def5678", "125,000"))
+    assert "`load` (disturbed by other work), `prescriptions` (run with another build), `first-load` (not finished)" in block(page, "gaps")
     assert "180 GB of disk" in front and "987,654" not in page and "/a/path" not in kept
-    assert [number for number, row in enumerate(rows(page, "size")) if row[-1] == "**not measured**"] == [1, 2, 4, 5, 8]
+    assert len(verdicts(block(page, "size"))) == 5 and block(page, "gaps").count("Load rate") == 2
     assert page_of(read_lines(repository / pages.RESULTS)) == page
 
 

@@ -1,0 +1,35 @@
+"""The names under which builds are published. Releases up to 0.4.0 print a development version, and 0.3.0 even an earlier one's."""
+
+import re
+
+from suites.results import ROOT
+
+from .run import Refusal
+
+# 0.2.0 prints the same, but has no prescriptions, so it cannot be a baseline of `national`.
+MISNAMED = {"0.2.0-dev": "0.3.0"}
+
+
+def of_tree() -> str:
+    source = ROOT / "Sources/Platform/ProductVersion/ProductVersion.swift"
+    if not (found := re.search(r'let number = "([^"]+)"', source.read_text())):
+        raise Refusal(f"{source} has no version number")
+    return found[1]
+
+
+def name(version: str, commit: str = "") -> str:
+    """Such as "release 0.4.0", or "a development build of release 0.5.0"."""
+    for release, released, _ in map(str.split, (ROOT / "Cluster/releases.txt").read_text().splitlines()):
+        if re.fullmatch(f"{released}[0-9a-f]*", commit):
+            return f"release {release}"
+    version = MISNAMED.get(version, version)
+    if not (found := re.fullmatch(r"(\d+\.\d+\.\d+)(-dev)?", version)):
+        raise Refusal(f"the results have the unknown version {version!r}")
+    return f"{'a development build of ' if found[2] else ''}release {found[1]}"
+
+
+def name_of_printed(printed: str) -> str:
+    """From the output of `spinectl --version`."""
+    if not (found := re.fullmatch(r"spinectl (\S+)(?: \(commit (\S+)\))?", printed)):
+        raise Refusal(f"the results have the unknown version {printed!r}")
+    return name(found[1], found[2] or "")
