@@ -1,4 +1,4 @@
-"""Three zones in network namespaces, under load and faults, beside etcd (docs/operations/lab.md)."""
+"""Three zones in network namespaces, under load and faults, beside etcd (docs/internals/lab.md)."""
 
 import argparse
 import json

@@ -1,1 +1,1 @@
-"""The parts of `Cluster/run lab` (docs/operations/lab.md)."""
+"""The parts of `Cluster/run lab` (docs/internals/lab.md)."""

@@ -1,4 +1,4 @@
-"""The lab on this build: a few faults, its failures, its options and its clean-up (docs/operations/lab.md)."""
+"""The lab on this build: a few faults, its failures, its options and its clean-up (docs/internals/lab.md)."""
 
 import json
 import os
