@@ -46,6 +46,7 @@ BARS = [
     ("server CPU per put of 10^6, flushes and merges among it", "load", LOAD_CLIENTS, "server_cpu_us", "<=",
      1 / 3),
     ("anonymous memory of a node after 10^6 puts", "load", LOAD_CLIENTS, "anonymous_mib", "<=", 1),
+    ("anonymous memory of a node after the puts, 256 clients", "put", 256, "anonymous_mib", "<=", 1),
 ]
 SHARED = ("servers", "quick", "seconds", "rounds")
 
@@ -61,6 +62,7 @@ def add_options(parser):
     add_put_options(parser)
     parser.add_argument("--batch-load", action="store_true",
                         help=f"load the keys in transactions of {load.BATCH}, as --quick does, instead of by puts")
+    parser.add_argument("--memory-bytes", type=int, help="spined's flag, for each member (its share of the machine)")
     parser.add_argument("--excuse-etcd", action="store_true",
                         help="succeed even if etcd fails a case, unless it is a put or a linearizable get")
     parser.add_argument("--no-check", action="store_true", help="leave out the comparison with h2load")
@@ -104,7 +106,7 @@ def run(options, results):
     keys = keys_of(options)
     cases = options.cases or [(name, clients) for name in CASES if name in (options.only or CASES)
                               for clients in options.clients or CASES[name]]
-    pair = stores.both(options.dir, options)
+    pair = stores.both(options.dir, options, spined_flags=[] if options.memory_bytes is None else ["--memory-bytes", options.memory_bytes])
     try:
         summary = compare(options, results, pair, cases, keys)
         checks = []

@@ -149,11 +149,11 @@ class Store:
         return {"anonymous_mib": round(anonymous / count, 1), "file_mib": round(files / count, 1)}
 
 
-def both(folder, options, core=None):
+def both(folder, options, core=None, spined_flags=()):
     """etcd and this store, those of the two that are asked for, in folders of their own."""
     servers = {"etcd": ETCD, "spined": options.bin / "spined"}
     stores = []
     for name in options.servers:
         shutil.rmtree(folder / name, ignore_errors=True)
-        stores.append(Store(folder / name, servers[name], core=core))
+        stores.append(Store(folder / name, servers[name], flags=spined_flags if name == "spined" else (), core=core))
     return stores
