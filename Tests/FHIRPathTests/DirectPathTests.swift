@@ -11,7 +11,15 @@ import Testing
         private var leading: [String: [(FHIRPathExpression, Int)]] = [:]
         var (items, declined, skipped) = (0, 0, 0)
 
-        /// Each element, each type of a choice, and the operands of the search parameters.
+        private static let conditions = [
+            "identifier.where(system = 'text').value", "identifier[0].where(use = 'text')",
+            "identifier.where(use = 'text')[0]", "meta.where(versionId = 'text')",
+            "name.where(given = 'text')", "value.ofType(Quantity).where(code = 'text')",
+            "identifier.where(use = 'text').where(value = 'text')",
+            "identifier.where(use = 'text').exists() and true", "value.exists() and (1 | 2)",
+        ]
+
+        /// Each element, each type of a choice, the operands of the search parameters, and `conditions`.
         private static func expressions(on type: TypeDefinition) -> [FHIRPathExpression] {
             let operands = Schema.r4.searchParameters(of: type).flatMap {
                 ($0.expression ?? "").components(separatedBy: " | ")
@@ -19,7 +27,7 @@ import Testing
             let elements = type.elements.flatMap { element in
                 [element.name] + element.types.map { "\(element.name).ofType(\($0.type.code))" }
             }
-            return (operands + elements).compactMap { try? FHIRPathExpression($0) }
+            return (operands + elements + conditions).compactMap { try? FHIRPathExpression($0) }
         }
 
         /// An absent leading element must mean an empty result.
@@ -47,11 +55,15 @@ import Testing
                 }
             }
             for (expression, path) in paths[node.type.name]! {
-                guard let found = path.follow(from: node)?.compactMap(\.node) else {
+                guard let result = path.follow(from: node) else {
                     declined += 1
                     continue
                 }
-                let expected = try expression.evaluate(on: node).compactMap(\.node)
+                let evaluated = try expression.evaluate(on: node)
+                let (found, expected) = (result.compactMap(\.node), evaluated.compactMap(\.node))
+                if result.map(\.json) != evaluated.map(\.json) {
+                    Issue.record("\(expression.text)")
+                }
                 let isSame = found.elementsEqual(expected) {
                     $0.json == $1.json && $0.type === $1.type && $0.location == $1.location
                         && $0.primitiveElement == $1.primitiveElement
@@ -131,6 +143,26 @@ import Testing
     func leadingElement(_ text: String, _ expected: String?) throws {
         let type = try #require(Schema.r4.resourceType(named: "Patient"))
         #expect(try FHIRPathExpression(text).leadingElement(of: type)?.name == expected)
+    }
+
+    /// The expressions of R4's parameters `phone` and `deceased`.
+    @Test func decidesPatientsConditionsWithoutTheEvaluator() throws {
+        let type = try #require(Schema.r4.resourceType(named: "Patient"))
+        func follow(_ text: String, _ patient: JSONValue) throws -> [JSONValue]? {
+            let path = try #require(DirectPath(try FHIRPathExpression(text), on: type))
+            return path.follow(from: FHIRNode(patient, type: type))?.map(\.json)
+        }
+        let phones = "Patient.telecom.where(system='phone')"
+        let phone: JSONValue = ["system": "phone", "value": "1"]
+        #expect(
+            try follow(phones, ["telecom": [["system": "email"], phone, ["value": "2"]]]) == [phone]
+        )
+        #expect(try follow(phones, ["telecom": [["system": ["phone"]]]]) == nil)
+        #expect(try follow(phones, ["telecom": .array(Array(repeating: phone, count: 600))]) == nil)
+        let deceased = "Patient.deceased.exists() and Patient.deceased != false"
+        #expect(try follow(deceased, ["active": true]) == [false])
+        #expect(try follow(deceased, ["deceasedBoolean": true]) == nil)
+        #expect(try follow(deceased, ["_deceasedBoolean": ["id": "a"]]) == nil)
     }
 
     @Test func leavesOtherTypesAndLargeResourcesToTheEvaluator() throws {

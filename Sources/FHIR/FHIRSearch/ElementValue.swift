@@ -1,4 +1,5 @@
 import FHIRPath
+import Synchronization
 
 /// A value that a search parameter finds in a resource.
 enum ElementValue {
@@ -76,5 +77,20 @@ struct QuantityUnit {
     var code: String?
     var text: String?
 
-    var ucum: UCUMUnit? { system == Self.ucumSystem ? code.flatMap(UCUMUnit.init) : nil }
+    /// Clients choose the codes, so there is a limit. At the limit `parsed` starts empty again.
+    private static let parsedMax = 1_024
+    /// Only valid ASCII codes. Swift takes some other strings, such as the Kelvin sign, for equal to these.
+    private static let parsed = Mutex<[String: UCUMUnit]>([:])
+
+    var ucum: UCUMUnit? {
+        guard system == Self.ucumSystem, let code else { return nil }
+        guard code.utf8.allSatisfy({ $0 < 0x80 }) else { return UCUMUnit(code) }
+        if let known = Self.parsed.withLock({ $0[code] }) { return known }
+        guard let unit = UCUMUnit(code) else { return nil }
+        Self.parsed.withLock {
+            if $0.count >= Self.parsedMax { $0.removeAll() }
+            $0[code] = unit
+        }
+        return unit
+    }
 }

@@ -30,15 +30,20 @@ enum TraceTerms {
         var terms: [Bytes] =
             PatientIdentity.nominatedPharmacy(of: patient).map { [term(nominating: $0)] } ?? []
         guard let born = details.birth.map(bytes) else { return terms }
+        terms.reserveCapacity(16)
         for name in details.names {
-            let rest = born + ended(name.family) + ended(name.given.first ?? [])
-            terms.append(start(.family, name.family) + rest)
-            terms.append(start(.initials, Bytes(name.family.prefix(2))) + rest)
-            terms += name.sounds.map { start(.sound, Bytes($0.prefix(8))) + rest }
+            let rest = end(of: name, born: born)
+            terms.append(start(.family, name.family, then: rest))
+            terms.append(start(.initials, name.family.prefix(2), then: rest))
+            for sound in name.sounds { terms.append(start(.sound, sound.prefix(8), then: rest)) }
         }
-        terms += details.postcodes.map { start(.postcode, $0.value) + born }
-        terms += (details.phones + details.emails).map { start(.contact, $0.value) + born }
-        return terms + details.practices.map { start(.practice, $0) + born }
+        for postcode in details.postcodes {
+            terms.append(start(.postcode, postcode.value, then: born))
+        }
+        for phone in details.phones { terms.append(start(.contact, phone.value, then: born)) }
+        for email in details.emails { terms.append(start(.contact, email.value, then: born)) }
+        for practice in details.practices { terms.append(start(.practice, practice, then: born)) }
+        return terms
     }
 
     private static func otherSounds(of patient: JSONObject) -> [Bytes] {
@@ -46,8 +51,8 @@ enum TraceTerms {
             return []
         }
         return Demographics.names(of: patient).flatMap { name -> [Bytes] in
-            let rest = born + ended(name.family) + ended(name.given.first ?? [])
-            return name.sounds.map { start(.otherSound, Bytes($0.prefix(8))) + rest }
+            let rest = end(of: name, born: born)
+            return name.sounds.map { start(.otherSound, $0.prefix(8), then: rest) }
         }
     }
 
@@ -124,17 +129,32 @@ enum TraceTerms {
         .between(start, bytes(trace.birth.lowerBound), bytes(trace.birth.upperBound))
     }
 
-    private static func start(_ kind: Kind, _ text: Bytes) -> Bytes {
+    private static func start(_ kind: Kind, _ text: some Collection<UInt8>, then rest: Bytes = [])
+        -> Bytes
+    {
         var start: Bytes = []
-        start.reserveCapacity(id.count + 2 + min(text.count, textBytesMax))
+        start.reserveCapacity(id.count + 2 + min(text.count, textBytesMax) + rest.count)
         start += id
         start.append(kind.rawValue)
         start += text.prefix(textBytesMax)
         start.append(0)
+        start += rest
         return start
     }
 
-    private static func ended(_ text: Bytes) -> Bytes { text.prefix(textBytesMax) + [0] }
+    private static func end(of name: Demographics.Name, born: Bytes) -> Bytes {
+        let (family, given) = (
+            name.family.prefix(textBytesMax), name.given.first?.prefix(textBytesMax) ?? []
+        )
+        var end = Bytes()
+        end.reserveCapacity(born.count + family.count + given.count + 2)
+        end += born
+        end += family
+        end.append(0)
+        end += given
+        end.append(0)
+        return end
+    }
 
     private static func bytes(_ day: Int) -> Bytes {
         let number = UInt64(clamping: day - Trace.allDays.lowerBound)

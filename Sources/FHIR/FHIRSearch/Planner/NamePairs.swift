@@ -17,16 +17,33 @@ enum NamePairs {
     private static let given = Parameter.standard("given", of: "Patient")!.id
 
     static func terms(joining terms: [Bytes]) -> [Bytes] {
-        let families = Set(terms.compactMap { name(in: $0, of: family) })
-        let givens = Set(terms.compactMap { name(in: $0, of: given) }).filter {
-            $0.count >= leadBytes
-        }
+        let families = names(in: terms, of: family, bytesMin: 0)
+        let givens = names(in: terms, of: given, bytesMin: leadBytes)
         guard families.count * givens.count <= pairsMax else { return [id] }
-        return givens.flatMap { given -> [Bytes] in
-            let rest = Bytes(given.dropFirst(leadBytes))
-            let end: Bytes = [0] + rest + [UInt8(rest.count)]
-            return families.map { start($0, given) + end }
+        var pairs: [Bytes] = []
+        pairs.reserveCapacity(families.count * givens.count)
+        for given in givens {
+            for family in families {
+                var pair = start(family, given)
+                pair.append(0)
+                pair += given[leadBytes...]
+                pair.append(UInt8(given.count - leadBytes))
+                pairs.append(pair)
+            }
         }
+        return pairs
+    }
+
+    /// Distinct names. It stops at one more than `pairsMax`, which is too many for any pairs.
+    private static func names(in terms: [Bytes], of parameter: Bytes, bytesMin: Int) -> [Bytes] {
+        var names: [Bytes] = []
+        for at in terms.indices where names.count <= pairsMax {
+            guard let name = name(in: terms[at], of: parameter), name.count >= bytesMin,
+                !names.contains(name)
+            else { continue }
+            names.append(name)
+        }
+        return names
     }
 
     /// The lists with one on `family` and one on `given` replaced by a list of inexact filters; nil if there are no such two.
@@ -74,6 +91,11 @@ enum NamePairs {
     }
 
     private static func start(_ family: Bytes, _ given: Bytes) -> Bytes {
-        id + Bytes(given.prefix(leadBytes)) + family
+        var start = Bytes()
+        start.reserveCapacity(id.count + family.count + given.count + 2)
+        start += id
+        start += given.prefix(leadBytes)
+        start += family
+        return start
     }
 }
