@@ -16,13 +16,14 @@ enum OrderedBytes {
 
     /// What the encodings of all strings that begin with `prefix` begin with.
     static func appendUnterminated(_ prefix: Bytes, to key: inout Bytes) {
-        guard prefix.contains(escape) else {
-            key.append(contentsOf: prefix)
-            return
-        }
-        for byte in prefix {
-            key.append(byte)
-            if byte == escape { key.append(escapedZero) }
+        prefix.withUnsafeBytes { bytes in
+            var start = 0
+            for at in 0..<bytes.count where bytes[at] == escape {
+                key.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[start...at]))
+                key.append(escapedZero)
+                start = at + 1
+            }
+            key.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[start...]))
         }
     }
 

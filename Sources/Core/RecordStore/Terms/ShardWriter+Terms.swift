@@ -9,6 +9,10 @@ extension ShardWriter {
     /// Both lists are in order. Without a cover, only the terms that are in one of them are written or deleted.
     func index(_ key: Bytes, from old: [IndexTerm], to new: [IndexTerm]) {
         let cover: TermCover? = new.isEmpty ? nil : TermCover(key: key, in: layout.keyspace)
+        // Terms are supplied only by a command that has read the index's state.
+        let entry: [Bytes]? =
+            cover != nil && knownIndexState?.state?.coversTerms == true
+            ? suppliedTerms[key]?.terms : nil
         var (o, n) = (0, 0)
         while o < old.count || n < new.count {
             if n == new.count || (o < old.count && old[o] < new[n]) {
@@ -23,18 +27,16 @@ extension ShardWriter {
                 continue
             }
             let isNew = o == old.count || new[n] < old[o]
-            if cover.map({ needsRow(new[n], of: key, $0, isNew: isNew) }) ?? isNew {
+            if cover.map({ Self.needsRow(new[n], $0, entry, isNew: isNew) }) ?? isNew {
                 pending.put(layout.index(new[n], key), StoredIndexEntry.value)
             }
             (o, n) = (isNew ? o : o + 1, n + 1)
         }
     }
 
-    private func needsRow(_ term: IndexTerm, of key: Bytes, _ cover: TermCover, isNew: Bool) -> Bool
-    {
-        // Terms are supplied only by a command that has read the index's state.
-        let entry: [Bytes]? =
-            knownIndexState?.state?.coversTerms == true ? suppliedTerms[key]?.terms : nil
+    private static func needsRow(
+        _ term: IndexTerm, _ cover: TermCover, _ entry: [Bytes]?, isNew: Bool
+    ) -> Bool {
         if let range = cover.range(of: term) {
             // Also if it is not new, since the previous version's entry may have covered it.
             return !range.containsAny(of: entry ?? [])
