@@ -210,7 +210,7 @@ extension FHIRService {
         case (.instance(let type, let id), .put):
             step.id = id
             let sent = try request.resource()
-            _ = try Self.resource(sent, type: type, id: id)
+            step.asSent = try Self.resource(sent, type: type, id: id)
             step.action = .put(sent)
             step.compares = try await checked(request, type, id)
         case (.instance(let type, let id), .delete):

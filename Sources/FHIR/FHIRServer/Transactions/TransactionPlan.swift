@@ -25,6 +25,8 @@ struct TransactionPlan: Sendable {
         var id: String
         var method: FHIRRequest.Method
         var action: Action
+        /// The resource of an update by id. It is written if the plan has no references to resolve.
+        var asSent: KeptResource?
         /// `IgnoredParameters.warning`.
         var warning: String?
         /// `KeptResource.hasNewID`.
@@ -130,8 +132,13 @@ struct TransactionPlan: Sendable {
                         "The reference \(reference.prefix(200)) could mean a created entry with that id, or another "
                             + "resource. Give the entry a urn:uuid: fullUrl, and remove its id")
                 }
-                var kept = try KeptResource(
-                    resource, type: step.type, id: step.id, method: step.method)
+                var kept: KeptResource
+                if resolver.isEmpty, let asSent = step.asSent {
+                    kept = asSent
+                } else {
+                    kept = try KeptResource(
+                        resource, type: step.type, id: step.id, method: step.method)
+                }
                 kept.entry = step.entry
                 kept.hasNewID = step.hasNewID
                 writes.resources.append(kept)
