@@ -51,6 +51,18 @@ private func tar(name: String, content: [UInt8], kind: Unicode.Scalar = "0") -> 
 }
 
 struct ReaderTests {
+    /// The stream searches for a line's end in windows of 4,096 bytes.
+    @Test(arguments: ["\n", "\r\n", "\r"]) func longLinesInOneChunk(end: String) throws {
+        let lines: [[UInt8]] = [4_095, 4_096, 0, 4_097, 8_192, 1].map {
+            [UInt8](repeating: 0x61, count: $0)
+        }
+        var chunks: [[UInt8]] = [Array(lines.joined(separator: Array(end.utf8)))]
+        let stream = ByteStream { chunks.popLast() ?? [] }
+        var found: [[UInt8]] = []
+        while let line = try stream.line(bytesMax: 1 << 20) { found.append(line) }
+        #expect(found == lines)
+    }
+
     @Test func encodingsLineEndsAndChunksDoNotChangeTheResources() throws {
         for seed: UInt64 in 0..<200 {
             var generator = SeededGenerator(seed: seed)

@@ -54,13 +54,20 @@ final class ByteStream {
         followsCarriageReturn = false
         var hasLine = false
         while try position < buffer.count || !peek(1).isEmpty {
-            let end = buffer.withUnsafeBufferPointer { [position] bytes in
-                bytes[position...].firstIndex { $0 <= 0x0D && ($0 == 0x0A || $0 == 0x0D) }
-                    ?? bytes.count
+            // The limit keeps the search for an LF short where lines end with a CR.
+            let limit = min(buffer.count, position + 4_096)
+            let end = buffer.withUnsafeBytes { [position] bytes -> Int in
+                guard let base = bytes.baseAddress else { return limit }
+                func first(_ byte: Int32, before end: Int) -> Int {
+                    memchr(base + position, byte, end - position).map {
+                        UnsafeRawPointer($0) - base
+                    } ?? end
+                }
+                return first(0x0D, before: first(0x0A, before: limit))
             }
             try take(buffer[position..<end])
             (position, hasLine) = (end, true)
-            guard end < buffer.count else { continue }
+            guard end < limit else { continue }
             followsCarriageReturn = buffer[end] == 0x0D
             position += 1
             break
