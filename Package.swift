@@ -490,7 +490,9 @@ let package = Package(
         test(
             "TransportSecurityTests",
             ["OperatorTools", "TransportSecurity", nioCore, nioPosix, log]),
-        test("OperatorToolsTests", ["Diagnosis", "MultiRaft", "OperatorTools", "Primitives"]),
+        test(
+            "OperatorToolsTests",
+            ["Diagnosis", "MultiRaft", "OperatorTools", "Primitives", "WireProtocol"]),
         test("CommandLineTests", ["spinectl", "spined", arguments]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),

@@ -9,17 +9,17 @@ import pytest
 from Harness.checks import check, sized
 
 # The verbs, or families of verbs, that act on the keyspace which --keyspace names.
-USE_KEYSPACE = ("put", "get", "del", "txn", "watch", "lease", "query", "history", "status", "retention", "hold", "mirror", "feed",
-                "read-snapshot", "context set", "role get", "role grant-permission", "role revoke-permission", "audit set", "audit search")
+USE_KEYSPACE = ("put", "get", "del", "txn", "watch", "lease", "query", "history", "status", "retention", "mirror", "feed",
+                "read-snapshot", "context set", "role show", "role grant-permission", "role revoke-permission", "audit set", "audit search")
 # Tests/Recovery checks these against repositories.
-RECOVERY = ("backup", "snapshot", "drill")
+RECOVERY = ("backup",)
 # These need a key or a signed approval first. They then refuse --keyspace as `approval remove` does.
 NEED_KEYS = ("approval enrol", "approval submit")
 # Arguments that a verb needs in order to get as far as connecting, where "1" for each required one does not do.
 ARGUMENTS = {"keyspace delete": ["k", "--confirm", "k"], "member add": ["n", "--peer-urls", "http://127.0.0.1:1"],
              "member update": ["1", "--peer-urls", "http://127.0.0.1:1"], "shard split": ["k", "--shard", "1"],
              "fhir load": ["f", "--base", "fhir-k"], "doubt settle": ["k", "1", "--outcome", "abort"],
-             "zones prefer": ["z"], "user add": ["u", "--password-file", "password"], "user passwd": ["u", "--password-file", "password"]}
+             "zones prefer": ["z"], "user create": ["u", "--password-file", "password"], "user passwd": ["u", "--password-file", "password"]}
 
 
 def leaves(command, path=()):

@@ -86,7 +86,7 @@ import WireProtocol
                 Issue.record("a database above the limit was sent")
             } catch let error as RPCClientError {
                 #expect(error.status.code == .failedPrecondition)
-                #expect(error.status.message.contains("spinectl snapshot create"))
+                #expect(error.status.message.contains("spinectl backup create"))
             }
         }
     }

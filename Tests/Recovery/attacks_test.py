@@ -113,7 +113,7 @@ def test_a_revert_by_the_audit_logs_times(clusters):
         printed = scene.team.ok("recover", "run", *common, "--plan", plan).stdout
         assert printed.split()[-1] == "recovered" and "user delete" not in printed
     with check("the report's command brings back a copy of the expunged record"):
-        scene.team.ok(*suggested(printed, "snapshot restore"))
+        scene.team.ok(*suggested(printed, "backup restore"))
         (_, key), = scene.erased
         assert {"text": scene.send("GET", f"/fhir-unexpunged/{key}")["code"]["text"]} == scene.model["fhir", key]
 
@@ -164,7 +164,7 @@ def test_a_restore_accounts_for_what_came_later(site):
     with check("a plan and its report name the load that is lost, with a command that brings it back"):
         planned = plan(repository, "--to-time", joined)
         assert "fhir-loaded" in str(planned["plan"]["warnings"])
-        site.ctl.ok(*suggested(new.ok("recover", "run", directory, *site.identity, "--plan", planned["planSha256"]), "snapshot restore"))
+        site.ctl.ok(*suggested(new.ok("recover", "run", directory, *site.identity, "--plan", planned["planSha256"]), "backup restore"))
         assert fhir.Server(f"{new.nodes[0].fhir}-loaded").get(f"Patient/{NUMBERS[0]}").status == 200
-        assert "snapshot restore" not in new.ok("recover", "check", directory, *site.identity)
+        assert "backup restore" not in new.ok("recover", "check", directory, *site.identity)
         assert not shares_the_allergy(new)

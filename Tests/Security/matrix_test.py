@@ -19,7 +19,7 @@ EVERYONE = USERS | {"anonymous", "forged"}
 # `reader` reads all of keyspace default, `writer` reads and writes its prefix a/, and `stranger` all of keyspace fhir.
 READS, WRITES, MONITORS = {"reader", "writer"}, {"writer"}, {"operator", "backup", "recovery", "auditor"}
 GROUPS = [
-    (EVERYONE, "Auth/Authenticate Auth/AuthStatus"),
+    (EVERYONE, "Auth/Authenticate Auth/AuthStatus Members/GetFHIRPorts"),
     (USERS, ("Cluster/MemberList Maintenance/Status Maintenance/Alarm Zones/Get Clocks/Get Upgrade/Status "
             "Members/Get Keyspaces/List Access/SubmitApproval Access/GetOwnPolicy")),
     (READS, ("KV/Range Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke Election/Leader Election/Observe Records/Get "

@@ -46,7 +46,7 @@ import Testing
         #expect(
             report.problems.contains {
                 $0.file == ".partial-manifest.json"
-                    && $0.reason == "left over from an interrupted `snapshot create`"
+                    && $0.reason == "left over from an interrupted `backup create`"
             })
         try createPoint(at: directory.point, [TestKeyspace(name: "default", versions: [])])
         let again = ArchiveVerifier.verify(directory: directory.point)

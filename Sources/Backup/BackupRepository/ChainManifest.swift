@@ -16,7 +16,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package enum Origin: String, Codable, Sendable {
         /// The cluster's own schedule.
         case scheduled
-        /// `snapshot create`.
+        /// `backup create`.
         case manual
         /// One member without a quorum.
         case stale

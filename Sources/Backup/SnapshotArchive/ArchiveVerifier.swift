@@ -110,7 +110,7 @@ private struct Verification {
         let isPartial = name.hasPrefix(ArchiveLayout.partialPrefix)
         let reason =
             isPartial
-            ? "left over from an interrupted `snapshot create`" : "not a part of the recovery point"
+            ? "left over from an interrupted `backup create`" : "not a part of the recovery point"
         if StrayFiles.isHarmless(name) || hasManifestFile && (isPartial || purpose == .restore) {
             report.warn(file: file, "\(reason); ignored")
         } else {

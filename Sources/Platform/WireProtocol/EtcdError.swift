@@ -207,11 +207,11 @@ package struct EtcdError: Error, Hashable, Sendable {
         case .restoring(RestoreProgress.notRestoredID):
             self = .precondition(
                 "this keyspace or shard was not restored, and does not serve; run spinectl "
-                    + "snapshot restore with --keyspace, or spinectl snapshot open-empty")
+                    + "backup restore with --keyspace, or spinectl backup open-empty")
         case .restoring(let restoreID):
             self = .precondition(
                 "keyspace is being restored (\(restoreID)) and does not serve until that is done; "
-                    + "run spinectl snapshot restore again to finish it")
+                    + "run spinectl backup restore again to finish it")
         case .indexRestoring(let seconds):
             self = .precondition(
                 "not done: this request needs the keyspace's index, which is being restored; that "

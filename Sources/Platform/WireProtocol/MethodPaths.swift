@@ -138,6 +138,7 @@ package enum MethodPath {
     package enum Members {
         package static let get = "/spine.v1.Members/Get"
         package static let change = "/spine.v1.Members/Change"
+        package static let getFHIRPorts = "/spine.v1.Members/GetFHIRPorts"
     }
 
     /// On the peer port only.

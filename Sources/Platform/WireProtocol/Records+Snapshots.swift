@@ -78,7 +78,7 @@ extension EtcdError {
 
     package static let tooManySnapshots = limit(
         "not applied: the keyspace is at its limit of \(HeldSnapshot.holdsMax) snapshots and other "
-            + "holds; close one, or wait for one to expire (see spinectl hold list)")
+            + "holds; close one, or wait for one to expire (see spinectl retention hold list)")
 
     package static let snapshotsNeedLevel = precondition(
         "a snapshot needs cluster level 5; see spinectl upgrade status")

@@ -180,6 +180,7 @@ extension EntryPoint {
             MethodPath.Keyspaces.settleDoubt,
             EntryPoint(recover, Spine_V1_SettleDoubtRequest.self, approved: true)
         ),
+        (MethodPath.Members.getFHIRPorts, EntryPoint(.anyone)),
         (MethodPath.Members.get, EntryPoint(.user).withoutQuorum),
         (
             MethodPath.Members.change,

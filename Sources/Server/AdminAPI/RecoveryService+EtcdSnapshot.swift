@@ -60,7 +60,7 @@ extension RecoveryService {
                 RPCStatus(
                     .failedPrecondition,
                     "spine: an etcd snapshot of keyspace \(reader.keyspace.name) would exceed "
-                        + "the limit of \(etcdSnapshotBytesMax) bytes; use spinectl snapshot create"
+                        + "the limit of \(etcdSnapshotBytesMax) bytes; use spinectl backup create"
                 ))
         } catch {
             finish(writer, after: error, of: reader)

@@ -273,7 +273,7 @@ package struct KeyspaceRouter: Sendable {
         case (.elsewhere, .replica), (.elsewhere, .status):
             .refused(
                 .precondition(
-                    "this member has no replica of keyspace \(keyspace); `spinectl keyspace describe` lists those that do"
+                    "this member has no replica of keyspace \(keyspace); `spinectl keyspace show` lists those that do"
                 ))
         case (.elsewhere(let nodes), _):
             connections.map { connect in

@@ -4,7 +4,7 @@ import RecordModel
 import RecordStore
 
 /// A restored cluster may be a drill, or not yet checked. It delivers no FHIR notifications until an operator writes
-/// these records of the `system` keyspace (`spinectl snapshot release`).
+/// these records of the `system` keyspace (`spinectl backup release`).
 package enum RestoreRelease {
     package static let key = Bytes("restore/released".utf8)
     /// For the created FHIR bases, whose members need not have a replica of `fhir`.

@@ -32,7 +32,8 @@ struct ClientListeners {
     /// - Parameter direct: the store without access control, for the public HTTP routes and the node's own work.
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
-        security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
+        fhirURLs: [HostPort], security: ServerSecurity?, origins: OriginPolicy,
+        console: ConsoleSettings?,
         recorder: TrafficRecorder, readiness: Readiness, monitor: RequestMonitor?,
         fhir: FHIRServerSettings, follower: SettingsFollower,
         documents: DocumentKeeper.Schedule, eventLoops: MultiThreadedEventLoopGroup,
@@ -78,6 +79,11 @@ struct ClientListeners {
             store: direct, access: access, settings: fhir,
             connections: { node.forwarding.client(of: $0, isLasting: false) },
             bases: { FHIRListeners.forwarded.bases })
+        let fhirPorts = FHIRPortsService(
+            store: store,
+            listeners: fhirURLs.filter { $0.socketPath == nil }.map {
+                (host: $0.host, port: $0.port, isSecure: $0.isSecure)
+            }, clientHosts: urls.filter { $0.socketPath == nil }.map(\.host))
         let local = LocalClient(limits: node.configuration.storeLimits)
         let services = [
             AuthService(access).methods, AccessService(access).methods,
@@ -89,7 +95,7 @@ struct ClientListeners {
             ZoneService(store: store).methods, LockService(client: local).methods,
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
-            capacity.methods,
+            capacity.methods, fhirPorts.methods,
             SettingsService(
                 access: access, follower: follower, archive: archive,
                 checks: (fhir.validation.rawValue, fhir.checksReferences)

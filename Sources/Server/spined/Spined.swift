@@ -328,7 +328,7 @@ struct Spined: AsyncParsableCommand {
         }
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
-            security: clientPort, origins: fhirSettings.origins,
+            fhirURLs: fhirURLs, security: clientPort, origins: fhirSettings.origins,
             console: console.settings(fhir: fhirSettings, verifier: verifier),
             recorder: recorder, readiness: readiness, monitor: monitor,
             fhir: fhirSettings, follower: follower, documents: documents, eventLoops: eventLoops,

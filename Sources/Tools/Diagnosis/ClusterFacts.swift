@@ -73,7 +73,7 @@ package struct KeyspaceFacts: Sendable {
 
 package struct BackupFacts: Sendable {
     package var isEnabled = false
-    /// The cluster was restored, and `snapshot release` has not been run.
+    /// The cluster was restored, and `backup release` has not been run.
     package var awaitsRelease = false
     package var alarm: String?
     package var pointAgeSeconds: Double?

@@ -25,7 +25,7 @@ extension Examination {
                 return report(
                     .critical, nil, "an unfinished restore blocks reads and writes",
                     action:
-                        "Finish it with `spinectl snapshot restore`, or run `snapshot abort`. New members may wait until then.",
+                        "Finish it with `spinectl backup restore`, or run `backup abort-restore`. New members may wait until then.",
                     .recovery)
             }
             let detail = [count, "\(first.member.name): \(first.reason)"].compactMap(\.self)

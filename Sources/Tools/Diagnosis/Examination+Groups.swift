@@ -37,7 +37,7 @@ extension Examination {
                         ? "is being restored, and does" : "are being restored, and do")
                     + " not serve",
                 action:
-                    "If spinectl snapshot restore or fhir load has stopped, run it again, or run spinectl snapshot abort. Moves and repairs of its replicas may wait until then.",
+                    "If spinectl backup restore or fhir load has stopped, run it again, or run spinectl backup abort-restore. Moves and repairs of its replicas may wait until then.",
                 .recovery, keyspaces: restoring)
         }
         let stuck = (facts.builtInGroups + keyspaces.map(\.group)).filter(\.isStuckInChange).map(
@@ -47,7 +47,7 @@ extension Examination {
                 .critical, nil,
                 "a change of replicas has lost its majority in \(Words.keyspaces(stuck))",
                 action:
-                    "Start the members whose replicas `spinectl keyspace describe` shows as joining or leaving.",
+                    "Start the members whose replicas `spinectl keyspace show` shows as joining or leaving.",
                 .keyspaces, keyspaces: stuck)
         }
         let parts =

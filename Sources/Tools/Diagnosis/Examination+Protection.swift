@@ -8,7 +8,7 @@ extension Examination {
     static let localClockSecondsMax = 30.0
     static let certificateWarningSeconds = 21 * 86_400.0
     static let certificateCriticalSeconds = 3 * 86_400.0
-    /// The default recovery point objective of `spinectl drill`.
+    /// The default recovery point objective of `spinectl backup drill`.
     static let archiveAgeSecondsMax = 900.0
 
     mutating func checkClocks() {
@@ -197,7 +197,7 @@ extension Examination {
         if backup.awaitsRelease {
             return report(
                 .critical, nil, "archiving and FHIR Subscriptions are paused after a restore",
-                action: "Check the restored data, then run `spinectl snapshot release`.", .recovery)
+                action: "Check the restored data, then run `spinectl backup release`.", .recovery)
         }
         guard backup.isEnabled else {
             return report(

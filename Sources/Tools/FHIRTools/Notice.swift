@@ -5,13 +5,17 @@ package struct ToolError: Error, CustomStringConvertible {
     package var description: String
     /// A write was sent and no response tells whether it was applied.
     package var isOutcomeUnknown = false
+    /// A write went to a pipe that its reader has closed.
+    package var isReaderGone = false
 
     init(_ description: String) { self.description = description }
 
     /// Appends the text of `errno`.
     static func system(_ action: @autoclosure () -> String) -> ToolError {
-        let reason = String(cString: strerror(errno))
-        return ToolError("\(action()): \(reason)")
+        let code = errno
+        var error = ToolError("\(action()): \(String(cString: strerror(code)))")
+        error.isReaderGone = code == EPIPE
+        return error
     }
 }
 

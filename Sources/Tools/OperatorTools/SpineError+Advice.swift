@@ -9,7 +9,7 @@ extension SpineError {
     package var remedy: String? {
         switch cause {
         case .permissionDenied:
-            "`spinectl user get NAME` and `role get ROLE` show the user's rights"
+            "`spinectl user show NAME` and `role show ROLE` show the user's rights"
         case .userMissing:
             "this cluster needs a user; give --credentials FILE, or set SPINE_USER and SPINE_PASSWORD"
         case .mayRequireTLS:

@@ -9,12 +9,32 @@ enum ArgumentOrder {
         "--url", "--credentials", "--context", "--token-file", "--base",
     ]
 
+    /// How many words a shared option takes up with its value; nil for any other word.
+    private static func length(ofOption word: String) -> Int? {
+        guard sharedOptions.contains(String(word.prefix { $0 != "=" })) else { return nil }
+        return word.contains("=") ? 1 : 2
+    }
+
+    /// Where the words that may name a command are: before the first option that is not shared, and after `help`.
+    static func verbIndices(in arguments: [String]) -> [Int] {
+        var (indices, index) = ([Int](), arguments.first == "help" ? 1 : 0)
+        while index < arguments.count {
+            if let count = length(ofOption: arguments[index]) {
+                index += count
+                continue
+            }
+            if arguments[index].hasPrefix("-") { break }
+            indices.append(index)
+            index += 1
+        }
+        return indices
+    }
+
     static func verbFirst(_ arguments: [String], of root: any ParsableCommand.Type) -> [String] {
         var (command, words, options) = (root, [String](), [String]())
         var rest = arguments[...]
         while let word = rest.first, !command.configuration.subcommands.isEmpty {
-            if sharedOptions.contains(String(word.prefix { $0 != "=" })) {
-                let count = word.contains("=") ? 1 : 2
+            if let count = length(ofOption: word) {
                 options += rest.prefix(count)
                 rest = rest.dropFirst(count)
             } else if let next = command.subcommand(named: word) {

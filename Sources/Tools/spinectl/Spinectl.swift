@@ -1,12 +1,12 @@
 import ArgumentParser
-import Foundation
 import ProductVersion
 import RecoveryTools
 
 /// The operators' CLI: one file per verb; what verbs share is `ConnectionOptions` and `Output`.
 ///
 /// Exit codes: 0 done; 1 refused, or nobody could be reached: certainly not done; 2 `doctor` could
-/// not make a check, or a list is incomplete; 3 the outcome of a write is not known; 64 the command line is wrong.
+/// not make a check, or a list is incomplete; 3 the outcome of a write is not known; 64 the command line is wrong;
+/// 74 done, but standard output could not be written.
 @main
 struct Spinectl: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -37,20 +37,19 @@ struct Spinectl: AsyncParsableCommand {
             CommandGroup(
                 name: "Cluster",
                 subcommands: [
-                    MemberCommand.self, MembersCommand.self, ZonesCommand.self,
+                    MemberCommand.self, ZonesCommand.self,
                     AutopilotCommand.self, UpgradeCommand.self, SettingsCommand.self,
                 ]),
             CommandGroup(
                 name: "Keyspace",
                 subcommands: [
                     KeyspaceCommand.self, ShardCommand.self, DoubtCommand.self, MirrorCommand.self,
-                    RetentionCommand.self, HoldCommand.self,
+                    RetentionCommand.self,
                 ]),
             CommandGroup(
                 name: "Backup and recovery",
                 subcommands: [
-                    RecoverCommand.self, BackupCommand.self, SnapshotCommand.self,
-                    DrillCommand.self, DocumentsCommand.self,
+                    BackupCommand.self, RecoverCommand.self, DocumentsCommand.self,
                 ]),
             CommandGroup(
                 name: "Security",
@@ -62,8 +61,39 @@ struct Spinectl: AsyncParsableCommand {
         ])
 
     static func main() async {
-        let words = ArgumentOrder.verbFirst(Array(CommandLine.arguments.dropFirst()), of: self)
-        await root(for: words).main(words)
+        StandardStreams.prepare()
+        let words = normalised(Array(CommandLine.arguments.dropFirst()))
+        let parser = root(for: words)
+        do {
+            var command = try parser.parseAsRoot(words)
+            if var command = command as? any AsyncParsableCommand {
+                try await command.run()
+            } else {
+                try command.run()
+            }
+        } catch let error where parser.exitCode(for: error) == .success {
+            // Help, the version or a completion script.
+            let text = parser.fullMessage(for: error)
+            if !text.isEmpty { print(HelpLayout.arranged(text, of: command(namedBy: words))) }
+        } catch {
+            _ = StandardStreams.finish()
+            parser.exit(withError: error)
+        }
+        parser.exit(withError: StandardStreams.finish())
+    }
+
+    /// The command line as the parser takes it.
+    static func normalised(_ arguments: [String]) -> [String] {
+        ArgumentOrder.verbFirst(FormerNames.replaced(in: arguments), of: self)
+    }
+
+    static func command(namedBy words: [String]) -> any ParsableCommand.Type {
+        var command: any ParsableCommand.Type = self
+        for index in ArgumentOrder.verbIndices(in: words) {
+            guard let next = command.subcommand(named: words[index]) else { break }
+            command = next
+        }
+        return command
     }
 
     /// ArgumentParser searches its whole tree of commands many times in each parse. A command line that starts with a
@@ -87,7 +117,7 @@ private struct OneVerb<Verb: ParsableCommand>: AsyncParsableCommand {
 
 @Sendable func complain(_ line: String) {
     guard RecoveryDirectoryArgument.log?.add(line) ?? true else { return }
-    FileHandle.standardError.write(Data("spinectl: \(line)\n".utf8))
+    StandardStreams.writeError("spinectl: \(line)\n")
 }
 
 /// Prints the line, and returns the exit code of a request that was certainly not carried out.

@@ -11,7 +11,6 @@ struct StreamingOutput {
     static func run(
         _ options: OutputOptions, _ body: @escaping @Sendable (StreamingOutput) async throws -> Void
     ) async throws {
-        signal(SIGPIPE, SIG_IGN)
         let signals = await UnixSignalsSequence(trapping: .sigint, .sigterm)
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             tasks.addTask {
@@ -20,7 +19,9 @@ struct StreamingOutput {
             tasks.addTask { for await _ in signals { return } }
             // Without this, `watch | head -1` would last until the next event.
             tasks.addTask {
-                while !isReady(for: 0) { try await Task.sleep(for: .milliseconds(200)) }
+                while !StandardStreams.isOutputClosed {
+                    try await Task.sleep(for: .milliseconds(200))
+                }
             }
             defer { tasks.cancelAll() }
             try await tasks.next()
@@ -32,7 +33,9 @@ struct StreamingOutput {
         let text = try options.text(columns: [], rows: [row], json: json, inSnakeCase: true)
         var rest = Array(text.utf8)[...]
         while !rest.isEmpty {
-            while !Self.isReady(for: POLLOUT) { try await Task.sleep(for: .milliseconds(5)) }
+            while !StandardStreams.isOutputReady(for: POLLOUT) {
+                try await Task.sleep(for: .milliseconds(5))
+            }
             // A writable pipe has space for PIPE_BUF bytes.
             let count = rest.prefix(Int(PIPE_BUF)).withUnsafeBytes {
                 write(STDOUT_FILENO, $0.baseAddress, $0.count)
@@ -52,10 +55,4 @@ struct StreamingOutput {
     }
 
     private struct ReaderClosed: Error {}
-
-    /// Whether standard output has one of the `poll` events, or has been closed.
-    private static func isReady(for events: Int32) -> Bool {
-        var descriptor = pollfd(fd: STDOUT_FILENO, events: Int16(events), revents: 0)
-        return poll(&descriptor, 1, 0) > 0
-    }
 }

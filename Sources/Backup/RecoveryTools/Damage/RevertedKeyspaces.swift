@@ -116,7 +116,7 @@ package struct RevertedKeyspaces {
         BackupProblem(
             .refused,
             "keyspace \(name) \(deletion)\(andCreated ? " and created again" : ""), so a revert cannot undo this period in it; nothing was written. "
-                + "To get its earlier records, restore them into another cluster, or into this one with `snapshot restore --as`. To revert other records, choose another --keyspace or a later --from"
+                + "To get its earlier records, restore them into another cluster, or into this one with `backup restore --as`. To revert other records, choose another --keyspace or a later --from"
         )
     }
 }

@@ -65,7 +65,7 @@ package final class Drill {
         }
     }
 
-    /// From the point that is restored to the end of the archive. `snapshot verify` checks older backups.
+    /// From the point that is restored to the end of the archive. `backup verify` checks older backups.
     var period: Chain.Period? {
         guard settings.base == nil else { return nil }
         return settings.target.period.map { Chain.Period(from: $0.from, to: nil) }

@@ -88,7 +88,7 @@ package struct DrillPage {
             </table>
             <h2>Evidence</h2>
             <table>\(factRows.joined(separator: "\n"))</table>
-            <p class=note><code>spinectl drill verify report.json --signer KEY</code> checks this page and its report.</p>
+            <p class=note><code>spinectl backup drill verify report.json --signer KEY</code> checks this page and its report.</p>
             </html>
 
             """

@@ -243,7 +243,7 @@ struct AdministrativeReview {
         let newName: String = (keyspace.hasPrefix("fhir") ? "fhir-" : "") + "recovered"
         // A running cluster takes a keyspace only with `--as`.
         let words: [String] = [
-            "snapshot", "restore", task.scope.repository, "--keyspace", keyspace,
+            "backup", "restore", task.scope.repository, "--keyspace", keyspace,
             "--as", renamed ? newName : keyspace, "--to-time", "\(time)",
         ]
         return Fact.command(words + task.scope.options)

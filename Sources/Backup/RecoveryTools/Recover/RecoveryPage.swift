@@ -62,7 +62,7 @@ package struct RecoveryPage {
         parts.append(
             signer == nil
                 ? "<p class=note>This page is not signed. <code>spinectl recover show</code> prints the plan that an approval covers.</p>"
-                : "<p class=note><code>spinectl drill verify report.json --signer KEY</code> checks this page and its report.</p>"
+                : "<p class=note><code>spinectl backup drill verify report.json --signer KEY</code> checks this page and its report.</p>"
         )
         return parts.joined(separator: "\n") + "\n</html>\n"
     }

@@ -147,7 +147,7 @@ package struct RecoveryPlan: Codable, Sendable {
             let copy: String =
                 KeyspaceID(name: base)?.isFHIR == true ? "fhir-unexpunged" : "unexpunged"
             let words: [String] = [
-                "snapshot", "restore", repository,
+                "backup", "restore", repository,
                 "--to-time", "\(found.first.adding(microseconds: -1))",
                 "--exclude", "\(found.first)..\(found.last)", "--keyspace", base, "--as", copy,
             ]

@@ -66,7 +66,7 @@ struct RecoveryTarget {
         try await require(
             { try await $0.upgradeStatus().level >= 4 },
             or:
-                "holds and replay need cluster level 4 (see `spinectl upgrade status`); below it, use `snapshot restore` or `backup revert`"
+                "holds and replay need cluster level 4 (see `spinectl upgrade status`); below it, use `backup restore` or `backup revert`"
         )
     }
 

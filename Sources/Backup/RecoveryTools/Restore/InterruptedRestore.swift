@@ -98,7 +98,7 @@ package struct InterruptedRestore {
         throw SpineError(
             code: .refused,
             message: "keyspace \(parts[index].name) already serves the restored data; run the same "
-                + "`snapshot restore` again to finish; nothing was done")
+                + "`backup restore` again to finish; nothing was done")
     }
 
     /// Empties and opens every unfinished part. One that a finished restore has left out stays closed.

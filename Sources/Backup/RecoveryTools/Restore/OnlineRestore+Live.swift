@@ -65,7 +65,8 @@ extension OnlineRestore {
             try await interrupted.abort()
         } catch {
             workspace.note(
-                "failed to roll back keyspace \(target): \(error); run `spinectl snapshot abort`")
+                "failed to roll back keyspace \(target): \(error); run `spinectl backup abort-restore`"
+            )
         }
     }
 

@@ -15,7 +15,7 @@ import WireProtocol
 /// Authentication is turned on after the keyspaces have proved to be empty and before the first row is sent.
 package final class OnlineRestore {
     private static let howToContinue =
-        "the restore is not finished: run this command again, or `spinectl snapshot abort`"
+        "the restore is not finished: run this command again, or `spinectl backup abort-restore`"
 
     /// `run` narrows it to the groups that it fills.
     private(set) var source: any RestoreSource
@@ -521,7 +521,7 @@ package final class OnlineRestore {
                 _ = try await client.abortRestore(keyspace: keyspace.name, restoreID: id)
             } catch {
                 workspace.note(
-                    "failed to roll back keyspace \(keyspace): \(error); if it does not serve, run `spinectl snapshot abort`"
+                    "failed to roll back keyspace \(keyspace): \(error); if it does not serve, run `spinectl backup abort-restore`"
                 )
             }
         }

@@ -46,7 +46,7 @@ final class RestoreScope: RestoreSource {
         let missing = settings?.notRestored ?? Set(closed)
         guard !missing.isEmpty else { return }
         workspace.warn(
-            "not restored, and unavailable: \(missing.map(\.name).sorted().joined(separator: ", ")). Restore each later with --keyspace, or see `spinectl snapshot open-empty --help`"
+            "not restored, and unavailable: \(missing.map(\.name).sorted().joined(separator: ", ")). Restore each later with --keyspace, or see `spinectl backup open-empty --help`"
         )
         if let registry = settings?.registry(neededBy: keyspaces.map(\.id.whole)),
             missing.contains(registry)

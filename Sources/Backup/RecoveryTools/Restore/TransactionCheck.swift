@@ -38,7 +38,7 @@ struct TransactionCheck {
         guard let first = torn.map(\.time).min() else { return nil }
         let all = try await Self.withDependents(torn, from: first, shards.indices, scratch, rows)
         warn(
-            "keyspace \(map.keyspace): left out \(torn.count.counting("transaction")) that the backup has only in part, from \(UTCTime(microseconds: first)) on, and \(all.count - torn.count) that built on them; `snapshot restore --allow-partial-transactions` keeps them"
+            "keyspace \(map.keyspace): left out \(torn.count.counting("transaction")) that the backup has only in part, from \(UTCTime(microseconds: first)) on, and \(all.count - torn.count) that built on them; `backup restore --allow-partial-transactions` keeps them"
         )
         return Omission(after: first - 1, transactions: all)
     }

@@ -130,7 +130,7 @@ package struct BackupService: StoreService {
         }
         guard await store.awaitLevel(.four, context) else {
             throw EtcdError.precondition(
-                "below cluster level 4, default and fhir must both serve: finish the restore, or see spinectl snapshot open-empty"
+                "below cluster level 4, default and fhir must both serve: finish the restore, or see spinectl backup open-empty"
             )
         }
         return marks

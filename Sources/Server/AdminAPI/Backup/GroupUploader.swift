@@ -86,7 +86,7 @@ final class GroupUploader: Sendable {
             ).0
             guard !reader.restoreProgress.isClosed || store.clusterLevel >= .four else {
                 throw BackupProblem(
-                    .refused, "its restore is not finished; run spinectl snapshot restore again")
+                    .refused, "its restore is not finished; run spinectl backup restore again")
             }
             return reader
         }

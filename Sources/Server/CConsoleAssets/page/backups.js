@@ -24,7 +24,7 @@ function details(data) {
   const ago = (moment) => `${duration((data.now - moment) / 1000)} ago`;
   return [
     data.alarm !== "" && notice("bad", "Backups fail or are overdue", data.alarm),
-    data.isPaused && notice("warn", "Paused after a restore", ["Resume them with ", command("snapshot release"), "."]),
+    data.isPaused && notice("warn", "Paused after a restore", ["Resume them with ", command("backup release"), "."]),
     h("div", { class: "panel" }, facts([
       ["Writes archived through", data.archivedThrough ? ago(data.archivedThrough) : "nothing yet"],
       ["Last recovery point", data.points.length ? ago(data.points[0].covered) : "none yet"],
@@ -47,7 +47,7 @@ function surveyed(survey) {
   if (!survey.readAt) return failure || muted("Reading the repository…");
   return [
     failure,
-    section("restorable", "Restorable span", [`From the manifests at ${clock(survey.readAt)}. `, command("snapshot verify"), " checks the data."],
+    section("restorable", "Restorable span", [`From the manifests at ${clock(survey.readAt)}. `, command("backup verify"), " checks the data."],
       survey.isBehind && notice("info", "Later manifests are still being read"),
       // What has not been read yet is not drawn as a gap.
       restorable(survey.restorable, survey.points, survey.isBehind ? 0 : survey.readAt)),

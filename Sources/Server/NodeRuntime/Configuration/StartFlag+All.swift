@@ -39,7 +39,7 @@ extension StartFlag {
             "force-new-cluster", isBoolean: true,
             .refused(
                 as: ["false"],
-                "restore a recovery point into a new cluster (spinectl snapshot restore)")),
+                "restore a recovery point into a new cluster (spinectl backup restore)")),
         StartFlag(
             "unsafe-no-fsync", isBoolean: true,
             .refused(as: ["false"], "writes are always synced before they are acknowledged")),

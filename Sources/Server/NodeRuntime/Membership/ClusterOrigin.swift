@@ -190,7 +190,7 @@ enum Replacement {
     /// Of a cluster's only member.
     static let restoration =
         "no other member has the lost data: restore the newest recovery point into a new "
-        + "cluster (spinectl snapshot restore)"
+        + "cluster (spinectl backup restore)"
 }
 
 extension ClusterOrigin {

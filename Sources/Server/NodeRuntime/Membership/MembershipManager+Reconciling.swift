@@ -154,7 +154,7 @@ extension MembershipManager {
             delayingIngestions.withLock({ $0.updateValue(attempt, forKey: order.group) }) != attempt
         else { return }
         logger.warning(
-            "a change of replicas waits for a restore; if spinectl has stopped, run it again, or run spinectl snapshot abort",
+            "a change of replicas waits for a restore; if spinectl has stopped, run it again, or run spinectl backup abort-restore",
             metadata: ["keyspace": "\(store.keyspace)"])
     }
 

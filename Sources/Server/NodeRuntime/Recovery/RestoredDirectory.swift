@@ -164,7 +164,7 @@ package final class RestoredDirectory {
         guard let record = try Record.read(in: path) else { return nil }
         guard record.isComplete else {
             throw ConfigurationError(
-                "--data-dir \(path) holds an unfinished restore; run `spinectl snapshot restore` "
+                "--data-dir \(path) holds an unfinished restore; run `spinectl backup restore` "
                     + "again to finish it")
         }
         return record.restoreID

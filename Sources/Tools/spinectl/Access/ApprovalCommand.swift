@@ -25,8 +25,10 @@ struct ApprovalCommand: AsyncParsableCommand {
         _ request: ApprovalRequest, shownAs text: String, with key: SigningKey, validSeconds: Int64
     ) throws -> String {
         let asks = isatty(STDIN_FILENO) == 1
-        FileHandle.standardError.write(Data((text + (asks ? "Approve? [y/N] " : "")).utf8))
-        guard !asks || ["y", "yes"].contains(readLine()?.lowercased()) else { throw ExitCode(1) }
+        let isShown = StandardStreams.writeError(text + (asks ? "Approve? [y/N] " : ""))
+        guard !asks || isShown && ["y", "yes"].contains(readLine()?.lowercased()) else {
+            throw ExitCode(1)
+        }
         let expiry = UTCTime.now.adding(seconds: validSeconds)
         return Base64.url.encode(try Approval(of: request, until: expiry, signedWith: key).encoded)
     }

@@ -13,7 +13,8 @@ struct RoleCommand: AsyncParsableCommand {
         commandName: "role", abstract: "Manage roles and their permissions.",
         examples: ["spinectl role list"],
         subcommands: [
-            Add.self, List.self, Get.self, Delete.self, GrantPermission.self, RevokePermission.self,
+            Create.self, List.self, Show.self, Delete.self, GrantPermission.self,
+            RevokePermission.self,
         ])
 
     /// The keys of a permission, in the keyspace of `--keyspace`.
@@ -45,11 +46,11 @@ struct RoleCommand: AsyncParsableCommand {
 
     enum Kind: String, ExpressibleByArgument, CaseIterable { case read, write, readwrite }
 
-    struct Add: AsyncParsableCommand {
+    struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add",
-            abstract: "Add a role without permissions.",
-            examples: ["spinectl role add pharmacy"])
+            commandName: "create",
+            abstract: "Create a role without permissions.",
+            examples: ["spinectl role create pharmacy"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -90,11 +91,11 @@ struct RoleCommand: AsyncParsableCommand {
         }
     }
 
-    struct Get: AsyncParsableCommand {
+    struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "get",
+            commandName: "show",
             abstract: "Show a role's permissions. Users may view their own roles.",
-            examples: ["spinectl role get pharmacy"])
+            examples: ["spinectl role show pharmacy"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 

@@ -10,15 +10,15 @@ struct UserCommand: AsyncParsableCommand {
         commandName: "user", abstract: "Manage users, their passwords and their roles.",
         examples: ["spinectl user list"],
         subcommands: [
-            Add.self, List.self, Get.self, Delete.self, Passwd.self, GrantRole.self,
+            Create.self, List.self, Show.self, Delete.self, Passwd.self, GrantRole.self,
             RevokeRole.self, Lock.self, Unlock.self,
         ])
 
-    struct Add: AsyncParsableCommand {
+    struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add",
-            abstract: "Add a user without roles.",
-            examples: ["spinectl user add dispensing --password-file password.txt"])
+            commandName: "create",
+            abstract: "Create a user without roles.",
+            examples: ["spinectl user create dispensing --password-file password.txt"])
         @OptionGroup var access: AccessOptions
         @OptionGroup var password: PasswordOptions
         @Argument var name: String
@@ -77,11 +77,11 @@ struct UserCommand: AsyncParsableCommand {
         }
     }
 
-    struct Get: AsyncParsableCommand {
+    struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "get",
+            commandName: "show",
             abstract: "Show a user's roles. Users may view their own.",
-            examples: ["spinectl user get dispensing"])
+            examples: ["spinectl user show dispensing"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 

@@ -12,18 +12,36 @@ import WireProtocol
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
-        abstract: "Schedule and inspect backups, and revert bad writes.",
-        examples: ["spinectl backup status"],
-        subcommands: [
-            BackupEnableCommand.self, BackupStatusCommand.self, BackupNowCommand.self,
-            BackupDisableCommand.self,
-            BackupListCommand.self, BackupAuditCommand.self, BackupPruneCommand.self,
-            BackupPinCommand.self, BackupUnpinCommand.self, BackupCopyCommand.self,
-            BackupRepairCommand.self,
-            BackupTimelineCommand.self,
-            BackupDiffCommand.self, BackupImpactCommand.self, BackupRevertCommand.self,
-            BackupReplayCommand.self,
-            BackupHoldsCommand.self,
+        abstract: "Take, verify and restore backups, and undo bad writes.",
+        discussion:
+            "After an attack or a loss, start with `spinectl recover`, which runs these steps in order.",
+        examples: ["spinectl backup status", "spinectl backup restore dir --endpoints new:2379"],
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Schedule",
+                subcommands: [
+                    BackupEnableCommand.self, BackupStatusCommand.self, BackupNowCommand.self,
+                    BackupDisableCommand.self,
+                ]),
+            CommandGroup(
+                name: "Repository",
+                subcommands: [
+                    BackupCreateCommand.self, BackupListCommand.self, BackupVerifyCommand.self,
+                    BackupAuditCommand.self, BackupPruneCommand.self, BackupPinCommand.self,
+                    BackupUnpinCommand.self, BackupCopyCommand.self, BackupRepairCommand.self,
+                ]),
+            CommandGroup(
+                name: "Restore",
+                subcommands: [
+                    BackupRestoreCommand.self, BackupReleaseCommand.self,
+                    BackupAbortRestoreCommand.self, BackupOpenEmptyCommand.self, DrillCommand.self,
+                ]),
+            CommandGroup(
+                name: "Damage",
+                subcommands: [
+                    BackupTimelineCommand.self, BackupDiffCommand.self, BackupImpactCommand.self,
+                    BackupRevertCommand.self, BackupReplayCommand.self, BackupHoldsCommand.self,
+                ]),
         ])
 
     static let releasePath = MethodPath.Backup.release
@@ -104,7 +122,7 @@ struct BackupCommand: AsyncParsableCommand {
                 (
                     "restored",
                     awaitsRelease || paused
-                        ? "Subscriptions or archiving are off until `spinectl snapshot release`"
+                        ? "Subscriptions or archiving are off until `spinectl backup release`"
                         : nil
                 ),
             ]
@@ -243,6 +261,8 @@ struct BackupStatusCommand: AsyncParsableCommand {
 struct BackupNowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "now", abstract: "Start a recovery point ahead of the schedule.",
+        discussion:
+            "The cluster writes it to its repository. Without a schedule, use `backup create`.",
         examples: ["spinectl backup now"])
 
     @OptionGroup var connection: ConnectionOptions

@@ -9,7 +9,7 @@ import RecoveryTools
 struct BackupHoldsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holds",
-        abstract: "List or clear the holds and marks that a restore or revert placed.",
+        abstract: "List or clear the recovery holds and marks that a restore or revert placed.",
         examples: ["spinectl backup holds list"],
         subcommands: [List.self, Clear.self])
 

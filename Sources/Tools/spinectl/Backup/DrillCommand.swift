@@ -12,7 +12,7 @@ struct DrillCommand: AsyncParsableCommand {
         commandName: "drill", abstract: "Rehearse a recovery and verify its report.",
         examples: [
             #"""
-            spinectl drill run --repository s3://backups/prod \
+            spinectl backup drill run --repository s3://backups/prod \
             --identity identity.txt --signer signer.txt
             """#
         ],
@@ -34,7 +34,7 @@ struct DrillRunCommand: AsyncParsableCommand {
             """,
         examples: [
             #"""
-            spinectl drill run --repository s3://backups/prod \
+            spinectl backup drill run --repository s3://backups/prod \
             --identity identity.txt --signer signer.txt --signing-key report-key.pem \
             --report-dir report
             """#
@@ -89,7 +89,7 @@ struct DrillRunCommand: AsyncParsableCommand {
         return spined ?? (FileManager.default.isExecutableFile(atPath: beside) ? beside : "spined")
     }
 
-    mutating func validate() { repository.connection.ignoreKeyspace(for: "drill run") }
+    mutating func validate() { repository.connection.ignoreKeyspace(for: "backup drill run") }
 
     func run() async throws {
         try await reportingFailures {
@@ -152,7 +152,7 @@ struct DrillVerifyCommand: AsyncParsableCommand {
         abstract: "Verify the signature and the HTML page of a drill's or a recovery's report.",
         discussion:
             "The exit code says whether the report is authentic, not whether its drill passed.",
-        examples: ["spinectl drill verify report --signer report-signer.pem"])
+        examples: ["spinectl backup drill verify report --signer report-signer.pem"])
 
     @OptionGroup var signer: SignerOptions
     @OptionGroup var output: OutputOptions

@@ -5,13 +5,13 @@ import RecordModel
 import RecoveryTools
 import SnapshotArchive
 
-/// The arguments that name an existing recovery point, for `snapshot verify` and `snapshot restore`.
+/// The arguments that name an existing recovery point, for `backup verify` and `backup restore`.
 struct RecoveryPointOptions: ParsableArguments {
     @Option(
         name: .customLong("manifest-sha256"),
         help:
             """
-            The manifest hash that `snapshot create` printed. It exposes a forged clear-text \
+            The manifest hash that `backup create` printed. It exposes a forged clear-text \
             point, or a repository that was rolled back.
             """
     )

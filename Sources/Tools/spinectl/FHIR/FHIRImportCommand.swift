@@ -6,8 +6,11 @@ struct FHIRImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "import",
         abstract: "Import resources, bundles and NDJSON files.",
-        discussion: "Repeating an import creates no duplicates.",
-        examples: ["spinectl fhir import patients.ndjson --url http://localhost:8080/fhir"])
+        discussion: "Repeating an import creates no duplicates.\n\n\(FHIRCommand.choosingAWayIn)",
+        examples: [
+            "spinectl fhir import patients.ndjson --endpoints db:2379",
+            "spinectl fhir import patients.ndjson --url https://spine.example/fhir",
+        ])
 
     @OptionGroup var connection: FHIRConnectionOptions
     @OptionGroup var base: FHIRBaseOptions

@@ -18,6 +18,8 @@ struct FHIRLoadCommand: AsyncParsableCommand {
         discussion: """
             It uses the client port, and needs the role recovery. If any resource is rejected, nothing is loaded. Run \
             the same command again to continue after an interruption.
+
+            \(FHIRCommand.choosingAWayIn)
             """,
         examples: ["spinectl fhir load patients/ --base fhir-pds --partitions 16"])
 

@@ -7,7 +7,7 @@ struct FHIRMigrateCommand: AsyncParsableCommand {
         commandName: "migrate",
         abstract: "Copy another FHIR server with its history, and compare both.",
         discussion:
-            "Run it again to resume. It exits with 1 if versions are missing or differ, and with 2 for lesser deviations.",
+            "Run it again to resume. It exits with 1 if versions are missing or differ, and with 2 for lesser deviations.\n\n\(FHIRCommand.choosingAWayIn)",
         examples: [
             "spinectl fhir migrate --from https://old.example/fhir --state move --follow",
             "spinectl fhir migrate export --state move",

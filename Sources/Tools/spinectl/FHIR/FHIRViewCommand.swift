@@ -60,8 +60,14 @@ struct FHIRViewCommand: AsyncParsableCommand {
             (options.format, options.hasHeader) = (format.rawValue, !noHeader)
             (options.since, options.limit) = (since, limit)
             (options.patients, options.group) = (patient, group)
-            try ViewClient(servers: try base.servers(connection)) { complain(printable($0)) }
-                .run(view, options, to: file)
+            let client = ViewClient(servers: try base.servers(connection)) {
+                complain(printable($0))
+            }
+            do {
+                try client.run(view, options, to: file)
+            } catch let error as ToolError where error.isReaderGone {
+                // As after `| head`: the remaining rows are not wanted.
+            }
         }
     }
 }

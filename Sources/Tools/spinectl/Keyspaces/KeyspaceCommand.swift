@@ -13,7 +13,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
         commandName: "keyspace", abstract: "Create, list, change, partition and delete keyspaces.",
         examples: ["spinectl keyspace list"],
         subcommands: [
-            Create.self, List.self, Describe.self, SetReplicas.self, Delete.self,
+            Create.self, List.self, Show.self, SetReplicas.self, Delete.self,
             KeyspacePartitionCommand.self,
         ])
 
@@ -127,11 +127,11 @@ struct KeyspaceCommand: AsyncParsableCommand {
         }
     }
 
-    struct Describe: AsyncParsableCommand {
+    struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "describe",
+            commandName: "show",
             abstract: "Show a keyspace's replicas.",
-            examples: ["spinectl keyspace describe prescriptions"])
+            examples: ["spinectl keyspace show prescriptions"])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
@@ -170,10 +170,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
         func run() async throws {
             var typed = confirm
             if typed == nil, isatty(STDIN_FILENO) == 1 {
-                FileHandle.standardError.write(
-                    Data(
-                        "This erases all records of \(printable(name)). Type its name to confirm: "
-                            .utf8))
+                StandardStreams.writeError(
+                    "This erases all records of \(printable(name)). Type its name to confirm: ")
                 typed = readLine()
             }
             guard typed == name else {

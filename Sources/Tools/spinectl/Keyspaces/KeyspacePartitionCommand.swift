@@ -175,7 +175,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
             if try await offload({ try !source.read(.status).point.skippedRevisions.gaps.isEmpty })
             {
                 complain(
-                    "if \(name) was ever restored or began with fhir load, run spinectl snapshot release: until then \(into) sends no notifications"
+                    "if \(name) was ever restored or began with fhir load, run spinectl backup release: until then \(into) sends no notifications"
                 )
             }
             try report(

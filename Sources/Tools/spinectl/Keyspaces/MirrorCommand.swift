@@ -12,6 +12,11 @@ struct MirrorCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "mirror",
         abstract: "Migrate a keyspace from another cluster or etcd.",
+        discussion: """
+            Use `mirror` to move keys and values from a source that stays in use until the cutover. Use `backup \
+            restore` if you have a backup or a file from `etcdctl snapshot save`, and `put` or `txn` for a few keys. \
+            For the resources of another FHIR server, use `fhir migrate`.
+            """,
         examples: [
             #"""
             spinectl mirror start --from old:2379 --endpoints new:2379 \

@@ -6,7 +6,7 @@ import SpineClient
 struct HoldCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hold", abstract: "Protect history from compaction for a time.",
-        examples: ["spinectl hold set archive --for 48h"],
+        examples: ["spinectl retention hold set archive --for 48h"],
         subcommands: [HoldListCommand.self, HoldSetCommand.self, HoldReleaseCommand.self])
 
     static func print(_ holds: [SpineHold], _ output: OutputOptions) throws {
@@ -34,7 +34,7 @@ struct HoldOutput: Encodable {
 struct HoldListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "list", abstract: "List the keyspace's holds.",
-        examples: ["spinectl hold list --keyspace fhir"])
+        examples: ["spinectl retention hold list --keyspace fhir"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -50,7 +50,7 @@ struct HoldListCommand: AsyncParsableCommand {
 struct HoldSetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Create a hold, or replace its revision and expiry.",
-        examples: ["spinectl hold set archive --for 48h"])
+        examples: ["spinectl retention hold set archive --for 48h"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -74,7 +74,7 @@ struct HoldSetCommand: AsyncParsableCommand {
 struct HoldReleaseCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "release", abstract: "Release a hold before it expires.",
-        examples: ["spinectl hold release archive"])
+        examples: ["spinectl retention hold release archive"])
 
     @OptionGroup var connection: ConnectionOptions
     @Argument(help: "The hold's name.")

@@ -138,6 +138,9 @@ struct LeaseCommand: AsyncParsableCommand {
             try await connection.run { client in
                 try await StreamingOutput.run(output) { try await renew(client, to: $0) }
             }
+            if !once, StandardStreams.isOutputClosed {
+                complain("standard output was closed, so lease \(id) is no longer renewed")
+            }
         }
 
         private func renew(_ client: SpineClient, to stream: StreamingOutput) async throws {

@@ -8,7 +8,7 @@ struct ReadSnapshotCommand: AsyncParsableCommand {
         commandName: "read-snapshot",
         abstract: "Hold one state of a keyspace for several reads.",
         discussion: """
-            Give the token to get or query with --snapshot. `spinectl hold list` shows the open \
+            Give the token to get or query with --snapshot. `spinectl retention hold list` shows the open \
             snapshots. For backups, see `spinectl snapshot`.
             """,
         examples: ["spinectl read-snapshot open --keyspace people --for 10m"],

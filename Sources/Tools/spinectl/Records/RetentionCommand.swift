@@ -6,9 +6,9 @@ import SpineClient
 struct RetentionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "retention",
-        abstract: "Show or set how much history a keyspace keeps.",
+        abstract: "Set how much history a keyspace keeps, or hold it.",
         examples: ["spinectl retention show --keyspace fhir"],
-        subcommands: [RetentionShowCommand.self, RetentionSetCommand.self],
+        subcommands: [RetentionShowCommand.self, RetentionSetCommand.self, HoldCommand.self],
         defaultSubcommand: RetentionShowCommand.self)
 }
 

@@ -83,7 +83,7 @@ extension ConnectionOptions {
     func validateForRecovery() throws {
         guard namedKeyspace == nil else {
             throw ValidationError(
-                "`recover` covers all keyspaces, so it takes no --keyspace; for one, use `snapshot restore` or `backup revert`"
+                "`recover` covers all keyspaces, so it takes no --keyspace; for one, use `backup restore` or `backup revert`"
             )
         }
         try requireNamedCluster()

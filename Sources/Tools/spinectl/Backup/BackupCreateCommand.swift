@@ -10,18 +10,19 @@ import SpineClient
 
 /// RPC: `spine.v1.Recovery/CreateSnapshot`. Writes a recovery point of keyspaces `default` and `fhir`, each cut at one
 /// revision while writes go on, and prints the manifest's SHA-256.
-struct SnapshotCreateCommand: AsyncParsableCommand {
+struct BackupCreateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Write a recovery point.",
+        commandName: "create", abstract: "Write one recovery point from this machine.",
         discussion: """
             With --recipient, the point is sealed, signed and added to a repository: a directory or \
             s3://BUCKET/PREFIX. Without it, the point is clear text, in a directory that must be new, empty, or left \
-            by an interrupted run. If a node fails, the stream starts over from another endpoint.
+            by an interrupted run. If a node fails, the stream starts over from another endpoint. With a schedule, \
+            `backup now` lets the cluster write the point.
             """,
         examples: [
-            "spinectl snapshot create backup",
+            "spinectl backup create dir",
             #"""
-            spinectl snapshot create s3://backups/prod \
+            spinectl backup create s3://backups/prod \
             --recipient "$(age-keygen -y identity.txt)"
             """#,
         ])
@@ -68,7 +69,7 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
     private var workspace: Workspace { Workspace(say: complain) }
 
     mutating func validate() throws {
-        connection.ignoreKeyspace(for: "snapshot create")
+        connection.ignoreKeyspace(for: "backup create")
         try encryption.check(hasDataDirectory: dataDir != nil)
         guard !(stale && dataDir != nil) else {
             throw ValidationError("give only one of --stale and --data-dir")

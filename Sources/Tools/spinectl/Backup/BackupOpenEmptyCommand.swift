@@ -3,7 +3,7 @@ import RecoveryTools
 import SpineClient
 
 /// RPC: the restore of `spine.v1.Recovery`, without rows.
-struct SnapshotOpenEmptyCommand: AsyncParsableCommand {
+struct BackupOpenEmptyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "open-empty",
         abstract: "Open a keyspace that a restore left out, without its records.",
@@ -11,7 +11,7 @@ struct SnapshotOpenEmptyCommand: AsyncParsableCommand {
             It opens default, fhir or the missing shards of the --keyspace, which can then no longer be restored. For \
             any other keyspace that was left out, use `spinectl keyspace create`.
             """,
-        examples: ["spinectl snapshot open-empty --keyspace default --endpoints new:2379"])
+        examples: ["spinectl backup open-empty --keyspace default --endpoints new:2379"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

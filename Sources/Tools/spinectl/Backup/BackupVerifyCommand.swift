@@ -4,14 +4,14 @@ import SnapshotArchive
 
 /// Needs no cluster. Reads every byte of DIR; prints what it holds, or each thing that is wrong
 /// with it, and then exits with 1.
-struct SnapshotVerifyCommand: AsyncParsableCommand {
+struct BackupVerifyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "verify",
         abstract: "Verify a recovery point or a repository, offline.",
         examples: [
-            "spinectl snapshot verify backup",
+            "spinectl backup verify dir",
             #"""
-            spinectl snapshot verify s3://backups/prod --identity identity.txt \
+            spinectl backup verify s3://backups/prod --identity identity.txt \
             --signer signer.txt
             """#,
         ])
@@ -78,7 +78,7 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
             report.problems.allSatisfy({ $0.kind == .unexpected })
         {
             complain(
-                "the recovery point itself is intact; `snapshot restore` ignores additional files")
+                "the recovery point itself is intact; `backup restore` ignores additional files")
         }
         if !report.isValid { throw ExitCode(1) }
     }

@@ -7,7 +7,7 @@ extension CommandConfiguration {
     ///   backslash and a line feed.
     init(
         commandName: String? = nil, abstract: String, discussion: String? = nil, examples: [String],
-        subcommands: [any ParsableCommand.Type] = [],
+        subcommands: [any ParsableCommand.Type] = [], groupedSubcommands: [CommandGroup] = [],
         defaultSubcommand: (any ParsableCommand.Type)? = nil, aliases: [String] = []
     ) {
         let lines = examples.map { "  " + $0.split(separator: "\n").joined(separator: "\n    ") }
@@ -15,6 +15,7 @@ extension CommandConfiguration {
         self.init(
             commandName: commandName, abstract: abstract,
             discussion: discussion.map { "\($0)\n\n\(section)" } ?? section,
-            subcommands: subcommands, defaultSubcommand: defaultSubcommand, aliases: aliases)
+            subcommands: subcommands, groupedSubcommands: groupedSubcommands,
+            defaultSubcommand: defaultSubcommand, aliases: aliases)
     }
 }

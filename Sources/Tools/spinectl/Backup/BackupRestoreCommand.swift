@@ -13,20 +13,21 @@ import WireProtocol
 
 /// Restores a repository, a clear-text point or an etcd snapshot: into a running, empty cluster through
 /// `spine.v1.Recovery`, or into data directories.
-struct SnapshotRestoreCommand: AsyncParsableCommand {
+struct BackupRestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
         abstract: "Restore a backup into a cluster or into data directories.",
         discussion: """
             The source is a repository, a clear-text recovery point, or a file from `etcdctl snapshot save`. Run the \
             same command again to continue after an interruption. --keyspace restores only the keyspaces that it names, \
-            with commas between them; for an etcd snapshot, it names the keyspace to fill.
+            with commas between them; for an etcd snapshot, it names the keyspace to fill. To move from a cluster that \
+            stays in use, see `spinectl mirror`.
             """,
         examples: [
-            "spinectl snapshot restore backup --endpoints new:2379",
-            "spinectl snapshot restore dir --keyspace notes --as old --endpoints db:2379",
+            "spinectl backup restore dir --endpoints new:2379",
+            "spinectl backup restore dir --keyspace notes --as old --endpoints db:2379",
             #"""
-            spinectl snapshot restore s3://backups/prod --data-dir restored \
+            spinectl backup restore s3://backups/prod --data-dir restored \
             --to-time 2026-03-01T09:30:00Z --admin-password-file password.txt \
             --identity identity.txt --signer signer.txt
             """#,
@@ -247,8 +248,8 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             renamed.map {
                 "the permissions for the name \($0) apply"
                     + ($0.isFHIR
-                        ? "; its Subscriptions stay off until `spinectl snapshot release`" : "")
-            } ?? "FHIR Subscriptions and archiving stay off until `spinectl snapshot release`",
+                        ? "; its Subscriptions stay off until `spinectl backup release`" : "")
+            } ?? "FHIR Subscriptions and archiving stay off until `spinectl backup release`",
             dataDir.isEmpty
                 ? "restored, and serving"
                 : "restored; start each member of a new cluster on one directory",
@@ -327,17 +328,17 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
 }
 
 /// RPC: `spine.v1.Backup/Release`.
-struct SnapshotReleaseCommand: AsyncParsableCommand {
+struct BackupReleaseCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "release",
         abstract: "Let a restored cluster resume FHIR Subscriptions and archiving.",
-        examples: ["spinectl snapshot release --endpoints new:2379"])
+        examples: ["spinectl backup release --endpoints new:2379"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
     mutating func validate() throws {
-        connection.ignoreKeyspace(for: "snapshot release")
+        connection.ignoreKeyspace(for: "backup release")
         try connection.requireNamedCluster()
     }
 

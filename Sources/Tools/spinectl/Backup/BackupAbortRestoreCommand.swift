@@ -4,13 +4,13 @@ import SpineClient
 
 /// RPC: `spine.v1.Recovery/AbortRestore`. Drops the rows of an interrupted restore, so that the
 /// affected keyspaces are empty and serve again. Keyspaces that serve are never changed.
-struct SnapshotAbortCommand: AsyncParsableCommand {
+struct BackupAbortRestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "abort",
+        commandName: "abort-restore",
         abstract: "Abandon an interrupted restore.",
         discussion:
             "Its keyspaces are left empty and serve requests again. One that --as has created is deleted.",
-        examples: ["spinectl snapshot abort --endpoints new:2379"])
+        examples: ["spinectl backup abort-restore --endpoints new:2379"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -21,7 +21,7 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
     }
 
     mutating func validate() throws {
-        connection.ignoreKeyspace(for: "snapshot abort")
+        connection.ignoreKeyspace(for: "backup abort-restore")
         try connection.requireNamedCluster()
     }
 

@@ -5,7 +5,7 @@ import Primitives
 import RecordModel
 import RecoveryTools
 
-extension SnapshotVerifyCommand {
+extension BackupVerifyCommand {
     /// Of the newest point. `records` and `digest` are known only with an identity.
     private struct SealedKeyspace: Encodable {
         var name: String

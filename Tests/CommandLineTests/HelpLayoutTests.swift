@@ -1,0 +1,46 @@
+import ArgumentParser
+import Testing
+
+@testable import spinectl
+
+@Suite struct HelpLayoutTests {
+    private func leaves(of command: any ParsableCommand.Type) -> [any ParsableCommand.Type] {
+        let children = command.configuration.subcommands
+        return children.isEmpty ? [command] : children.flatMap { leaves(of: $0) }
+    }
+
+    private func lines(_ help: String) -> [Substring] { help.split(separator: "\n") }
+
+    @Test func everyHelpKeepsItsLinesAndStartsWithFewOptions() {
+        for command in leaves(of: Spinectl.self) {
+            let plain: String = command.helpMessage(columns: 80)
+            let arranged: [Substring] = lines(HelpLayout.arranged(plain, of: command))
+            let kept: [Substring] = arranged.filter { !$0.hasSuffix("OPTIONS:") }.sorted()
+            let given: [Substring] = lines(plain).filter { $0 != "OPTIONS:" }.sorted()
+            #expect(kept == given, "\(command)")
+
+            let first = arranged.drop { !$0.hasSuffix("OPTIONS:") }.dropFirst()
+                .prefix { $0.hasPrefix(" ") }
+            let count: Int = first.count { $0.hasPrefix("  -") }
+            #expect(count <= 12, "\(command) needs sections in OptionSection.own")
+
+            let words = Set(plain.split { " ,\n".contains($0) })
+            let unknown: [String] = OptionSection.own(of: command).flatMap(\.names).filter {
+                !words.contains("--\($0)")
+            }
+            #expect(unknown.isEmpty, "\(command)")
+        }
+    }
+
+    @Test func aRestoreShowsItsKeysAndItsMomentFirst() {
+        let command = Spinectl.command(namedBy: ["help", "backup", "restore"])
+        let help: [Substring] = lines(HelpLayout.arranged(command.helpMessage(), of: command))
+        let titles: [Substring] = help.filter { $0.hasSuffix("OPTIONS:") }
+        #expect(titles.first == "COMMON OPTIONS:")
+        #expect(titles.suffix(2) == ["CONNECTION OPTIONS:", "OTHER OPTIONS:"])
+        let options: [Substring] = help.filter { $0.hasPrefix("  --") }.map {
+            $0.dropFirst(4).prefix { $0 != " " }
+        }
+        #expect(options.prefix(4) == ["identity", "signer", "latest", "to-time"])
+    }
+}
