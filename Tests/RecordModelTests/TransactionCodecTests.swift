@@ -119,7 +119,7 @@ extension CommandGenerator {
         ]
         let refusals: [CommandRefusal] = [
             .locked(by: id), .closed, .noSpace, .corrupt, .duplicateKey, .answerTooLarge(limit: 1),
-            .changeTooLarge(limit: 2),
+            .changeTooLarge(limit: 2), .lookupTooCostly(limit: 3),
             .sessionNotFound(token.session), .tokenForgotten(sequence: 1, answeredThrough: 2),
             .tokenReused(sequence: 3),
             .sessionFull(answers: 1, bytes: 2), .restoring(restoreID: "r"), .malformed("m"),

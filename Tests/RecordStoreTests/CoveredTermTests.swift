@@ -269,6 +269,53 @@ extension Shard {
         #expect(throws: RecordStoreError.self) { try shard.scrub() }
     }
 
+    @Test func conditionsThatTakeTooManyStepsAreRefused() throws {
+        var limits = CommandLimits.first
+        limits.lookupStepsMax = 200
+        let (shard, name) = (try Shard(.fhir, limits: limits), bytes("Patient.family"))
+        try shard.run(Self.begin)
+        try shard.run(Self.cover)
+        // The holders of `late` are many, and come last in key order. Most records lack the term of their id.
+        var all = try (1_000..<1_500).map {
+            try patient($0, family: $0 == 1_000 ? "rare" : $0 < 1_300 ? "early" : "late")
+        }
+        for number in 1..<300 {
+            all[number].put = put(
+                "Patient/\(1_000 + number)", "v", [term("Patient.family", "early")])
+        }
+        try shard.run(
+            .derived(
+                .txn(
+                    TxnRequest(success: all.map(\.put)), generation: 7, terms: all.map(\.terms),
+                    guards: [])))
+        func batch(_ conditions: [RecordCondition], checking match: TermMatch? = nil)
+            -> Command.Body
+        {
+            var batch = RecordBatch([
+                RecordWrite(key: bytes("Patient/1000"), change: .delete, conditions: conditions)
+            ])
+            batch.checks = match.map { [RecordCheck(.term($0), expected: [])] } ?? []
+            return .write(batch, nil)
+        }
+        let isOnly = RecordCondition.termHeldByThisOnly(term("Patient.family", "rare"))
+        let costly: [Command.Body] = [
+            batch([.termUnused(term("Patient.family", "late"))]),
+            batch([], checking: TermMatch(name: name, values: .prefix(bytes("l")))),
+            batch(
+                [],
+                checking: TermMatch(
+                    name: bytes("Patient._id"), values: .range(from: bytes("1001"), to: nil))),
+        ]
+        let revision = shard.store.revision
+        for command in costly {
+            #expect(try shard.refusal(command) == .lookupTooCostly(limit: 200))
+        }
+        #expect(try shard.refusal(batch([.termUnused(term("Patient.family", "early"))])) == nil)
+        #expect(shard.store.revision == revision)
+        #expect(try shard.refusal(batch([isOnly])) == nil)
+        #expect(shard.store.revision == revision.next)
+    }
+
     @Test func aPageCostsLittleWhetherItsValueIsRareOrCommon() throws {
         let shard = try Shard(.fhir)
         try shard.run(Self.begin)

@@ -39,6 +39,10 @@ package struct CommandLimits: Hashable, Sendable {
     /// `CommandRefusal.changeTooLarge`, and nothing is changed.
     package var changeBytesMax: Int
 
+    /// Postings and records that a batch's conditions and checks may read to find terms without rows. At the limit:
+    /// `CommandRefusal.lookupTooCostly`, and nothing is changed.
+    package var lookupStepsMax = 100_000
+
     package var sessions: SessionLimits
 
     package init(

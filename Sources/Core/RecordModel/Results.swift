@@ -66,6 +66,8 @@ package enum CommandRefusal: Error, Hashable, Sendable {
     case tooManyChanges(since: Revision, limit: Int)
     /// The command would write more than `CommandLimits.changeBytesMax`, in bytes.
     case changeTooLarge(limit: Int)
+    /// A batch's conditions and checks take more than `CommandLimits.lookupStepsMax` steps.
+    case lookupTooCostly(limit: Int)
     /// The session has ended, or there never was one: whether the token was applied is not known.
     case sessionNotFound(LeaseID)
     /// The token is at or below the client's low-water mark: its answer is forgotten.

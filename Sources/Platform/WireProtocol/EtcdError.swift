@@ -226,6 +226,11 @@ package struct EtcdError: Error, Hashable, Sendable {
                 "the query is too far in the past: more than \(limit) changes have been made "
                     + "since revision \(since); restart it at a newer revision")
         case .changeTooLarge(let limit): self = .changeTooLarge(limit: limit)
+        case .lookupTooCostly(let limit):
+            self = .precondition(
+                "not done: the conditions and checks on terms would read more than \(limit) index "
+                    + "entries and records; use fewer of them, or exact values that few records have"
+            )
         case .sessionNotFound(let id):
             self = .outcomeUnknown(
                 "session \(id.rawValue) has ended, or belongs to another keyspace")

@@ -109,6 +109,7 @@ extension CommandRefusal {
             writer.writeVarints(11, UInt64(answers), UInt64(bytes))
         case .restoring(let id): text(12, id)
         case .indexRestoring(let seconds): writer.writeVarints(14, seconds)
+        case .lookupTooCostly(let limit): writer.writeVarints(15, UInt64(limit))
         case .malformed(let reason): text(13, reason)
         default: text(13, "\(self)")
         }
@@ -136,6 +137,7 @@ extension CommandRefusal {
         case 12: self = .restoring(restoreID: try reader.readText("restoreID"))
         case 13: self = .malformed(try reader.readText("reason"))
         case 14: self = .indexRestoring(secondsLeft: try reader.readVarint("seconds"))
+        case 15: self = .lookupTooCostly(limit: try reader.readInt("limit"))
         default: throw .invalid(field: "refusal", offset: at)
         }
     }

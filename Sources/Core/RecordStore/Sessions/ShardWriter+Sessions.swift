@@ -17,9 +17,7 @@ extension ShardWriter {
         }
         guard let token else {
             try admit(batch)
-            let planned = try reading { () throws(RecordStoreError) in
-                try plan(batch, at: timestamp)
-            }
+            let planned = try planWithinLimit(batch, at: timestamp)
             let answer = answer(to: planned, at: timestamp)
             try perform(planned, at: timestamp)
             return answer
@@ -43,9 +41,7 @@ extension ShardWriter {
             return known
         }
         try admit(batch)
-        let planned = try reading { () throws(RecordStoreError) in
-            try plan(batch, at: timestamp)
-        }
+        let planned = try planWithinLimit(batch, at: timestamp)
         let answer = answer(to: planned, at: timestamp)
         try perform(planned, at: timestamp)
         #if PlantedBugs

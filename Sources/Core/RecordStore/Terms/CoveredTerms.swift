@@ -10,6 +10,7 @@ final class CoveredTerms {
     private let name: CoveredName
     private let shard: ShardView
     private let packing: DerivedIndexState.Packing?
+    private let budget: LookupBudget?
     private let isExact: Bool
     /// The values that are left. `upper` is exclusive.
     private var lower: Bytes
@@ -24,8 +25,9 @@ final class CoveredTerms {
 
     init(
         _ name: CoveredName, _ values: TermMatch.Values, after: TermPlace?, _ shard: ShardView,
-        _ packing: DerivedIndexState.Packing?
+        _ packing: DerivedIndexState.Packing?, _ budget: LookupBudget?
     ) {
+        self.budget = budget
         (self.name, self.shard, self.packing, last) = (name, shard, packing, after)
         switch values {
         case .exact(let value): (lower, upper, isExact) = (value, value + [0], true)
@@ -113,7 +115,7 @@ final class CoveredTerms {
         let all = try walk(name.terms(from: []))
         var (found, passed): (Bytes?, Int) = (nil, 0)
         while let term = all.head?.term, !shard.isGivenUp(after: passed) {
-            if let zero = term[name.head.count...].firstIndex(of: 0) {
+            if let zero = term.dropFirst(name.head.count).firstIndex(of: 0) {
                 let own = Bytes(term[(zero + 1)...])
                 if !own.precedes(least), found.map(own.precedes) ?? true { found = own }
             }
@@ -125,21 +127,25 @@ final class CoveredTerms {
     }
 
     private func walk(_ terms: TermRange) throws(RecordStoreError) -> PostingWalk {
-        try PostingWalk(try shard.postings(in: terms, packing))
+        try PostingWalk(try shard.postings(in: terms, packing), budget)
     }
 }
 
-/// Postings in ascending order, with one read ahead.
+/// Postings in ascending order, with one read ahead. They end where the budget does.
 private final class PostingWalk {
     private let cursor: PostingCursor
+    let budget: LookupBudget?
     private(set) var head: DerivedPosting?
 
-    init(_ cursor: PostingCursor) throws(RecordStoreError) {
-        self.cursor = cursor
-        head = try cursor.nextInStore()
+    init(_ cursor: PostingCursor, _ budget: LookupBudget?) throws(RecordStoreError) {
+        (self.cursor, self.budget) = (cursor, budget)
+        try advance()
     }
 
-    func advance() throws(RecordStoreError) { head = try cursor.nextInStore() }
+    func advance() throws(RecordStoreError) {
+        budget?.charge()
+        head = budget?.isExceeded == true ? nil : try cursor.nextInStore()
+    }
 
     /// To the first posting whose term is not below this one. A step is cheaper than a seek, and usually enough.
     func skip(to term: Bytes) throws(RecordStoreError) {
@@ -219,6 +225,7 @@ private final class ValueHolders {
         }
         after = try shard.layout.key(ofCurrent: row)
         let record = try StoredVersion.decode(scan.value, key: after, in: .current).record
+        postings.budget?.charge(reading: record)
         return TermPlace(
             value: term.value, key: after,
             kind: record?.terms.contains(term) == true ? .candidate : .passed)

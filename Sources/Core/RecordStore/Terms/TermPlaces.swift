@@ -31,7 +31,10 @@ struct TermPlaces {
     private var coveredHead: TermPlace?
 
     /// - Parameter after: it begins behind this place.
-    init(_ match: TermMatch, after: TermPlace? = nil, _ shard: ShardView) throws(RecordStoreError) {
+    init(
+        _ match: TermMatch, after: TermPlace? = nil, _ shard: ShardView,
+        within budget: LookupBudget? = nil
+    ) throws(RecordStoreError) {
         layout = shard.layout
         var range = layout.index(match)
         if let after {
@@ -43,7 +46,7 @@ struct TermPlaces {
         guard let name = TermCover.name(of: match, in: layout.keyspace),
             let index = try shard.derivedState(), index.coversTerms
         else { return }
-        covered = CoveredTerms(name, match.values, after: after, shard, index.packing)
+        covered = CoveredTerms(name, match.values, after: after, shard, index.packing, budget)
     }
 
     mutating func next() throws(RecordStoreError) -> TermPlace? {
@@ -68,16 +71,20 @@ struct TermPlaces {
 }
 
 extension ShardView {
-    /// Visits the keys of the live records with a term that matches, by value and then by key, until `body` returns false.
-    func forEachHolder(of match: TermMatch, _ body: (Bytes) throws(RecordStoreError) -> Bool)
-        throws(RecordStoreError)
-    {
-        var places = try TermPlaces(match, self)
-        while let place = try places.next() {
+    /// Visits the keys of the live records with a term that matches, by value and then by key, until `body` returns false
+    /// or the budget is exceeded.
+    func forEachHolder(
+        of match: TermMatch, within budget: LookupBudget?,
+        _ body: (Bytes) throws(RecordStoreError) -> Bool
+    ) throws(RecordStoreError) {
+        var places = try TermPlaces(match, self, within: budget)
+        while let place = try places.next(), budget?.isExceeded != true {
             if place.kind == .passed { continue }
             if place.kind == .candidate {
                 let term = IndexTerm(name: match.name, value: place.value)
-                guard try newest(place.key)?.record.terms.contains(term) == true else { continue }
+                let record = try newest(place.key)?.record
+                budget?.charge(reading: record)
+                guard record?.terms.contains(term) == true else { continue }
             }
             guard try body(place.key) else { return }
         }

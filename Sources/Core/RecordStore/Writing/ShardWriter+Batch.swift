@@ -16,8 +16,22 @@ extension ShardWriter {
         }
     }
 
+    /// Refuses a batch whose conditions and checks take too many steps.
+    func planWithinLimit(_ batch: RecordBatch, at timestamp: HybridTimestamp)
+        throws(RecordReadFailure) -> PlannedBatch
+    {
+        // Elsewhere every term has a row.
+        let budget: LookupBudget? =
+            layout.keyspace.isFHIR ? LookupBudget(steps: limits.lookupStepsMax) : nil
+        let planned = try reading { () throws(RecordStoreError) in
+            try plan(batch, at: timestamp, within: budget)
+        }
+        guard budget?.isExceeded == true else { return planned }
+        throw .refused(.lookupTooCostly(limit: limits.lookupStepsMax))
+    }
+
     func plan(
-        _ batch: RecordBatch, at timestamp: HybridTimestamp
+        _ batch: RecordBatch, at timestamp: HybridTimestamp, within budget: LookupBudget? = nil
     ) throws(RecordStoreError) -> PlannedBatch {
         let before = shard
         let revision = nextRevision
@@ -27,7 +41,7 @@ extension ShardWriter {
         for (place, write) in batch.writes.enumerated() {
             let previous = try before.newest(write.key)
             let old = previous?.record
-            if let broken = try before.firstBroken(write.conditions, of: write.key, old) {
+            if let broken = try before.firstBroken(write.conditions, of: write.key, old, budget) {
                 return PlannedBatch(
                     outcome: .conflict(
                         WriteConflict(
@@ -62,7 +76,7 @@ extension ShardWriter {
             if room < 0 { return PlannedBatch(outcome: .tooLarge(limit: limits.changeBytesMax)) }
         }
         for (index, check) in batch.checks.enumerated() {
-            guard let wrong = try before.mismatch(of: check) else { continue }
+            guard let wrong = try before.mismatch(of: check, within: budget) else { continue }
             return PlannedBatch(
                 outcome: .conflict(
                     WriteConflict(
@@ -95,7 +109,7 @@ extension ShardWriter {
 extension ShardView {
     /// The place of the first condition that does not hold, and who stands against it.
     fileprivate func firstBroken(
-        _ conditions: [RecordCondition], of key: Bytes, _ record: Record?
+        _ conditions: [RecordCondition], of key: Bytes, _ record: Record?, _ budget: LookupBudget?
     ) throws(RecordStoreError) -> (condition: Int, holder: Bytes)? {
         for (place, condition) in conditions.enumerated() {
             switch condition {
@@ -104,9 +118,11 @@ extension ShardView {
             case .version(let wanted):
                 if (record?.version ?? 0) != wanted { return (place, []) }
             case .termUnused(let term):
-                if let holder = try holders(of: term).first { return (place, named(holder)) }
+                if let holder = try holders(of: term, budget).first {
+                    return (place, named(holder))
+                }
             case .termHeldByThisOnly(let term):
-                let holders = try holders(of: term)
+                let holders = try holders(of: term, budget)
                 if holders == [key] { continue }
                 return (place, named(holders.first { $0 != key } ?? []))
             }
@@ -115,9 +131,13 @@ extension ShardView {
     }
 
     /// Keys of up to two records that carry the term, the lowest.
-    private func holders(of term: IndexTerm) throws(RecordStoreError) -> [Bytes] {
+    private func holders(of term: IndexTerm, _ budget: LookupBudget?) throws(RecordStoreError)
+        -> [Bytes]
+    {
         var keys: [Bytes] = []
-        try forEachHolder(of: TermMatch(name: term.name, values: .exact(term.value))) {
+        try forEachHolder(
+            of: TermMatch(name: term.name, values: .exact(term.value)), within: budget
+        ) {
             keys.append($0)
             return keys.count < 2
         }
