@@ -8,6 +8,7 @@ import Logging
 import NHSRecords
 import Primitives
 import RecordModel
+import RecordStore
 import Synchronization
 import Testing
 
@@ -284,6 +285,30 @@ private final class Receiver: HookClient {
             try await fhir.expect("200 GET Patient/a")
             #expect(try await db.expunge("Patient", "a") == 2)
             #expect(try await fhir.get("Flag/f").isDoubtful)
+        }
+    }
+
+    @Test(arguments: [
+        RecordServiceError.refused(.changeTooLarge(limit: 1)), .unavailable(reason: "no leader"),
+        .refused(.indexRestoring(secondsLeft: 1)), .outcomeUnknown(reason: "no response"),
+    ])
+    func onlyAnErasureThatMayHaveHappenedLeavesMarks(error: RecordServiceError) async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            try await fhir.store("Patient/a\nPatient/b")
+            try await fhir.expect(
+                "200 POST Patient/$merge?source-patient=Patient/a&target-patient=Patient/b")
+            let db = Database(records: fhir.service, settings: fhir.settings.database)
+            func fail(with error: RecordServiceError) async throws -> Int {
+                // The marks are the first write, and the erasure is the call after it.
+                fhir.service.interfere { $0.fail(error) }
+                await #expect(throws: FHIRFailure.self) { try await db.expunge("Patient", "a") }
+                let marks = RecoveryHold.Reason.mergePending.keyPrefix()
+                return try fhir.service.reader().keys(in: .prefix(marks), limit: 10).count
+            }
+            let expected = error == .outcomeUnknown(reason: "no response") ? 2 : 0
+            #expect(try await fail(with: error) == expected)
+            // Another attempt withdraws only its own marks.
+            #expect(try await fail(with: .refused(.noSpace)) == expected)
         }
     }
 

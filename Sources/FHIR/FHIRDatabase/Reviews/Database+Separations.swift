@@ -56,8 +56,8 @@ extension Database {
         return pendingMarks(on: names, since: since, for: key, at: stored?.modRevision ?? .none)
     }
 
-    /// Step 1 for an erasure, which can have no other writes with it, so the marks come first.
-    func markSeparation(byErasing id: String) async throws(FHIRFailure) -> [RecoveryHold] {
+    /// The marks of step 1 for an erasure. It can have no other writes with it, so they are placed first.
+    func separationMarks(forErasing id: String) async throws(FHIRFailure) -> [RecoveryHold] {
         // A replay gets its marks from the recovery.
         guard holdMode != .passed, clusterLevel >= .five else { return [] }
         let found: PatientIdentity?
@@ -68,10 +68,33 @@ extension Database {
             guard error.isTransient else { return [] }
             throw error
         }
-        guard let person = found, person.ids.count > 1 else { return [] }
-        let marks: [RecoveryHold] = try await separationMarks(for: id, of: person, isDeletion: true)
-        try await anonymous.placeHolds(marks)
-        return marks
+        guard let person = found, person.ids.count > 1,
+            try await anonymous.lastVersion(of: KeptResource.key("Patient", id))?.isExpunge == false
+        else { return [] }
+        // Keys of their own, so that `withdraw` cannot delete the marks of another request.
+        let attempt: String = randomResourceID()
+        return try await separationMarks(for: id, of: person, isDeletion: true).map {
+            var mark = $0
+            mark.source = "Patient.\(id).\(attempt)"
+            return mark
+        }
+    }
+
+    /// Deletes the marks of an erasure that has not happened.
+    ///
+    /// - Returns: the erasure's failure, which says so if the marks may remain.
+    func withdraw(_ marks: [RecoveryHold], after failure: FHIRFailure) async -> FHIRFailure {
+        do throws(FHIRFailure) {
+            for mark in marks {
+                try await anonymous.clearHolds([mark], in: layout.home(of: mark.markedPatient))
+            }
+            return failure
+        } catch {
+            var warned = failure
+            warned.diagnostics +=
+                ". The records of the Patient's merge may be marked for review all the same: $merge-review lists them"
+            return warned
+        }
     }
 
     /// - Parameter since: in microseconds; 0 if it is unknown.

@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRSearch
+import Primitives
 import RecordModel
 
 extension Database {
@@ -38,8 +39,8 @@ extension Database {
         let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
         audit?.review?.noteWrite(breaking: broken)
         let pending: [RecoveryHold] =
-            type == "Patient" ? try await markSeparation(byErasing: id) : []
-        let count = try await call(ExpungeCall(key: key), in: partition(of: key))
+            type == "Patient" ? try await separationMarks(forErasing: id) : []
+        let count = try await erase(key, marking: pending)
         if SharedDefinitions.types.contains(type) {
             try await router.retireErasedDefinitions(in: self)
         }
@@ -48,5 +49,21 @@ extension Database {
         try await endReview(ofErased: type, id)
         guard count > 0 else { throw FHIRFailure(404, .notFound, "\(name) is not known") }
         return count
+    }
+
+    private func erase(_ key: Bytes, marking pending: [RecoveryHold]) async throws(FHIRFailure)
+        -> Int
+    {
+        var isSent = false
+        do throws(FHIRFailure) {
+            let holder: Int = try await partition(of: key)
+            if !pending.isEmpty { try await anonymous.placeHolds(pending) }
+            isSent = true
+            return try await call(ExpungeCall(key: key), in: holder)
+        } catch {
+            // The Patient may be gone, and its records then need their review.
+            if isSent, error.status == 504 || error.status == 500 { throw error }
+            throw await withdraw(pending, after: error)
+        }
     }
 }
