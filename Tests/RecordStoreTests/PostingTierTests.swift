@@ -161,7 +161,7 @@ import Testing
                 }
                 try #require(try scan.next() == (next < inRange.count))
                 guard next < inRange.count else { return }
-                try #require(scan.head == inRange[next])
+                try #require(Bytes(scan.head) == inRange[next])
                 next += 1
             }
         }
@@ -287,7 +287,43 @@ import Testing
                     in: TermRange(lower: [2], upper: [9]), descending: descending)
                 for _ in 0..<50 where (try? terms.next()) == nil { break }
             }
+            var export = PostingExport(reader)
+            _ = try? export.next(bytesTarget: .max)
         }
         #expect(refused > 100)
+    }
+
+    @Test func overlappingBlocksAreAnErrorForABackupAndForPacking() throws {
+        let history = try History(seed: 1)
+        try history.write([history.key()])
+        try history.packAll()
+        var (writer, batch) = (PostingBlock.Writer(), WriteBatch())
+        for term: Bytes in [[1], [8]] {
+            _ = writer.add(KeyLayout.posting(term, .first(of: .initial)))
+        }
+        let finished = writer.finish()
+        let block = try #require(finished)
+        let row = try history.shard.store.makeReader().layout.derived(block: block)
+        batch.put(row.key, row.value)
+        try history.shard.engine.commit(batch)
+        #expect(throws: RecordStoreError.self) {
+            var export = PostingExport(try history.shard.store.makeReader())
+            _ = try export.next(bytesTarget: .max)
+        }
+        let key = bytes("other")
+        try history.shard.run(
+            .derived(
+                .txn(
+                    TxnRequest(success: [.put(PutRequest(key: key, value: [1]))]), generation: 7,
+                    terms: [DerivedTerms(key: key, terms: [[1], [7]])], guards: [])))
+        #expect(throws: RecordStoreError.self) { try history.packAll() }
+    }
+
+    /// The planner subtracts revisions, and relies on the order of the bytes.
+    @Test(arguments: ["08 8000000000000000 00", "02 0005 00", "01 05 01 00"])
+    func aPositionHasOneEncodingAndNoSign(text: String) {
+        let row = hex(text)
+        let position = try? KeyLayout.position(in: row.span, from: 0)
+        #expect(position == nil)
     }
 }

@@ -35,7 +35,7 @@ extension SearchView {
                 )
             }
             let words = values.reduce(0) { $0 + 1 + $1.utf8.count { $0 == 0x20 || $0 == 0x28 } }
-            return Criterion(matches: { [self] subject in
+            var criterion = Criterion(matches: { [self] subject in
                 let json = subject.node.json
                 let text =
                     code == "_text"
@@ -44,6 +44,8 @@ extension SearchView {
                 try charge(words * text.count / 512)
                 return queries.contains { $0.matches(text) }
             })
+            criterion.hint = TextQuery.any(queries).hint
+            return criterion
         case ("_has", _):
             throw SearchError.invalid(code, "the form is _has:Type:reference:parameter")
         default: throw SearchError.unsupported(modifier ?? "", of: code)
@@ -54,7 +56,7 @@ extension SearchView {
         // `meta.lastUpdated` shows milliseconds.
         let precision: Int64 = 1_000
         func matches(_ microseconds: UInt64) -> Bool {
-            let lower = Int64(clamping: microseconds) / precision * precision
+            let lower = min(Int64(clamping: microseconds), .max - precision) / precision * precision
             return tests.contains { $0.matches(TimeSpan(lower: lower, upper: lower + precision)) }
         }
         let starts = tests.map { $0.starts(lengthMax: precision) }

@@ -29,6 +29,8 @@ package struct Criterion {
     var implied: [[TermFilter]] = []
     /// For a negation, the `parameter` and `filters` of the criterion that it negates.
     var opposite: (parameter: Parameter, filters: [TermFilter])?
+    /// The stored text of a resource that matches has it.
+    var hint: TextHint?
 
     func located() throws -> Criterion { try locate?() ?? self }
 
@@ -186,6 +188,11 @@ extension SearchView {
         ).on(parameter)
         if parameter.kind == .composite {
             criterion.implied = try componentFilters(of: parameter, values)
+        }
+        // The expression of a custom parameter may compute its texts.
+        if modifier == "text", !parameter.isCustom {
+            criterion.hint = TextHint(
+                anyOf: values.map { TextHint(phrase: TextQuery.fold(SearchValue.unescape($0))) })
         }
         return isNegated ? criterion.negated : criterion
     }

@@ -255,13 +255,24 @@ package final class SearchView {
     ) throws
         -> Resource?
     {
+        guard let found = try countedRecord(key, at: past, isCandidate: isCandidate) else {
+            return nil
+        }
+        return try parse(found.record, at: found.position, form: form)
+    }
+
+    /// `positionedRecord`, at the cost of a resource.
+    @inline(__always)
+    func countedRecord(_ key: Bytes, at past: Revision? = nil, isCandidate: Bool) throws -> (
+        record: Record, position: VersionPosition
+    )? {
         try charge(SearchLimits.resourceWork)
         plan.resources += 1
         guard let found = try positionedRecord(key, at: past, isCandidate: isCandidate) else {
             return nil
         }
         try charge(found.record.value.count / 256)
-        return try parse(found.record, at: found.position, form: form)
+        return found
     }
 
     /// Disregards the confinement.

@@ -7,6 +7,8 @@ import RecordStore
 
 /// The bytes of index terms (docs/formats/derived-index.md, "FHIR terms"). A change here or in the extraction of values
 /// needs a new extractor version in `IndexDefinition`.
+///
+/// A restored index is searched before it is verified, so code that reads a stored term must accept any bytes.
 enum Term {
     /// A longer term is cut, and its resource is then checked against the search.
     static let bytesMax = 256
@@ -95,7 +97,6 @@ enum Term {
             }
             return Int64(bitPattern: UInt64(bigEndian: bits) ^ (1 << 63))
         }
-        // A restored entry is searched before it is verified. That finds and reports a term that is too short.
         guard term.count >= 16 else { return TimeSpan(lower: 0, upper: 0) }
         return TimeSpan(lower: time(at: term.count - 16), upper: time(at: term.count - 8))
     }
@@ -162,6 +163,11 @@ extension Parameter {
         case .special: [.latitude]
         case .composite: [.present]
         }
+    }
+
+    /// nil if a term that starts with the parameter's ID has no known tag.
+    func tag(of term: Bytes) -> Term.Tag? {
+        term.count > id.count ? Term.Tag(rawValue: term[id.count]) : nil
     }
 
     /// Whether a resource with several values has the term `Term.Tag.repeated`.

@@ -137,6 +137,8 @@ extension KeyLayout {
         guard offset < row.count, row[offset] <= bytesMax, offset + Int(row[offset]) < row.count
         else { return nil }
         let end = offset + 1 + Int(row[offset])
+        // A leading zero would put the row out of numeric order.
+        guard end == offset + 1 || row[offset + 1] != 0 else { return nil }
         var number: UInt64 = 0
         for index in (offset + 1)..<end { number = number << 8 | UInt64(row[index]) }
         offset = end
@@ -148,7 +150,8 @@ extension KeyLayout {
     {
         var offset = start
         guard let revision = number(in: row, at: &offset, bytesMax: 8),
-            let sub = number(in: row, at: &offset, bytesMax: 4), offset == row.count
+            let sub = number(in: row, at: &offset, bytesMax: 4), offset == row.count,
+            revision <= UInt64(Int64.max)
         else { throw .corruptRow(table: "derived", nil) }
         return VersionPosition(
             revision: Revision(Int64(bitPattern: revision)), subRevision: UInt32(sub))

@@ -131,19 +131,17 @@ package final class PostingCursor {
 
     func nextInStore() throws(RecordStoreError) -> DerivedPosting? {
         guard try scan.next() else { return nil }
-        let posting = scan.head
+        let (head, posting) = (scan.head, scan.head.bytes(from: 0))
         var end = encodedTerm.count
-        let shared = posting.withUnsafeBytes { posting in
-            encodedTerm.withUnsafeBytes { PostingBlock.commonPrefix($0, posting) }
-        }
+        let shared = encodedTerm.withUnsafeBytes { PostingBlock.commonPrefix($0, head) }
         if end == 0 || shared < end {
-            end = 0
-            guard let next = OrderedBytes.read(posting, at: &end) else {
-                throw PostingBlock.malformed
-            }
-            term = next
             encodedTerm.removeAll(keepingCapacity: true)
-            encodedTerm.append(contentsOf: posting[..<end])
+            encodedTerm.append(contentsOf: posting)
+            end = 0
+            let next = OrderedBytes.read(encodedTerm, at: &end)
+            encodedTerm.removeLast(posting.count - end)
+            guard let next else { throw PostingBlock.malformed }
+            term = next
         }
         return DerivedPosting(
             term: term, position: try KeyLayout.position(in: posting.span, from: end))

@@ -27,7 +27,7 @@ package final class TermCursor {
     package func advance() throws(RecordReadFailure) {
         do throws(RecordStoreError) {
             guard try scan.next() else { return head = nil }
-            let posting = scan.head
+            let posting = scan.head.bytes(from: 0)
             head = try KeyLayout.position(in: posting.span, from: termEnd)
         } catch {
             throw .store(error)

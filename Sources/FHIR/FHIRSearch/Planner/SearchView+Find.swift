@@ -183,6 +183,12 @@ extension SearchView {
             if let opposite = located.opposite, screen?.mayAlter(opposite.parameter) == true {
                 located.opposite = nil
             }
+            // The screen can add text, such as a tag.
+            if located.hint != nil, let screen,
+                located.parameter.map(screen.mayAlter) ?? screen.affects(type)
+            {
+                located.hint = nil
+            }
             return located
         }
         let window = criteria.compactMap(\.positions).reduce(allPositions) { $0.clamped(to: $1) }
@@ -248,17 +254,25 @@ extension SearchView {
                 && criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }
             var candidates = Candidates(self, selection, descending: descending, streams: streams)
             let exclusion = Exclusion(self, selection, descending: descending)
+            // A search that rejects many candidates may be reading the whole type.
+            var (entries, misses): (EntryScan?, Int) = (nil, 0)
             while let position = try candidates.next() {
                 guard try others.isEmpty || passOthers(before: position) else { return nil }
                 if isExact, candidates.passesFilters, let onProvenMatch {
                     guard onProvenMatch(position) else { return nil }
                 } else if try exclusion?.contains(position) != true {
-                    if let hit = try hit(at: position, criteria, isCounting: isCounting) {
+                    if let hit = try hit(at: position, criteria, isCounting: isCounting, entries) {
                         guard try body(hit) else { return nil }
-                    } else if work < min(workMax ?? .max, limits.workMax) / 4 {
+                    } else {
+                        misses += 1
+                        if misses == 1 + limits.probeRows / 4, !descending {
+                            entries = EntryScan(try reader)
+                        }
                         // Rows save disk reads but count as work, so they must not use up the limit.
-                        try candidates.noteMiss()
-                        try exclusion?.noteMiss(at: position)
+                        if work < min(workMax ?? .max, limits.workMax) / 4 {
+                            try candidates.noteMiss()
+                            try exclusion?.noteMiss(at: position)
+                        }
                     }
                 }
                 // The position goes into a page token, so it must not be that of a hidden resource.
@@ -273,12 +287,13 @@ extension SearchView {
         return nil
     }
 
-    func hit(at position: VersionPosition, _ criteria: [Criterion], isCounting: Bool = false) throws
-        -> Hit?
-    {
+    func hit(
+        at position: VersionPosition, _ criteria: [Criterion], isCounting: Bool = false,
+        _ entries: EntryScan? = nil
+    ) throws -> Hit? {
         try charge(SearchLimits.entryWork)
         plan.entries += 1
-        let entry = try reader.derivedEntry(at: position)
+        let entry = try entries?.entry(at: position) ?? reader.derivedEntry(at: position)
         var undecided: [Criterion] = []
         for criterion in criteria {
             try charge((criterion.filters?.count ?? 0) * entry.termCount / 256)
@@ -293,6 +308,8 @@ extension SearchView {
             try !undecided.isEmpty
                 || screen?.mustJudge(entry, criteria, isCounting: isCounting, in: self) == true
         else { return hit }
+        let hints: [TextHint] = undecided.compactMap { $0.hint }
+        guard try hints.isEmpty || load(&hit, ifItMayHave: hints) else { return nil }
         let stored = try hit.stored(in: self)
         guard let resource = try screened(stored, isLatest: true) else { return nil }
         (hit.loaded, hit.isScreened) = (retained(resource), screen != nil)

@@ -149,7 +149,8 @@ extension SearchView {
         }
         if sortsByTerms(parameter), !hit.isRedacted, let entry = hit.entry {
             let terms = entry.terms(in: .prefix(parameter.id)).filter { term in
-                tags.contains { $0.tag.rawValue == term[parameter.id.count] }
+                let own = parameter.tag(of: term)
+                return tags.contains { $0.tag == own }
             }
             if terms.allSatisfy({ $0.count < Term.bytesMax }) { return firstValue(of: terms) }
         }
@@ -172,7 +173,7 @@ extension SearchView {
             isIndexed(parameter), screen?.mayAlter(parameter) != true, !hit.isRedacted,
             let terms = hit.entry?.terms(in: .prefix(parameter.id))
         else { return nil }
-        func tag(_ term: Bytes) -> Term.Tag? { Term.Tag(rawValue: term[parameter.id.count]) }
+        func tag(_ term: Bytes) -> Term.Tag? { parameter.tag(of: term) }
         guard terms.allSatisfy({ tag($0) == .number || tag($0) == .canonicalNumber }) else {
             return nil
         }

@@ -115,7 +115,8 @@ struct SortedTerms {
         if parameter.kind == .date, key.descending {
             let lengthMax = sources[index].lengthMax
             if lengthMax < .max {
-                sources[index].bound = Term.bytes(Term.timeSpan(of: term).lower + lengthMax)
+                let start = min(Term.timeSpan(of: term).lower, .max - lengthMax)
+                sources[index].bound = Term.bytes(start + lengthMax)
             }
         } else {
             sources[index].bound = value
@@ -140,8 +141,8 @@ extension Parameter {
     }
 
     func sortValue(ofTerm term: Bytes, descending: Bool) -> Bytes {
-        let start = id.count + 1
-        guard kind == .date else { return Bytes(term[start...]) }
-        return Bytes(descending ? term[(start + 8)...] : term[start..<(start + 8)])
+        let value = term.dropFirst(id.count + 1)
+        guard kind == .date else { return Bytes(value) }
+        return Bytes(descending ? value.dropFirst(8) : value.prefix(8))
     }
 }

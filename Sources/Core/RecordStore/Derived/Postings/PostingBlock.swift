@@ -25,6 +25,11 @@ package struct PostingBlock: Sendable {
 
         package init(bytesTarget: Int = PostingBlock.bytesTarget) { self.bytesTarget = bytesTarget }
 
+        /// Whether `add` may be called with it. Postings from damaged blocks can be out of order.
+        func accepts(_ posting: Raw) -> Bool {
+            last.withUnsafeBytes { PackedRows.compare($0, posting) <= 0 }
+        }
+
         /// - Parameter posting: above all earlier ones. One that equals the last is ignored.
         /// - Returns: the block that it has filled.
         package mutating func add(_ posting: Raw) -> PostingBlock? {

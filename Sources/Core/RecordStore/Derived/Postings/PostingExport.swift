@@ -24,7 +24,9 @@ package struct PostingExport: Sendable {
         }
         var (blocks, bytes) = ([PostingBlock](), 0)
         while try scan.next() {
-            guard let block = writer.add(scan.head) else { continue }
+            let posting = scan.head
+            guard writer.accepts(posting) else { throw PostingBlock.malformed }
+            guard let block = writer.add(posting) else { continue }
             blocks.append(block)
             bytes += block.body.count
             guard bytes >= bytesTarget else { continue }

@@ -4,8 +4,8 @@ import StorageEngine
 
 /// The postings of one tier within a range, in one direction.
 protocol PostingRun: AnyObject {
-    /// Empty before the first seek and after the last posting.
-    var head: Bytes { get }
+    /// Empty before the first seek and after the last posting. Valid until the run moves.
+    var head: PostingBlock.Raw { get }
     /// The head is a row that removes the same posting from the older tiers.
     var cancels: Bool { get }
     /// To the first posting at or beyond the target.
@@ -20,7 +20,8 @@ final class LooseRun: PostingRun {
     private let prefix: Bytes
     private let descending: Bool
     private let mayCancel: Bool
-    private(set) var head: Bytes = []
+    private let posting = PostingBuffer()
+    var head: PostingBlock.Raw { posting.bytes }
     private(set) var cancels = false
 
     /// - Parameter postings: not empty.
@@ -48,13 +49,13 @@ final class LooseRun: PostingRun {
     }
 
     private func settle() throws(RecordStoreError) {
-        head.removeAll(keepingCapacity: true)
+        posting.count = 0
         guard iterator.isValid else {
             return try storage { () throws(StorageError) in try iterator.checkStatus() }
         }
         let start = prefix.count
         iterator.withKey { (row: Span<UInt8>) in
-            row.withUnsafeBytes { head.append(contentsOf: $0.bytes(from: start)) }
+            row.withUnsafeBytes { posting.append(PostingBlock.Raw(rebasing: $0[start...])) }
         }
         guard mayCancel else { return }
         cancels = iterator.withValue { (value: Span<UInt8>) in
@@ -75,12 +76,15 @@ final class PackedRun: PostingRun {
     private let prefix: Bytes
     private let postings: RawRange
     private let descending: Bool
-    private(set) var head: Bytes = []
+    private let posting = PostingBuffer()
+    var head: PostingBlock.Raw { posting.bytes }
     var cancels: Bool { false }
 
     /// The body and the last posting of the block that the iterator is at; both are empty if there is none.
     private var body: Bytes = []
     private var last: Bytes = []
+    /// Ascending: no posting of the block is beyond the range.
+    private var endsInRange = false
     /// Ascending: where the posting after the head starts.
     private var offset = 0
     /// Descending: the block's postings before the head, one after the other, and where each starts.
@@ -101,7 +105,7 @@ final class PackedRun: PostingRun {
             return try seekBackwards(to: postings.upper.precedes(target) ? postings.upper : target)
         }
         let target = target.precedes(postings.lower) ? postings.lower : target
-        let isInBlock = !head.isEmpty && head.precedes(target) && !last.precedes(target)
+        let isInBlock = !head.isEmpty && head.compared(to: target) < 0 && !last.precedes(target)
         if !isInBlock {
             iterator.seek(to: prefix + target)
             guard try load() else { return }
@@ -116,23 +120,19 @@ final class PackedRun: PostingRun {
             iterator.next()
             guard try load() else { return }
         }
-        var (posting, offset) = (Bytes(), offset)
-        swap(&posting, &head)
-        try withBody { body throws(RecordStoreError) in
+        var offset = offset
+        try withBody { [posting] body throws(RecordStoreError) in
             let (shared, rest) = try PostingBlock.entry(in: body, at: &offset, after: posting.count)
-            posting.removeLast(posting.count - shared)
-            posting.append(contentsOf: rest.bytes(from: 0))
+            posting.replace(from: shared, with: rest)
         }
-        swap(&posting, &head)
         self.offset = offset
-        endOutsideRange()
+        if !endsInRange { endOutsideRange() }
     }
 
     /// Moves to the block's first posting that is not below the target, without building those before it.
     private func find(_ target: Bytes) throws(RecordStoreError) {
-        var (offset, posting) = (1, Bytes())
-        swap(&posting, &head)
-        posting.removeAll(keepingCapacity: true)
+        var offset = 1
+        posting.count = 0
         try withBody { body throws(RecordStoreError) in
             // The posting before is below the target, and has its first `matched` bytes.
             var (matched, length) = (0, 0)
@@ -151,16 +151,15 @@ final class PackedRun: PostingRun {
                         continue
                     }
                 }
-                posting.append(contentsOf: target[..<shared])
-                return posting.append(contentsOf: rest.bytes(from: 0))
+                target[..<shared].withUnsafeBytes { posting.append($0) }
+                return posting.append(rest)
             }
         }
-        swap(&posting, &head)
         self.offset = offset
     }
 
     private func seekBackwards(to target: Bytes) throws(RecordStoreError) {
-        let isInBlock = !head.isEmpty && target.precedes(head) && !starts.isEmpty
+        let isInBlock = !head.isEmpty && head.compared(to: target) > 0 && !starts.isEmpty
         if !isInBlock {
             iterator.seek(to: prefix + target)
             if !iterator.isValid {
@@ -191,8 +190,7 @@ final class PackedRun: PostingRun {
             try expand()
         }
         let start = starts.removeLast()
-        head.removeAll(keepingCapacity: true)
-        head.append(contentsOf: earlier[start...])
+        earlier[start...].withUnsafeBytes { posting.replace(from: 0, with: $0) }
         earlier.removeLast(earlier.count - start)
         endOutsideRange()
     }
@@ -217,7 +215,7 @@ final class PackedRun: PostingRun {
 
     /// - Returns: false if the iterator has ended.
     private func load() throws(RecordStoreError) -> Bool {
-        head.removeAll(keepingCapacity: true)
+        posting.count = 0
         (offset, starts) = (1, [])
         guard iterator.isValid else {
             (body, last) = ([], [])
@@ -232,15 +230,16 @@ final class PackedRun: PostingRun {
         }
         value.removeLast(4)
         row.removeFirst(prefix.count)
-        (body, last) = (value, row)
+        (body, last, endsInRange) = (value, row, row.precedes(postings.upper))
         try withBody { body throws(RecordStoreError) in try PostingBlock.checkVersion(of: body) }
         return true
     }
 
     private func endOutsideRange() {
-        if descending ? head.precedes(postings.lower) : !head.precedes(postings.upper) {
-            head.removeAll(keepingCapacity: true)
-        }
+        let isOutside: Bool =
+            descending
+            ? head.compared(to: postings.lower) < 0 : head.compared(to: postings.upper) >= 0
+        if isOutside { posting.count = 0 }
     }
 
     @inline(__always)
@@ -251,5 +250,12 @@ final class PackedRun: PostingRun {
         try body.withUnsafeBufferPointer { buffer throws(RecordStoreError) in
             try work(PostingBlock.Raw(buffer))
         }
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// As `PackedRows.compare`.
+    @inline(__always) func compared(to other: Bytes) -> Int {
+        other.withUnsafeBytes { PackedRows.compare(self, $0) }
     }
 }

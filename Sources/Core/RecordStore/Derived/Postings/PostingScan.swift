@@ -4,6 +4,8 @@ import StorageEngine
 
 /// The live postings of a range, in either direction. It merges the tiers, of which the newest decides.
 final class PostingScan {
+    typealias Raw = PostingBlock.Raw
+
     private let current: LooseRun?
     private let previous: LooseRun?
     private let packed: PackedRun?
@@ -14,11 +16,8 @@ final class PostingScan {
     /// The target of the last seek, if no posting has been returned since.
     private var target: Bytes?
 
-    /// The posting that `next` has found.
-    var head: Bytes {
-        used & 1 != 0
-            ? current?.head ?? [] : used & 2 != 0 ? previous?.head ?? [] : packed?.head ?? []
-    }
+    /// The posting that `next` has found. Valid until the next call, while the scan exists.
+    private(set) var head = Raw(start: nil, count: 0)
 
     init(
         _ tables: TableView, _ layout: KeyLayout, _ packing: DerivedIndexState.Packing?,
@@ -52,46 +51,46 @@ final class PostingScan {
     /// - Returns: false after the last posting.
     func next() throws(RecordStoreError) -> Bool {
         guard !hasEnded, let current else { return false }
-        if let target = target.take() {
-            // A tier that is already at or beyond a target that lies ahead has no posting in between.
-            let isAhead = used != 0 && comes(head, before: target)
-            func needsSeek(_ head: Bytes) -> Bool { !isAhead || comes(head, before: target) }
-            if needsSeek(current.head) { try current.seek(to: target) }
-            if let previous, needsSeek(previous.head) { try previous.seek(to: target) }
-            if let packed, needsSeek(packed.head) { try packed.seek(to: target) }
-            used = 0
-        }
+        if let target = target.take() { try moveTiers(to: target, current) }
+        var tiers = used
+        // After a failure `head` is not valid.
+        used = 0
         repeat {
-            if used & 1 != 0 { try current.advance() }
-            if used & 2 != 0 { try previous?.advance() }
-            if used & 4 != 0 { try packed?.advance() }
-            used = leaders(current)
-            hasEnded = used == 0
-        } while used & 1 != 0 ? current.cancels : used & 2 != 0 && previous?.cancels == true
-        return !hasEnded
+            if tiers & 1 != 0 { try current.advance() }
+            if tiers & 2 != 0 { try previous?.advance() }
+            if tiers & 4 != 0 { try packed?.advance() }
+            (head, tiers) = leaders(current)
+        } while tiers & 1 != 0 ? current.cancels : tiers & 2 != 0 && previous?.cancels == true
+        (used, hasEnded) = (tiers, tiers == 0)
+        return tiers != 0
     }
 
-    /// The tiers whose heads come first.
-    private func leaders(_ current: LooseRun) -> UInt8 {
-        guard let packed else { return current.head.isEmpty ? 0 : 1 }
-        var first = packed.head
+    private func moveTiers(to target: Bytes, _ current: LooseRun) throws(RecordStoreError) {
+        // An empty head comes last.
+        func isBefore(_ head: Raw) -> Bool {
+            !head.isEmpty && head.compared(to: target).signum() == (descending ? 1 : -1)
+        }
+        // A tier that is already at or beyond a target that lies ahead has no posting in between.
+        let isAhead = used != 0 && isBefore(head)
+        used = 0
+        if !isAhead || isBefore(current.head) { try current.seek(to: target) }
+        if let previous, !isAhead || isBefore(previous.head) { try previous.seek(to: target) }
+        if let packed, !isAhead || isBefore(packed.head) { try packed.seek(to: target) }
+    }
+
+    /// The head that comes first, and the tiers that have it.
+    @inline(__always) private func leaders(_ current: LooseRun) -> (Raw, UInt8) {
+        var first: Raw = packed?.head ?? Raw(start: nil, count: 0)
         var tiers: UInt8 = first.isEmpty ? 0 : 4
-        func consider(_ head: Bytes, _ tier: UInt8) {
+        @inline(__always) func consider(_ head: Raw, _ tier: UInt8) {
             guard !head.isEmpty else { return }
-            if tiers == 0 || comes(head, before: first) {
-                (first, tiers) = (head, tier)
-            } else if !comes(first, before: head) {
-                tiers |= tier
-            }
+            let order: Int =
+                tiers == 0 ? -1 : PackedRows.compare(head, first) * (descending ? -1 : 1)
+            if order < 0 { (first, tiers) = (head, tier) } else if order == 0 { tiers |= tier }
         }
         if let previous { consider(previous.head, 2) }
         consider(current.head, 1)
-        return tiers
-    }
-
-    /// An empty head comes last.
-    private func comes(_ head: Bytes, before other: Bytes) -> Bool {
-        !head.isEmpty && (descending ? other.precedes(head) : head.precedes(other))
+        return (first, tiers)
     }
 }
 
@@ -122,6 +121,6 @@ final class PostingProbe {
             packed = try PackedRun(tables, layout, KeyLayout.allPostings, descending: false)
         }
         try packed?.seek(to: posting)
-        return packed?.head == posting
+        return packed?.head.compared(to: posting) == 0
     }
 }

@@ -137,15 +137,20 @@ extension ShardWriter {
                 while next < changes.count { takeChange() }
                 break
             }
+            var overlaps = false
             try KeyLayout.forEachPosting(inBlock: row, blocks.value) { posting, _, _ in
+                guard writer.accepts(posting) else { return overlaps = true }
                 while next < changes.count {
-                    let order = changes[next].posting.withUnsafeBytes { Self.compare($0, posting) }
+                    let order = changes[next].posting.withUnsafeBytes {
+                        PackedRows.compare($0, posting)
+                    }
                     if order > 0 { break }
                     takeChange()
                     if order == 0 { return }
                 }
                 if let block = writer.add(posting) { new.append(block) }
             }
+            guard !overlaps else { throw PostingBlock.malformed }
             old.append(row)
             try blocks.advance()
         }
@@ -155,11 +160,5 @@ extension ShardWriter {
             let row = layout.derived(block: block)
             pending.put(row.key, row.value)
         }
-    }
-
-    private static func compare(_ one: PostingBlock.Raw, _ other: PostingBlock.Raw) -> Int {
-        let common = PostingBlock.commonPrefix(one, other)
-        guard common < one.count, common < other.count else { return one.count - other.count }
-        return Int(one[common]) - Int(other[common])
     }
 }
