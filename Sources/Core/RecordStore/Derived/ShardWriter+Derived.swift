@@ -34,6 +34,7 @@ extension ShardWriter {
                     try reading({ () throws(RecordStoreError) in try shard.hold(guards) })
                 else { return .operation(.txn(TxnResult(succeeded: false, results: []))) }
             }
+            suppliedTerms.reserveCapacity(terms.count)
             if isCurrent { for record in terms { suppliedTerms[record.key] = record } }
             defer { suppliedTerms = [:] }
             return .operation(try perform(Operation.txn(txn), at: timestamp))
