@@ -112,6 +112,40 @@ import Testing
         }
     }
 
+    @Test(arguments: [nil, 4]) func aBinaryHasTheLabelOfTheLetterThatLinksToIt(partitions: Int?)
+        async throws
+    {
+        @Sendable func letter(_ id: String, _ url: String) -> String {
+            "DocumentReference/\(id) 'subject':{'reference':'Patient/u'},'content':[{'attachment':{'url':'\(url)'}}]"
+        }
+        try await withPeople(partitions) { admin, _ in
+            try await admin.store(
+                """
+                Binary/bare 'contentType':'text/plain'
+                Binary/absolute 'contentType':'text/plain'
+                Binary/filed 'contentType':'text/plain','securityContext':{'reference':'Patient/u'}
+                Binary/photo 'contentType':'text/plain'
+                Binary/open 'contentType':'text/plain'
+                \(letter("a", "Binary/bare")),\(Self.restricted)
+                \(letter("b", "Binary/bare"))
+                \(letter("c", "https://old.example/fhir/Binary/absolute")),\(Self.restricted)
+                \(letter("d", "Binary/filed")),\(Self.restricted)
+                \(letter("e", "Binary/open"))
+                Patient/v 'photo':[{'url':'Binary/photo'}],\(Self.restricted)
+                Provenance/p 'target':[{'reference':'Binary/open'}],\(Self.restricted)
+                """)
+            let user = admin.with("user/*.cruds")
+            for id in ["bare", "absolute", "filed", "photo"] {
+                try await user.expect("403 GET Binary/\(id)\n403 DELETE Binary/\(id)")
+                try await admin.with("user/*.rs spine/restricted").expect("200 GET Binary/\(id)")
+                try await admin.with("system/*.rs").expect("200 GET Binary/\(id)")
+            }
+            #expect(try await user.ids("Binary") == "open")
+            try await admin.store(letter("a", "Binary/bare"))
+            try await user.expect("200 GET Binary/bare\n200 GET Binary/open")
+        }
+    }
+
     @Test(arguments: [nil, 4]) func aSearchByPatientSaysThatResourcesAreWithheld(partitions: Int?)
         async throws
     {

@@ -152,6 +152,71 @@ def test_a_restore_has_the_documents_although_the_setting_was_cleared(site, mini
         assert source.library.wrong(at(target)) == []
 
 
+def test_a_bucket_that_cannot_be_read_is_replaced_only_by_force(site, minio):
+    source = Source(site, minio)
+    source.put("Binary/a")
+    source.back_up()
+    change = ["settings", "set", "document-bucket"]
+    minio.create_bucket("doomed", locks=False)
+    source.cluster.ok(*change, minio.url("doomed", "live"), "--force")
+    client = minio.client()
+    report(source.cluster, "check", code=1)
+    for entry in client.list_objects_v2(Bucket="doomed")["Contents"]:
+        client.delete_object(Bucket="doomed", Key=entry["Key"])
+    client.delete_bucket(Bucket="doomed")
+    for value in (elsewhere(minio), ""):
+        source.cluster.refuses(*change, value, saying="may hold documents, and cannot be read")
+    source.cluster.refuses(*change, "", "--force", saying="only to a new value of document-bucket")
+    assert "spinectl documents repair" in source.cluster.ctl().ok(*change, elsewhere(minio), "--force").stderr
+    assert report(source.cluster, "repair", *source.trust)["repaired"] == 1
+    assert source.library.wrong(source.server) == []
+
+
+def test_doctor_warns_before_documents_are_refused_at_their_total(site, minio):
+    source = Source(site, minio)
+    cluster = source.cluster
+    cluster.ok("settings", "set", "document-total-max", "1MiB")
+    for name, size, finding in (("a", 700_000, None), ("b", 300_000, "will be refused"), ("c", 300_000, "are refused")):
+        source.put(f"Binary/{name}", size)
+        report(cluster, "check", "--quick")
+        assert [str(finding) in each for each in findings(cluster)] == ([True] if finding else [])
+    before = source.parts()
+    for response in (source.server.put("DocumentReference/l", documents.resource("DocumentReference/l", documents.content("l"))),
+                     source.server.request("PUT", "Binary/raw", documents.content("raw"), {"Content-Type": documents.PDF})):
+        assert response.status == 507 and b"document-total-max" in response.body
+    assert source.parts() == before and source.library.wrong(source.server) == []
+    source.put("Binary/small", 1_000)
+    assert "full recovery points fail" in cluster.ctl().ok("settings", "set", "document-total-max", "5TiB").stderr
+    source.put("Binary/d")
+
+
+@pytest.mark.full
+def test_a_check_names_the_bases_that_are_closed(site, minio):
+    source, target, point = Source(site, minio), site.cluster(), site.path("point")
+    source.put("Binary/a")
+    assert report(source.cluster, "check")["closed_bases"] == []
+    source.cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
+    target.ok("snapshot", "restore", point, *site.identity, "--keyspace", "default")
+    target.refuses("documents", "check", saying="the documents of fhir were not checked")
+    assert report(target, "check", code=1)["closed_bases"] == ["fhir"]
+
+
+def test_a_restore_under_another_name_names_the_letters_that_it_detaches(site):
+    cluster, point = site.cluster(), site.path("point")
+    base = cluster.nodes[0].fhir
+    server = fhir.Server(base)
+    assert server.put("Binary/scan", documents.resource("Binary/scan", b"text")).status == 201
+    for name, url in (("absolute", f"{base}/"), ("relative", ""), ("foreign", "https://other.example/r4/"),
+                      ("corrected", f"{base}/"), ("corrected", ""), ("deleted", f"{base}/")):
+        letter = {"resourceType": "DocumentReference", "id": name, "status": "current", "content": [{"attachment": {"url": f"{url}Binary/scan"}}]}
+        assert server.put(f"DocumentReference/{name}", letter).status in (200, 201)
+    assert server.request("DELETE", "DocumentReference/deleted").status in (200, 204)
+    cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
+    warnings = cluster.ctl().ok("snapshot", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-copy").stderr
+    assert "fhir-copy has 1 resource with a link" in warnings
+    assert f": DocumentReference/absolute to {base}/Binary/scan. " in warnings
+
+
 def test_only_unused_objects_of_an_unshared_folder_are_deleted(site, minio):
     def collect(cluster):
         report(cluster, "check", "--quick")

@@ -1,9 +1,12 @@
 import BackupRepository
 import Cryptography
+import Foundation
 import ObjectStorage
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
+import Synchronization
 import Testing
 
 @testable import RecoveryTools
@@ -29,6 +32,34 @@ private final class Documents {
     }
 
     func has(_ object: DocumentObject) -> Bool { memory.keys.contains { $0.contains(object.name) } }
+}
+
+/// Runs a closure between the decision to delete a part and its deletion.
+private struct InterruptedBucket: ObjectStore {
+    let memory: MemoryBucket
+    let beforeDeleting: @Sendable () async throws -> Void
+    let description = "interrupted"
+    let hasVersions = true
+
+    func delete(_ version: ObjectVersion) async throws {
+        if !version.key.contains("/marks/") { try await beforeDeleting() }
+        try memory.delete(version)
+    }
+    func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) -> Bool {
+        memory.create(key, bytes, lock: lock)
+    }
+    func list(prefix: String, after: String?, _ body: ([ObjectVersion]) async throws -> Void)
+        async throws
+    {
+        try await memory.list(prefix: prefix, after: after, body)
+    }
+    func read(_ key: String, version: String?, limit: Int) -> ObjectContent {
+        memory.read(key, version: version, limit: limit)
+    }
+    func size(of key: String) -> Int? { memory.size(of: key) }
+    func supportsLocks() -> Bool { false }
+    func lock(of version: ObjectVersion) -> ObjectLock? { nil }
+    func hasLegalHold(_ version: ObjectVersion) -> Bool? { false }
 }
 
 private func put(_ key: String, needing objects: [DocumentObject]) -> RecordModel.Operation {
@@ -136,6 +167,19 @@ extension Archive {
         #expect(try await target.damage(of: early, readsContent: true) == nil)
     }
 
+    @Test func theDefaultTotalOfDocumentsFitsIntoAManifest() async throws {
+        let (archive, documents) = (try Archive(), Documents())
+        try archive.shard.change([put("Binary/a", needing: [try await documents.add(bytes: 50)])])
+        try await archive.point(with: documents.bucket)
+        var pack: Pack = try #require(try await archive.packs(of: 1).last)
+        (pack.bytes, pack.uncompressedBytes) = (Pack.bytesTarget, Pack.bytesTarget)
+        let total = try #require(ClusterSettings.bytes(ClusterSettings()[.documentTotalMax]))
+        // A pack is closed when the next part does not fit.
+        let packs: Int = total / (Pack.bytesTarget - DocumentObject.partBytes)
+        let entryBytes: Int = try JSONEncoder().encode(pack).count + 1
+        #expect(packs * entryBytes <= ChainManifest.fileBytesMax / 4 * 3)
+    }
+
     @Test(arguments: [true, false])
     func aDamagedPackIsNoticed(isList: Bool) async throws {
         let (archive, documents) = (try Archive(), Documents())
@@ -160,14 +204,17 @@ extension Archive {
 
         /// The survey begins at that time, and the listing 5 seconds later.
         @discardableResult
-        func check(at seconds: Int, isComplete: Bool = true) async throws -> OrphanCollector.Outcome
-        {
+        func check(
+            at seconds: Int, isComplete: Bool = true,
+            beforeDeleting: @escaping @Sendable () async throws -> Void = {}
+        ) async throws -> OrphanCollector.Outcome {
+            let store = InterruptedBucket(memory: documents.memory, beforeDeleting: beforeDeleting)
             var survey = OrphanCollector.Survey(began: start + .seconds(seconds))
             for object in used { survey.ids.insert(object.id) }
             survey.isComplete = isComplete
             try await documents.bucket.place(.cluster("own"))
             return try await collector.collect(
-                in: documents.bucket, after: survey, as: .cluster("own")
+                in: DocumentBucket(store: store, folder: "f"), after: survey, as: .cluster("own")
             ) { [start] in start + .seconds(seconds + 5) }
         }
     }
@@ -207,6 +254,53 @@ extension Archive {
             try await cluster.check(at: seconds)
         }
         #expect(cluster.documents.has(copied))
+    }
+
+    @Test(.timeLimit(.minutes(1))) func anObjectThatARecoveryFindsIntactStays() async throws {
+        let cluster = Cluster()
+        let (documents, bucket) = (cluster.documents, cluster.documents.bucket)
+        let objects = [try await documents.add(bytes: 20), try await documents.add(bytes: 20)]
+        try await cluster.check(at: 0)
+        let recovery = Mutex<Task<[DocumentObject], any Error>?>(nil)
+        try await cluster.check(at: 100) {
+            let task = Task { () async throws -> [DocumentObject] in
+                try await bucket.placeRecoveryMark()
+                var intact: [DocumentObject] = []
+                for object in objects {
+                    if try await bucket.damage(of: object, readsContent: true) == nil {
+                        intact.append(object)
+                    }
+                }
+                return intact
+            }
+            recovery.withLock { $0 = task }
+            // Time for a recovery that does not wait to look at the objects.
+            repeat {
+                try await Task.sleep(for: .milliseconds(100))
+            } while try await bucket.marks().filter({ !$0.isDeletion }).count < 2
+        }
+        let task = recovery.withLock { $0 }
+        let intact: [DocumentObject]? = try await task?.value
+        #expect(intact?.count == 1 && intact == objects.filter(documents.has))
+    }
+
+    @Test(.timeLimit(.minutes(1))) func anInterruptedDeletionOnlyDelays() async throws {
+        let cluster = Cluster()
+        let (bucket, orphan) = (
+            cluster.documents.bucket, try await cluster.documents.add(bytes: 20)
+        )
+        try await cluster.check(at: 0)
+        await #expect(throws: ObjectStoreError.self) {
+            try await cluster.check(at: 100) { throw ObjectStoreError("no response") }
+        }
+        try await bucket.placeRecoveryMark(waitingAtMost: .milliseconds(1))
+        for (seconds, marks) in [(200, 3), (300, 3), (400, 2), (500, 1), (600, 1)] {
+            try await cluster.check(at: seconds)
+            #expect(try await bucket.marks().count == marks)
+            #expect(cluster.documents.has(orphan))
+        }
+        #expect(try await cluster.check(at: 700).deleted == 1)
+        #expect(try await bucket.marks() == [.cluster("own")])
     }
 
     @Test(arguments: ["incomplete", "recovery", "cluster"])

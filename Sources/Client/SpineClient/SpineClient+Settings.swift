@@ -8,11 +8,12 @@ extension SpineClient {
         try await callSettings(MethodPath.Settings.get, Spine_V1_GetSettingsRequest())
     }
 
-    package func setClusterSetting(_ name: String, to value: String) async throws(SpineError)
+    package func setClusterSetting(_ name: String, to value: String, force: Bool = false)
+        async throws(SpineError)
         -> Spine_V1_SettingsResponse
     {
         var request = Spine_V1_SetSettingRequest()
-        (request.name, request.value) = (name, value)
+        (request.name, request.value, request.force) = (name, value, force)
         return try await callSettings(MethodPath.Settings.set, request)
     }
 

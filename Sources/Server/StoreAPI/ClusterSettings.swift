@@ -30,6 +30,7 @@ package struct ClusterSettings: Hashable, Sendable {
         case documentFolder = "document-folder"
         case documentThreshold = "document-threshold"
         case documentSizeMax = "document-size-max"
+        case documentTotalMax = "document-total-max"
 
         package static let bases: [Name] = [.pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase]
 
@@ -41,6 +42,7 @@ package struct ClusterSettings: Hashable, Sendable {
             case .epsReinstated, .scrRefuse, .documentBucket, .documentFolder: ""
             case .documentThreshold: "256KiB"
             case .documentSizeMax: "4GiB"
+            case .documentTotalMax: "\(ClusterSettings.backedUpDocumentBytesMax >> 40)TiB"
             case .epsRetention, .receiptRetention: "forever"
             case .epsSignatureAlgorithm: "RS256"
             case .epsUncollected: "7d"
@@ -87,6 +89,9 @@ package struct ClusterSettings: Hashable, Sendable {
                 "is under 30 days, and a removed prescription cannot be tracked or corrected"
             case (.epsUncollected, 29...):
                 "is over 28 days, so a patient can go without a medicine for a month before the prescriber is notified"
+            case (.documentTotalMax, _)
+            where ClusterSettings.bytes(value) ?? 0 > ClusterSettings.backedUpDocumentBytesMax:
+                "is over \(defaultValue), and full recovery points fail once their manifest cannot list all documents"
             default: nil
             }
         }
@@ -95,6 +100,8 @@ package struct ClusterSettings: Hashable, Sendable {
         package var key: Bytes { ClusterSettings.prefix + rawValue.utf8 }
     }
 
+    /// The packs of so many documents leave a quarter of a full point's manifest for rows, and for uploads between two checks.
+    package static let backedUpDocumentBytesMax = 4 << 40
     package static let originsPrefix = Bytes("fhir-origins/".utf8)
     /// Present from a restore until the revocations in EPS's base have been copied to `system`.
     package static let revocationsAwaitedKey = Bytes("revoked-awaited".utf8)
@@ -127,12 +134,12 @@ package struct ClusterSettings: Hashable, Sendable {
         return count * unit
     }
 
-    /// Of a size such as `256KiB`; nil for other text, and above 1 TiB.
+    /// Of a size such as `256KiB`; nil for other text, and above 1024 TiB.
     package static func bytes(_ text: String) -> Int? {
-        let shifts: [Substring: Int] = ["": 0, "KiB": 10, "MiB": 20, "GiB": 30]
+        let shifts: [Substring: Int] = ["": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40]
         let digits: Substring = text.prefix { $0.isASCII && $0.isNumber }
         guard let shift = shifts[text.dropFirst(digits.count)], let count = Int(digits),
-            count <= DocumentObject.clearBytesMax >> shift
+            count <= (1 << 50) >> shift
         else { return nil }
         return count << shift
     }

@@ -1,3 +1,4 @@
+import AdminAPI
 import FHIRDatabase
 import Logging
 import ObjectStorage
@@ -10,7 +11,7 @@ extension DocumentSettings {
     /// nil without a bucket.
     ///
     /// - Parameter used: has passed `FHIROptions.check`.
-    convenience init?(_ used: ClusterSettings, logger: Logger) {
+    convenience init?(_ used: ClusterSettings, cluster: any Store, logger: Logger) {
         guard !used[.documentBucket].isEmpty,
             let threshold = ClusterSettings.bytes(used[.documentThreshold]),
             let bytesMax = ClusterSettings.bytes(used[.documentSizeMax])
@@ -27,7 +28,9 @@ extension DocumentSettings {
                 report: report)
         }
         if case .failure(let error) = store { report(error) }
-        self.init(store: store, thresholdBytes: threshold, bytesMax: bytesMax)
+        self.init(store: store, thresholdBytes: threshold, bytesMax: bytesMax) {
+            try await DocumentKeeper.isFull(cluster)
+        }
     }
 
     /// Refuses a bucket in which this member cannot write, read and delete an object. Blocks.

@@ -85,8 +85,12 @@ extension FHIROptions {
             if (1 << 10...8 << 20).contains(ClusterSettings.bytes(text) ?? 0) { return text }
             throw ValidationError("expected a size from 1KiB to 8MiB, such as 256KiB")
         case .documentSizeMax:
-            if ClusterSettings.bytes(text) ?? 0 >= 16 << 20 { return text }
+            let sizes: ClosedRange<Int> = (16 << 20)...DocumentObject.clearBytesMax
+            if sizes.contains(ClusterSettings.bytes(text) ?? 0) { return text }
             throw ValidationError("expected a size from 16MiB to 1024GiB, such as 4GiB")
+        case .documentTotalMax:
+            if ClusterSettings.bytes(text) ?? 0 >= 1 << 20 { return text }
+            throw ValidationError("expected a size from 1MiB to 1024TiB, such as 4TiB")
         }
     }
 

@@ -309,7 +309,7 @@ struct Spined: AsyncParsableCommand {
         let update: @Sendable (ClusterSettings) -> SettingsUpdates.Update = {
             [fhirOptions, origins] used in
             revocations.settingsChanged.notify()
-            let documents = DocumentSettings(used, logger: logger)
+            let documents = DocumentSettings(used, cluster: store, logger: logger)
             return fhirOptions.update(
                 to: used, signatures: revocations.signatures, documents: documents
             ) {

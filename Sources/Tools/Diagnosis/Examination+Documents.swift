@@ -9,6 +9,8 @@ package struct DocumentFacts: Sendable {
     package var failure: String?
     /// Those that have used the same folder of the bucket.
     package var otherClusters = 0
+    /// The size of all documents, and the setting `document-total-max`.
+    package var bytes = 0.0, bytesMax = 0.0
 
     package init() {}
 }
@@ -24,6 +26,15 @@ extension Examination {
                 "\(documents.damaged.counting("document")) missing or altered in the bucket\(named)",
                 action:
                     "With the role recovery, `spinectl documents check` lists the resources, and `spinectl documents repair --identity FILE --signer KEY` restores their content from the backups.",
+                .documents)
+        }
+        if documents.bytesMax > 0, documents.bytes >= 0.75 * documents.bytesMax {
+            let isFull: Bool = documents.bytes >= documents.bytesMax
+            report(
+                isFull ? .critical : .warning, nil,
+                "the documents take \(Words.size(documents.bytes)), and new ones \(isFull ? "are" : "will be") refused from \(Words.size(documents.bytesMax))",
+                action:
+                    "Expunge documents or store new ones in another cluster, and run `spinectl documents check --quick`. The setting document-total-max can be raised, but above its default a full recovery point may fail.",
                 .documents)
         }
         if let failure = documents.failure {

@@ -117,6 +117,7 @@ extension DocumentFacts {
     fileprivate init(_ wire: Spine_V1_DocumentReport) {
         self.init()
         (damaged, otherClusters) = (wire.damagedCount, Int(wire.otherClusters))
+        (bytes, bytesMax) = (Double(wire.bytes), Double(wire.bytesMax))
         failure = [wire.failure, wire.collectionFailure].first { !$0.isEmpty }
     }
 }

@@ -1,3 +1,4 @@
+import Cryptography
 import ObjectStorage
 import Primitives
 
@@ -29,6 +30,8 @@ package struct OrphanCollector: Sendable {
     private let grace: Duration
     /// When each orphan was first listed.
     private var orphans: [Bytes: ContinuousClock.Instant] = [:]
+    /// When the mark of each interrupted deletion was first listed. It may be a former leader's that has yet to stop.
+    private var interrupted: [DocumentBucket.Mark: ContinuousClock.Instant] = [:]
 
     package init(grace: Duration) { self.grace = grace }
 
@@ -41,10 +44,16 @@ package struct OrphanCollector: Sendable {
         let earlier = exchange(&orphans, with: [:])
         var outcome = Outcome()
         let others = try await bucket.marks().subtracting([own])
+        interrupted = interrupted.filter { others.contains($0.key) }
         for mark in others {
             switch mark {
             case .cluster: outcome.otherClusters += 1
-            case .recovery: try await bucket.remove(mark)
+            case .recovery:
+                if !others.contains(where: \.isDeletion) { try await bucket.remove(mark) }
+            case .deletion:
+                let since: ContinuousClock.Instant = interrupted[mark] ?? now()
+                interrupted[mark] = since
+                if since + DocumentBucket.deletionWait <= now() { try await bucket.remove(mark) }
             }
         }
         guard others.isEmpty, survey.isComplete else { return outcome }
@@ -53,12 +62,19 @@ package struct OrphanCollector: Sendable {
             if !survey.ids.mayContain(id) { found[id] = earlier[id] ?? now() }
             return found.count < Self.rememberedMax
         }
-        for (id, since) in found where since + grace <= survey.began {
-            // A restore or a replay may have begun since the survey.
-            guard try await bucket.marks() == [own] else { return outcome }
-            try await bucket.delete(id)
-            found[id] = nil
-            outcome.deleted += 1
+        let due: [Bytes] = found.filter { $0.value + grace <= survey.began }.map(\.key)
+        if !due.isEmpty {
+            // After a failure the mark stays, since a request to delete may still be in flight.
+            let mark: DocumentBucket.Mark = .deletion(Hex.encode(try Crypto.randomBytes(16)))
+            try await bucket.place(mark)
+            for id in due {
+                // A restore or a replay may have begun since the survey.
+                guard try await bucket.delete(id, whileMarksAre: [own, mark]) else { break }
+                found[id] = nil
+                outcome.deleted += 1
+            }
+            try await bucket.remove(mark)
+            guard outcome.deleted == due.count else { return outcome }
         }
         (orphans, outcome.waiting) = (found, found.count)
         return outcome

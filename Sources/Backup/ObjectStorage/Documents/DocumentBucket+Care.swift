@@ -10,7 +10,16 @@ extension DocumentBucket {
         case cluster(String)
         /// A tool is about to give the cluster versions that need objects which are already here.
         case recovery(String)
+        /// A cluster is deleting objects, or was interrupted while it did.
+        case deletion(String)
+
+        package var isDeletion: Bool { if case .deletion = self { true } else { false } }
     }
+
+    /// For deleting one part, from before the last look at the marks.
+    private static let deletionTimeMax: Duration = .seconds(60)
+    /// So long after the marks have changed, no deletion that began before can still take effect.
+    package static let deletionWait: Duration = deletionTimeMax * 2
 
     private var marksPrefix: String { "\(folder)/marks/" }
 
@@ -18,6 +27,7 @@ extension DocumentBucket {
         switch mark {
         case .cluster(let token): "\(marksPrefix)cluster-\(token)"
         case .recovery(let token): "\(marksPrefix)recovery-\(token)"
+        case .deletion(let token): "\(marksPrefix)deletion-\(token)"
         }
     }
 
@@ -25,9 +35,54 @@ extension DocumentBucket {
         _ = try await store.create(key(of: mark), [0], lock: nil)
     }
 
-    /// No object is deleted for a whole grace period from now. It also proves that the caller can write.
-    package func placeRecoveryMark() async throws {
+    /// Once it returns, no object is deleted for a whole grace period. It also proves that the caller can write.
+    ///
+    /// A recovery and a collector each place their mark before they look for the other's, so at least one sees the other.
+    /// The collector then stops, and the recovery waits for that.
+    package func placeRecoveryMark(waitingAtMost wait: Duration = deletionWait) async throws {
         try await place(.recovery(Hex.encode(try Crypto.randomBytes(16))))
+        let deadline: ContinuousClock.Instant = .now + wait
+        while try await marks().contains(where: \.isDeletion), .now < deadline {
+            try await Task.sleep(for: .milliseconds(500))
+        }
+    }
+
+    /// Like `delete`, but looks at the marks before each part.
+    ///
+    /// - Returns: false if they have changed.
+    package func delete(_ id: Bytes, whileMarksAre expected: Set<Mark>) async throws -> Bool {
+        var isAllowed = true
+        try await store.list(
+            prefix: partsPrefix(of: id), after: nil,
+            while: { (versions: [ObjectVersion]) -> Bool in
+                isAllowed = try await delete(versions, ifMarksAre: expected)
+                return isAllowed
+            })
+        return isAllowed
+    }
+
+    private func delete(_ versions: [ObjectVersion], ifMarksAre expected: Set<Mark>) async throws
+        -> Bool
+    {
+        let deadline: ContinuousClock.Instant = .now + Self.deletionTimeMax
+        let late = ObjectStoreError(
+            "\(store): a deletion took over \(Self.deletionTimeMax.components.seconds) seconds")
+        return try await withThrowingTaskGroup(of: Bool.self) { group in
+            group.addTask {
+                guard try await marks() == expected else { return false }
+                for version in versions {
+                    guard .now < deadline else { throw late }
+                    try await store.delete(version)
+                }
+                return true
+            }
+            group.addTask {
+                try await Task.sleep(until: deadline, clock: .continuous)
+                throw late
+            }
+            defer { group.cancelAll() }
+            return try await group.next() ?? false
+        }
     }
 
     package func remove(_ mark: Mark) async throws {
@@ -45,6 +100,7 @@ extension DocumentBucket {
             guard words.count == 2 else { return }
             if words[0] == "cluster" { marks.insert(.cluster(String(words[1]))) }
             if words[0] == "recovery" { marks.insert(.recovery(String(words[1]))) }
+            if words[0] == "deletion" { marks.insert(.deletion(String(words[1]))) }
         }
         return marks
     }

@@ -49,9 +49,11 @@ package struct DocumentBucket: Sendable {
     /// `FOLDER/ID.NNNNNN`.
     package func key(of id: Bytes, part: Int) -> String {
         let number = String(part)
-        return "\(folder)/\(Hex.encode(id))."
+        return partsPrefix(of: id)
             + String(repeating: "0", count: max(0, 6 - number.utf8.count)) + number
     }
+
+    func partsPrefix(of id: Bytes) -> String { "\(folder)/\(Hex.encode(id))." }
 
     /// nil for a key that is not a part in this folder.
     package func part(at key: String) -> (id: Bytes, number: Int)? {
@@ -105,7 +107,7 @@ package struct DocumentBucket: Sendable {
 
     /// Removes every version of every part, also of an unfinished upload.
     package func delete(_ id: Bytes) async throws {
-        try await store.list(prefix: "\(folder)/\(Hex.encode(id)).", after: nil) {
+        try await store.list(prefix: partsPrefix(of: id), after: nil) {
             (versions: [ObjectVersion]) -> Void in
             for version in versions { try await store.delete(version) }
         }

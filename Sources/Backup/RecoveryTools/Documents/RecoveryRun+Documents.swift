@@ -31,6 +31,7 @@ extension RecoveryRun {
                 "\(found.damagedCount.counting("document")) missing or altered (\(names.joined(separator: ", "))): try `spinectl documents repair` with each copy of the backups, and have the rest sent again"
             )
         }
+        if let omission = found.omission { tasks.append(omission) }
         if found.otherClusters > 0 {
             tasks.append(
                 "once the old cluster is gone for good, run `spinectl documents adopt`, so that unused documents are deleted again"

@@ -93,6 +93,7 @@ package struct RestoreOperation {
             lost = try await documents.restore()
             if dataDirectories.isEmpty { try await documents.startCheck(on: connection) }
         }
+        if member == nil { await (source as? RenamedSource)?.warnOfDetachedLinks(workspace) }
         return Result(source: source, time: time, states: states, lostDocuments: lost)
     }
 

@@ -122,7 +122,7 @@ struct DocumentRule: Sendable {
                     DocumentMarker.isContent(element), let content = Base64Decoder.decode(text),
                     content.count > settings.thresholdBytes
                 {
-                    do { document = try await settings.store.get().put(content) } catch {
+                    do { document = try await settings.storeForUpload().put(content) } catch {
                         let name = resource.type + (resource.hasNewID ? "" : "/\(resource.id)")
                         throw resource.located(db.failure(error, ofContentOf: name))
                     }

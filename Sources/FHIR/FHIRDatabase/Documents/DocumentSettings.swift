@@ -10,10 +10,24 @@ package final class DocumentSettings: Sendable {
     package let bytesMax: Int
     /// A failure if this member cannot make a client for the bucket.
     package let store: Result<DocumentStore, ObjectStoreError>
+    private let isFull: @Sendable () async throws -> Bool
 
-    package init(store: Result<DocumentStore, ObjectStoreError>, thresholdBytes: Int, bytesMax: Int)
-    {
+    /// - Parameter isFull: whether the documents have reached the setting `document-total-max`.
+    package init(
+        store: Result<DocumentStore, ObjectStoreError>, thresholdBytes: Int, bytesMax: Int,
+        isFull: @escaping @Sendable () async throws -> Bool
+    ) {
         (self.store, self.thresholdBytes, self.bytesMax) = (store, thresholdBytes, bytesMax)
+        self.isFull = isFull
+    }
+
+    /// - Throws: 507 if no further document may be stored.
+    package func storeForUpload() async throws -> DocumentStore {
+        guard try await isFull() else { return try store.get() }
+        throw FHIRFailure(
+            507, .noStore,
+            "Not done: the cluster's documents have reached the setting document-total-max, which keeps them within the size that a backup can hold. An operator should run spinectl doctor"
+        )
     }
 }
 

@@ -159,8 +159,14 @@ extension Database {
         guard Data(lines).range(of: marker) != nil else { return DocumentText(lines) }
         var (slots, output) = (DocumentSlots(), Bytes())
         for line in lines.split(separator: UInt8(ascii: "\n")) {
-            if Data(line).range(of: marker) != nil,
-                let resource = try? JSONParser.parse(Bytes(line)),
+            var marked: JSONValue?
+            if Data(line).range(of: marker) != nil {
+                do { marked = try JSONParser.parse(Bytes(line)) } catch {
+                    throw FHIRFailure(
+                        500, .exception, "A resource with a document is not valid JSON: \(error)")
+                }
+            }
+            if let resource = marked,
                 let type = resource["resourceType"]?.string, let id = resource["id"]?.string,
                 let revision = resource["meta"]?["versionId"]?.string.flatMap(EntityTag.version)
             {

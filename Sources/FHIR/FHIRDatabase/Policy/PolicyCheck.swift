@@ -110,8 +110,13 @@ struct PolicyCheck: Sendable {
             entries += inner.tree["entry"]?.array ?? []
         }
         if caller.kind == .user, filing.type == "Binary" {
-            for binary in [filing.tree] + (latest.map { [$0.tree] } ?? []) {
-                facts.label = max(facts.label, try contextLabel(of: binary, in: view))
+            let contexts: [Demographics.Confidentiality?] = try
+                ([filing.tree] + (latest.map { [$0.tree] } ?? [])).map {
+                    try contextLabel(of: $0, in: view)
+                }
+            for label in contexts { facts.label = max(facts.label, label ?? .unrestricted) }
+            if facts.label == .unrestricted, contexts.contains(nil) {
+                facts.label = try referrersLabel(ofBinary: filing.id, in: view)
             }
         }
         let name = "\(filing.type)/\(filing.id)"
@@ -167,16 +172,27 @@ struct PolicyCheck: Sendable {
         return facts
     }
 
-    /// The label of a Binary's `securityContext`, which counts after its deletion too. That of a person does not
-    /// extend to their records.
+    /// The label of a Binary's `securityContext`, which counts after its deletion too. nil without one, and for a person,
+    /// whose label does not extend to their records.
     private func contextLabel(of binary: JSONObject, in view: SearchView) throws
-        -> Demographics.Confidentiality
+        -> Demographics.Confidentiality?
     {
         guard let text = binary["securityContext"]?["reference"]?.string,
             let context = try view.lastContent(at: text),
             !Filing.personTypes.contains(context.key.type)
-        else { return .unrestricted }
+        else { return nil }
         return Filing(context.tree).label
+    }
+
+    /// The strictest label of the resources that have a Binary as their content. Links under any base count, because a
+    /// client chooses its `Host`, and a restore may rename the base. Common material, with too many referrers, has none.
+    private func referrersLabel(ofBinary id: String, in view: SearchView) throws
+        -> Demographics.Confidentiality
+    {
+        let referrers: [Resource] =
+            try view.patientRecords.referrers(of: Bytes("Binary/\(id)".utf8), anyBase: true) ?? []
+        return referrers.filter { !["Provenance", "AuditEvent"].contains($0.key.type) }
+            .map { Filing($0.tree).label }.max() ?? .unrestricted
     }
 }
 

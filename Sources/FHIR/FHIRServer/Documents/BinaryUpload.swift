@@ -166,7 +166,7 @@ struct BinaryUpload {
             if writer != nil { return try await writer?.append(bytes[...]) ?? () }
             inline += bytes
             guard let settings, inline.count > settings.thresholdBytes else { return }
-            writer = try DocumentWriter(to: settings.store.get())
+            writer = try DocumentWriter(to: try await settings.storeForUpload())
             try await writer?.append(inline[...])
             inline = []
         } catch {

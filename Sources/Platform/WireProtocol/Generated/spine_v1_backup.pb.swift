@@ -182,53 +182,113 @@ package nonisolated struct Spine_V1_CheckDocumentsResponse: Sendable {
   package init() {}
 }
 
-package nonisolated struct Spine_V1_DocumentReport: Sendable {
+package nonisolated struct Spine_V1_DocumentReport: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// When the last complete check ended; 0 for never.
-  package var checkedUs: UInt64 = 0
+  package var checkedUs: UInt64 {
+    get {_storage._checkedUs}
+    set {_uniqueStorage()._checkedUs = newValue}
+  }
 
   /// The objects that versions need, and their size.
-  package var documents: UInt64 = 0
+  package var documents: UInt64 {
+    get {_storage._documents}
+    set {_uniqueStorage()._documents = newValue}
+  }
 
-  package var bytes: UInt64 = 0
+  package var bytes: UInt64 {
+    get {_storage._bytes}
+    set {_uniqueStorage()._bytes = newValue}
+  }
 
   /// Of the objects whose digests were found right.
-  package var readBytes: UInt64 = 0
+  package var readBytes: UInt64 {
+    get {_storage._readBytes}
+    set {_uniqueStorage()._readBytes = newValue}
+  }
 
-  package var missing: UInt64 = 0
+  package var missing: UInt64 {
+    get {_storage._missing}
+    set {_uniqueStorage()._missing = newValue}
+  }
 
-  package var altered: UInt64 = 0
+  package var altered: UInt64 {
+    get {_storage._altered}
+    set {_uniqueStorage()._altered = newValue}
+  }
 
   /// Up to 1,000 of those.
-  package var damaged: [Spine_V1_DocumentReport.Damaged] = []
+  package var damaged: [Spine_V1_DocumentReport.Damaged] {
+    get {_storage._damaged}
+    set {_uniqueStorage()._damaged = newValue}
+  }
 
   /// The objects that no version needs: those that wait, and those that this check deleted.
-  package var orphans: UInt64 = 0
+  package var orphans: UInt64 {
+    get {_storage._orphans}
+    set {_uniqueStorage()._orphans = newValue}
+  }
 
-  package var deleted: UInt64 = 0
+  package var deleted: UInt64 {
+    get {_storage._deleted}
+    set {_uniqueStorage()._deleted = newValue}
+  }
 
   /// The other clusters that have used the folder. While there is one, nothing is deleted.
-  package var otherClusters: UInt32 = 0
+  package var otherClusters: UInt32 {
+    get {_storage._otherClusters}
+    set {_uniqueStorage()._otherClusters = newValue}
+  }
 
   /// Why orphans could not be deleted.
-  package var collectionFailure: String = String()
+  package var collectionFailure: String {
+    get {_storage._collectionFailure}
+    set {_uniqueStorage()._collectionFailure = newValue}
+  }
 
   /// Why and when a later check failed.
-  package var failure: String = String()
+  package var failure: String {
+    get {_storage._failure}
+    set {_uniqueStorage()._failure = newValue}
+  }
 
-  package var failedUs: UInt64 = 0
+  package var failedUs: UInt64 {
+    get {_storage._failedUs}
+    set {_uniqueStorage()._failedUs = newValue}
+  }
 
   /// The last request that a check has answered or failed to.
-  package var request: Int64 = 0
+  package var request: Int64 {
+    get {_storage._request}
+    set {_uniqueStorage()._request = newValue}
+  }
 
   /// The value of the setting document-bucket at that check.
-  package var bucket: String = String()
+  package var bucket: String {
+    get {_storage._bucket}
+    set {_uniqueStorage()._bucket = newValue}
+  }
 
   /// The number of scheduled checks, which chooses the objects that the next one reads.
-  package var turn: UInt64 = 0
+  package var turn: UInt64 {
+    get {_storage._turn}
+    set {_uniqueStorage()._turn = newValue}
+  }
+
+  /// The bases whose documents were not checked, because a restore, load, mirror or move kept them closed.
+  package var closedBases: [String] {
+    get {_storage._closedBases}
+    set {_uniqueStorage()._closedBases = newValue}
+  }
+
+  /// The setting document-total-max. Only in BackupStatus.
+  package var bytesMax: UInt64 {
+    get {_storage._bytesMax}
+    set {_uniqueStorage()._bytesMax = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -253,6 +313,8 @@ package nonisolated struct Spine_V1_DocumentReport: Sendable {
   }
 
   package init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Spine_V1_SignManifestRequest: Sendable {
@@ -610,104 +672,184 @@ nonisolated extension Spine_V1_CheckDocumentsResponse: SwiftProtobuf.Message, Sw
 
 nonisolated extension Spine_V1_DocumentReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DocumentReport"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}checked_us\0\u{1}documents\0\u{1}bytes\0\u{3}read_bytes\0\u{1}missing\0\u{1}altered\0\u{1}damaged\0\u{1}orphans\0\u{1}deleted\0\u{3}other_clusters\0\u{3}collection_failure\0\u{1}failure\0\u{3}failed_us\0\u{1}request\0\u{1}bucket\0\u{1}turn\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}checked_us\0\u{1}documents\0\u{1}bytes\0\u{3}read_bytes\0\u{1}missing\0\u{1}altered\0\u{1}damaged\0\u{1}orphans\0\u{1}deleted\0\u{3}other_clusters\0\u{3}collection_failure\0\u{1}failure\0\u{3}failed_us\0\u{1}request\0\u{1}bucket\0\u{1}turn\0\u{3}closed_bases\0\u{3}bytes_max\0")
+
+  fileprivate class _StorageClass {
+    var _checkedUs: UInt64 = 0
+    var _documents: UInt64 = 0
+    var _bytes: UInt64 = 0
+    var _readBytes: UInt64 = 0
+    var _missing: UInt64 = 0
+    var _altered: UInt64 = 0
+    var _damaged: [Spine_V1_DocumentReport.Damaged] = []
+    var _orphans: UInt64 = 0
+    var _deleted: UInt64 = 0
+    var _otherClusters: UInt32 = 0
+    var _collectionFailure: String = String()
+    var _failure: String = String()
+    var _failedUs: UInt64 = 0
+    var _request: Int64 = 0
+    var _bucket: String = String()
+    var _turn: UInt64 = 0
+    var _closedBases: [String] = []
+    var _bytesMax: UInt64 = 0
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _checkedUs = source._checkedUs
+      _documents = source._documents
+      _bytes = source._bytes
+      _readBytes = source._readBytes
+      _missing = source._missing
+      _altered = source._altered
+      _damaged = source._damaged
+      _orphans = source._orphans
+      _deleted = source._deleted
+      _otherClusters = source._otherClusters
+      _collectionFailure = source._collectionFailure
+      _failure = source._failure
+      _failedUs = source._failedUs
+      _request = source._request
+      _bucket = source._bucket
+      _turn = source._turn
+      _closedBases = source._closedBases
+      _bytesMax = source._bytesMax
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.checkedUs) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.documents) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.bytes) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.readBytes) }()
-      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.missing) }()
-      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.altered) }()
-      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.damaged) }()
-      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.orphans) }()
-      case 9: try { try decoder.decodeSingularUInt64Field(value: &self.deleted) }()
-      case 10: try { try decoder.decodeSingularUInt32Field(value: &self.otherClusters) }()
-      case 11: try { try decoder.decodeSingularStringField(value: &self.collectionFailure) }()
-      case 12: try { try decoder.decodeSingularStringField(value: &self.failure) }()
-      case 13: try { try decoder.decodeSingularUInt64Field(value: &self.failedUs) }()
-      case 14: try { try decoder.decodeSingularInt64Field(value: &self.request) }()
-      case 15: try { try decoder.decodeSingularStringField(value: &self.bucket) }()
-      case 16: try { try decoder.decodeSingularUInt64Field(value: &self.turn) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularUInt64Field(value: &_storage._checkedUs) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._documents) }()
+        case 3: try { try decoder.decodeSingularUInt64Field(value: &_storage._bytes) }()
+        case 4: try { try decoder.decodeSingularUInt64Field(value: &_storage._readBytes) }()
+        case 5: try { try decoder.decodeSingularUInt64Field(value: &_storage._missing) }()
+        case 6: try { try decoder.decodeSingularUInt64Field(value: &_storage._altered) }()
+        case 7: try { try decoder.decodeRepeatedMessageField(value: &_storage._damaged) }()
+        case 8: try { try decoder.decodeSingularUInt64Field(value: &_storage._orphans) }()
+        case 9: try { try decoder.decodeSingularUInt64Field(value: &_storage._deleted) }()
+        case 10: try { try decoder.decodeSingularUInt32Field(value: &_storage._otherClusters) }()
+        case 11: try { try decoder.decodeSingularStringField(value: &_storage._collectionFailure) }()
+        case 12: try { try decoder.decodeSingularStringField(value: &_storage._failure) }()
+        case 13: try { try decoder.decodeSingularUInt64Field(value: &_storage._failedUs) }()
+        case 14: try { try decoder.decodeSingularInt64Field(value: &_storage._request) }()
+        case 15: try { try decoder.decodeSingularStringField(value: &_storage._bucket) }()
+        case 16: try { try decoder.decodeSingularUInt64Field(value: &_storage._turn) }()
+        case 17: try { try decoder.decodeRepeatedStringField(value: &_storage._closedBases) }()
+        case 18: try { try decoder.decodeSingularUInt64Field(value: &_storage._bytesMax) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.checkedUs != 0 {
-      try visitor.visitSingularUInt64Field(value: self.checkedUs, fieldNumber: 1)
-    }
-    if self.documents != 0 {
-      try visitor.visitSingularUInt64Field(value: self.documents, fieldNumber: 2)
-    }
-    if self.bytes != 0 {
-      try visitor.visitSingularUInt64Field(value: self.bytes, fieldNumber: 3)
-    }
-    if self.readBytes != 0 {
-      try visitor.visitSingularUInt64Field(value: self.readBytes, fieldNumber: 4)
-    }
-    if self.missing != 0 {
-      try visitor.visitSingularUInt64Field(value: self.missing, fieldNumber: 5)
-    }
-    if self.altered != 0 {
-      try visitor.visitSingularUInt64Field(value: self.altered, fieldNumber: 6)
-    }
-    if !self.damaged.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.damaged, fieldNumber: 7)
-    }
-    if self.orphans != 0 {
-      try visitor.visitSingularUInt64Field(value: self.orphans, fieldNumber: 8)
-    }
-    if self.deleted != 0 {
-      try visitor.visitSingularUInt64Field(value: self.deleted, fieldNumber: 9)
-    }
-    if self.otherClusters != 0 {
-      try visitor.visitSingularUInt32Field(value: self.otherClusters, fieldNumber: 10)
-    }
-    if !self.collectionFailure.isEmpty {
-      try visitor.visitSingularStringField(value: self.collectionFailure, fieldNumber: 11)
-    }
-    if !self.failure.isEmpty {
-      try visitor.visitSingularStringField(value: self.failure, fieldNumber: 12)
-    }
-    if self.failedUs != 0 {
-      try visitor.visitSingularUInt64Field(value: self.failedUs, fieldNumber: 13)
-    }
-    if self.request != 0 {
-      try visitor.visitSingularInt64Field(value: self.request, fieldNumber: 14)
-    }
-    if !self.bucket.isEmpty {
-      try visitor.visitSingularStringField(value: self.bucket, fieldNumber: 15)
-    }
-    if self.turn != 0 {
-      try visitor.visitSingularUInt64Field(value: self.turn, fieldNumber: 16)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      if _storage._checkedUs != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._checkedUs, fieldNumber: 1)
+      }
+      if _storage._documents != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._documents, fieldNumber: 2)
+      }
+      if _storage._bytes != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._bytes, fieldNumber: 3)
+      }
+      if _storage._readBytes != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._readBytes, fieldNumber: 4)
+      }
+      if _storage._missing != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._missing, fieldNumber: 5)
+      }
+      if _storage._altered != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._altered, fieldNumber: 6)
+      }
+      if !_storage._damaged.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._damaged, fieldNumber: 7)
+      }
+      if _storage._orphans != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._orphans, fieldNumber: 8)
+      }
+      if _storage._deleted != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._deleted, fieldNumber: 9)
+      }
+      if _storage._otherClusters != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._otherClusters, fieldNumber: 10)
+      }
+      if !_storage._collectionFailure.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._collectionFailure, fieldNumber: 11)
+      }
+      if !_storage._failure.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._failure, fieldNumber: 12)
+      }
+      if _storage._failedUs != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._failedUs, fieldNumber: 13)
+      }
+      if _storage._request != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._request, fieldNumber: 14)
+      }
+      if !_storage._bucket.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._bucket, fieldNumber: 15)
+      }
+      if _storage._turn != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._turn, fieldNumber: 16)
+      }
+      if !_storage._closedBases.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._closedBases, fieldNumber: 17)
+      }
+      if _storage._bytesMax != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._bytesMax, fieldNumber: 18)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_DocumentReport, rhs: Spine_V1_DocumentReport) -> Bool {
-    if lhs.checkedUs != rhs.checkedUs {return false}
-    if lhs.documents != rhs.documents {return false}
-    if lhs.bytes != rhs.bytes {return false}
-    if lhs.readBytes != rhs.readBytes {return false}
-    if lhs.missing != rhs.missing {return false}
-    if lhs.altered != rhs.altered {return false}
-    if lhs.damaged != rhs.damaged {return false}
-    if lhs.orphans != rhs.orphans {return false}
-    if lhs.deleted != rhs.deleted {return false}
-    if lhs.otherClusters != rhs.otherClusters {return false}
-    if lhs.collectionFailure != rhs.collectionFailure {return false}
-    if lhs.failure != rhs.failure {return false}
-    if lhs.failedUs != rhs.failedUs {return false}
-    if lhs.request != rhs.request {return false}
-    if lhs.bucket != rhs.bucket {return false}
-    if lhs.turn != rhs.turn {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._checkedUs != rhs_storage._checkedUs {return false}
+        if _storage._documents != rhs_storage._documents {return false}
+        if _storage._bytes != rhs_storage._bytes {return false}
+        if _storage._readBytes != rhs_storage._readBytes {return false}
+        if _storage._missing != rhs_storage._missing {return false}
+        if _storage._altered != rhs_storage._altered {return false}
+        if _storage._damaged != rhs_storage._damaged {return false}
+        if _storage._orphans != rhs_storage._orphans {return false}
+        if _storage._deleted != rhs_storage._deleted {return false}
+        if _storage._otherClusters != rhs_storage._otherClusters {return false}
+        if _storage._collectionFailure != rhs_storage._collectionFailure {return false}
+        if _storage._failure != rhs_storage._failure {return false}
+        if _storage._failedUs != rhs_storage._failedUs {return false}
+        if _storage._request != rhs_storage._request {return false}
+        if _storage._bucket != rhs_storage._bucket {return false}
+        if _storage._turn != rhs_storage._turn {return false}
+        if _storage._closedBases != rhs_storage._closedBases {return false}
+        if _storage._bytesMax != rhs_storage._bytesMax {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -15,7 +15,10 @@ struct DocumentAdministration {
     /// nil without a bucket.
     func summary() async throws -> Spine_V1_DocumentReport? {
         let records = try await DocumentRecords.read(.linearizable, store, .system)
-        return records.url.isEmpty ? nil : records.report.withoutList
+        guard !records.url.isEmpty else { return nil }
+        var summary: Spine_V1_DocumentReport = records.report.withoutList
+        summary.bytesMax = UInt64(records.bytesMax)
+        return summary
     }
 
     func report() async throws -> Spine_V1_DocumentReport { try await records().report }
@@ -39,20 +42,32 @@ struct DocumentAdministration {
         return try await requestCheck(inFull: false)
     }
 
-    /// Refuses a value of `document-bucket` that would leave the documents behind. A bucket that is empty or cannot be
-    /// read may be replaced, so that a repair can fill another.
-    func admit(bucket url: String) async throws {
+    /// Refuses a value of `document-bucket` that would leave the documents behind, or might.
+    ///
+    /// - Parameter force: admits any new bucket, so that a repair can fill it.
+    func admit(bucket url: String, force: Bool) async throws {
         let records = try await DocumentRecords.read(.linearizable, store, .system)
-        guard url != records.url, let old = try records.bucket() else { return }
-        guard !url.isEmpty else {
-            guard try await Self.hasObjects(old) else { return }
-            throw EtcdError.precondition("document-bucket: \(records.url) still holds documents")
+        guard url != records.url, !records.url.isEmpty else { return }
+        if !url.isEmpty {
+            guard !force,
+                try await !Self.hasObjects(DocumentBucket(url: url, folder: records.folder))
+            else { return }
         }
-        guard (try? await Self.hasObjects(old)) == true,
-            try await !Self.hasObjects(DocumentBucket(url: url, folder: records.folder))
-        else { return }
+        let ifLost =
+            "If they are lost, name the new bucket with --force, and run `spinectl documents repair`"
+        do {
+            guard
+                try await Self.hasObjects(DocumentBucket(url: records.url, folder: records.folder))
+            else { return }
+        } catch let error as ObjectStoreError {
+            throw EtcdError.precondition(
+                "document-bucket: \(records.url) may hold documents, and cannot be read: \(error). Try again once it can. \(ifLost)"
+            )
+        }
         throw EtcdError.precondition(
-            "document-bucket: \(records.url) holds documents; first copy its folder \(records.folder) to the new location"
+            url.isEmpty
+                ? "document-bucket: \(records.url) still holds documents"
+                : "document-bucket: \(records.url) holds documents; first copy its folder \(records.folder) to the new location. \(ifLost)"
         )
     }
 

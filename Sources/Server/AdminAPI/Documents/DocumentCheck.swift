@@ -26,11 +26,12 @@ struct DocumentCheck {
     func run() async throws -> (Spine_V1_DocumentReport, OrphanCollector.Survey) {
         var (report, survey) = (Spine_V1_DocumentReport(), OrphanCollector.Survey(began: .now))
         let before = try await bases()
+        var closed: Set<String> = before.restoring
         for group in before.groups {
             var next: Bytes? = []
             while let first = next {
                 let page: DocumentPage = try await archive.documents(of: group, from: first)
-                if page.isClosed { survey.isComplete = false }
+                if page.isClosed { closed.insert(group.id.whole.name) }
                 for use in page.uses { survey.ids.insert(use.object.id) }
                 try await check(page.uses, in: group.id.whole, &report)
                 next = page.nextKey
@@ -38,7 +39,8 @@ struct DocumentCheck {
         }
         // A version may have moved to a group that was not read.
         let after = try await bases()
-        if before.isRestoring || after.isRestoring
+        report.closedBases = closed.sorted()
+        if !closed.isEmpty || !after.restoring.isEmpty
             || Set(before.groups.map(\.identity)) != Set(after.groups.map(\.identity))
         {
             survey.isComplete = false
@@ -46,17 +48,15 @@ struct DocumentCheck {
         return (report, survey)
     }
 
-    private func bases() async throws -> (groups: [ArchiveGroup], isRestoring: Bool) {
+    private func bases() async throws -> (groups: [ArchiveGroup], restoring: Set<String>) {
         let groups: [ArchiveGroup] = try await archive.groups().filter(\.id.isFHIR)
         let placements = try await archive.store.keyspaces(linearizable: true, .system).get()
             .placements
         let ids = Set(groups.map(\.id))
-        return (
-            groups,
-            placements.contains {
-                $0.keyspace.isFHIR && !$0.isDeleted && !ids.contains($0.keyspace)
-            }
-        )
+        let others = placements.filter {
+            $0.keyspace.isFHIR && !$0.isDeleted && !ids.contains($0.keyspace)
+        }
+        return (groups, Set(others.map(\.keyspace.whole.name)))
     }
 
     private func check(

@@ -42,6 +42,12 @@ package final class DocumentKeeper: Sendable {
         collector = Mutex(OrphanCollector(grace: schedule.grace))
     }
 
+    /// Whether the last check found that the documents have reached `document-total-max`, by this member's replica.
+    package static func isFull(_ store: any Store) async throws -> Bool {
+        let records = try await DocumentRecords.read(.serializable, store, .system)
+        return !records.url.isEmpty && records.report.bytes >= UInt64(records.bytesMax)
+    }
+
     /// Returns after the task is cancelled, once nothing reads the store any more.
     package func run() async {
         var running: (url: String, requested: Int64, task: Task<Void, Never>)?
@@ -50,9 +56,11 @@ package final class DocumentKeeper: Sendable {
         repeat {
             let isLeader: Bool = store.status(of: .system)?.ledTerm != nil
             let records: DocumentRecords? =
-                isLeader ? try? await DocumentRecords.read(.serializable, store, .system) : nil
+                isLeader ? await read(.serializable) : nil
             let hasBucket: Bool = records?.url.isEmpty == false
-            summary.withLock { $0 = hasBucket ? records?.report.withoutList : nil }
+            if !isLeader || records != nil {
+                summary.withLock { $0 = hasBucket ? records?.report.withoutList : nil }
+            }
             // A request must not wait for a scheduled check, which may take all day.
             if let last = running,
                 !isChecking.load(ordering: .acquiring) || last.url != records?.url
@@ -76,6 +84,26 @@ package final class DocumentKeeper: Sendable {
         await running?.task.value
     }
 
+    /// nil after a failure, which the log and the gauge then show. The loop tries again.
+    private func read(_ mode: ReadMode) async -> DocumentRecords? {
+        do { return try await DocumentRecords.read(mode, store, .system) } catch {
+            guard !Task.isCancelled else { return nil }
+            let failure = "\(error)"
+            let isNew: Bool = summary.withLock { summary in
+                var report = summary ?? Spine_V1_DocumentReport()
+                let before: String = exchange(&report.failure, with: failure)
+                summary = report
+                return before != failure
+            }
+            if isNew {
+                logger.warning(
+                    "failed to read the state of the documents' checks",
+                    metadata: ["cause": "\(failure)"])
+            }
+            return nil
+        }
+    }
+
     private func isDue(_ records: DocumentRecords) -> Bool {
         let report: Spine_V1_DocumentReport = records.report
         guard records.requested <= report.request, records.url == report.bucket else { return true }
@@ -89,8 +117,7 @@ package final class DocumentKeeper: Sendable {
 
     private func check() async {
         defer { isChecking.store(false, ordering: .releasing) }
-        guard let records = try? await DocumentRecords.read(.linearizable, store, .system),
-            !records.url.isEmpty, isDue(records)
+        guard let records = await read(.linearizable), !records.url.isEmpty, isDue(records)
         else { return }
         var (report, writes) = (records.report, [Operation]())
         do {

@@ -15,6 +15,8 @@ struct DocumentRecords: Sendable {
 
     /// The settings; empty without a bucket.
     var url = "", folder = ""
+    /// The setting `document-total-max`.
+    var bytesMax = 0
     /// Names this cluster in the bucket. No backup has it, so a restored cluster makes another.
     var token: String?
     var report = Spine_V1_DocumentReport()
@@ -48,6 +50,8 @@ struct DocumentRecords: Sendable {
             records.url = try text(ClusterSettings.Name.documentBucket.key) ?? ""
             guard !records.url.isEmpty else { return records }
             records.folder = try text(ClusterSettings.Name.documentFolder.key) ?? ""
+            let total: ClusterSettings.Name = .documentTotalMax
+            records.bytesMax = ClusterSettings.bytes(try text(total.key) ?? total.defaultValue) ?? 0
             records.token = try text(tokenKey)
             let stored: Bytes = try reader.record(reportKey)?.value ?? []
             records.report = try Spine_V1_DocumentReport(serializedBytes: stored)

@@ -22,7 +22,9 @@ struct GroupDocuments: Sendable {
         retries = request.isPoint || isWhole ? .patient : .brief
         packer = DocumentPacker(
             request.isPoint ? .point : .segment, store: repository.retrying(retries),
-            policy: try request.settings.policy(), now: store.now)
+            policy: try request.settings.policy(), now: store.now,
+            // In a segment's small packs, a whole base would not fit into a manifest.
+            packBytes: isWhole ? Pack.bytesTarget : nil)
     }
 
     mutating func add(_ rows: Bytes) async throws {

@@ -132,6 +132,9 @@ package struct SettingsService: StoreService {
                 "\(name.rawValue): the server chooses it when document-bucket is first set")
         }
         let value = try checked(name, request.value)
+        guard !request.force || name == .documentBucket && !value.isEmpty else {
+            throw EtcdError.malformed("--force applies only to a new value of document-bucket")
+        }
         try await access.requireLevelFour(for: "changing a setting", context)
         try await requireLevel(for: name, value, context)
         if ClusterSettings.Name.bases.contains(name), let base = KeyspaceID(name: value) {
@@ -148,7 +151,8 @@ package struct SettingsService: StoreService {
             throw EtcdError.precondition("\(name.rawValue): \(error)")
         }
         if name == .documentBucket {
-            try await DocumentAdministration(store: follower.store).admit(bucket: value)
+            try await DocumentAdministration(store: follower.store).admit(
+                bucket: value, force: request.force)
         }
         store.auditRequest("change of the setting \(name.rawValue)", context)
         // Without a record, encryption is noted again once the members have keys.

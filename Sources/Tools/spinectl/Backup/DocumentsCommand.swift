@@ -23,7 +23,7 @@ struct DocumentsCommand: AsyncParsableCommand {
     struct Check: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "check", abstract: "Have the cluster read every document now.",
-            discussion: "The exit code is 1 if any is missing or altered.",
+            discussion: "The exit code is 1 if any is missing or altered, or if a base is closed.",
             examples: ["spinectl documents check --quick"])
 
         @OptionGroup var connection: ConnectionOptions
@@ -91,7 +91,7 @@ struct DocumentsCommand: AsyncParsableCommand {
         func run() async throws {
             try await reportingFailures {
                 let report = try await connection.run { try await $0.adoptDocuments() }
-                try DocumentsCommand.show(report, output)
+                try DocumentsCommand.show(report, needsAllBases: false, output)
             }
         }
     }
@@ -105,10 +105,12 @@ struct DocumentsCommand: AsyncParsableCommand {
         var otherClusters: UInt32
         var repaired: Int?
         var damaged: [Damaged]
+        var closedBases: [String]
     }
 
     private static func show(
-        _ report: Spine_V1_DocumentReport, repaired: Int? = nil, _ output: OutputOptions
+        _ report: Spine_V1_DocumentReport, repaired: Int? = nil, needsAllBases: Bool = true,
+        _ output: OutputOptions
     ) throws {
         let summary = Summary(
             documents: report.documents, bytes: report.bytes, readBytes: report.readBytes,
@@ -116,7 +118,7 @@ struct DocumentsCommand: AsyncParsableCommand {
             deleted: report.deleted, otherClusters: report.otherClusters, repaired: repaired,
             damaged: report.damaged.map {
                 Summary.Damaged(base: $0.base, resource: $0.resource, problem: $0.problem)
-            })
+            }, closedBases: report.closedBases)
         var lines: [String] = report.damaged.map {
             printable("DAMAGED \($0.base)/\($0.resource): \($0.problem)")
         }
@@ -134,6 +136,10 @@ struct DocumentsCommand: AsyncParsableCommand {
             complain(
                 "warning: another cluster has used this folder, so nothing is deleted; see `spinectl documents adopt --help`"
             )
+        }
+        if let omission = report.omission.map({ printable($0) }) {
+            if needsAllBases, report.damagedCount == 0 { throw refusal(omission) }
+            complain("warning: \(omission)")
         }
         guard report.damagedCount > 0 else { return }
         throw refusal(

@@ -96,6 +96,9 @@ struct SettingsSetCommand: AsyncParsableCommand {
         help: "The new value (docs/reference/settings.md). For eps-authorities, a PEM or DER file.")
     var value: String
 
+    @Flag(help: "For document-bucket: accept a new bucket that lacks the old one's documents.")
+    var force = false
+
     /// Only the file's certificates are sent, never a key beside them.
     private func authorities() throws -> String {
         let limit = 1 << 20
@@ -122,7 +125,13 @@ struct SettingsSetCommand: AsyncParsableCommand {
         try await connection.runOnCluster { client in
             let before = try await client.clusterSettings().settings.first { $0.name == name }?
                 .value
-            try SettingsCommand.print(try await client.setClusterSetting(name, to: value), output)
+            try SettingsCommand.print(
+                try await client.setClusterSetting(name, to: value, force: force), output)
+            if force {
+                complain(
+                    "warning: documents that the new bucket lacks cannot be read until `spinectl documents repair` has restored them"
+                )
+            }
             if let risk = ClusterSettings.Name(rawValue: name)?.risk(of: value) {
                 complain("warning: \(name) \(risk)")
             }
