@@ -493,7 +493,7 @@ let package = Package(
         test(
             "OperatorToolsTests",
             ["Diagnosis", "MultiRaft", "OperatorTools", "Primitives", "WireProtocol"]),
-        test("CommandLineTests", ["spinectl", "spined", arguments]),
+        test("CommandLineTests", ["spinectl", "spined", "NodeRuntime", arguments]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),
         test("MultiRaftTests", ["MultiRaft", "Consensus", "Primitives"]),

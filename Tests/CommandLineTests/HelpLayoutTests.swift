@@ -1,7 +1,9 @@
 import ArgumentParser
+import NodeRuntime
 import Testing
 
 @testable import spinectl
+@testable import spined
 
 @Suite struct HelpLayoutTests {
     private func leaves(of command: any ParsableCommand.Type) -> [any ParsableCommand.Type] {
@@ -11,10 +13,16 @@ import Testing
 
     private func lines(_ help: String) -> [Substring] { help.split(separator: "\n") }
 
+    private func help(of command: any ParsableCommand.Type) -> [Substring] {
+        let sections =
+            command is Spined.Type ? Spined.optionSections : OptionSection.all(of: command)
+        return lines(HelpLayout.arranged(command.helpMessage(columns: 80), in: sections))
+    }
+
     @Test func everyHelpKeepsItsLinesAndStartsWithFewOptions() {
-        for command in leaves(of: Spinectl.self) {
+        for command in leaves(of: Spinectl.self) + [Spined.self] {
             let plain: String = command.helpMessage(columns: 80)
-            let arranged: [Substring] = lines(HelpLayout.arranged(plain, of: command))
+            let arranged: [Substring] = help(of: command)
             let kept: [Substring] = arranged.filter { !$0.hasSuffix("OPTIONS:") }.sorted()
             let given: [Substring] = lines(plain).filter { $0 != "OPTIONS:" }.sorted()
             #expect(kept == given, "\(command)")
@@ -22,7 +30,7 @@ import Testing
             let first = arranged.drop { !$0.hasSuffix("OPTIONS:") }.dropFirst()
                 .prefix { $0.hasPrefix(" ") }
             let count: Int = first.count { $0.hasPrefix("  -") }
-            #expect(count <= 12, "\(command) needs sections in OptionSection.own")
+            #expect(count <= 12, "\(command) needs more sections")
 
             let words = Set(plain.split { " ,\n".contains($0) })
             let unknown: [String] = OptionSection.own(of: command).flatMap(\.names).filter {
@@ -34,7 +42,7 @@ import Testing
 
     @Test func aRestoreShowsItsKeysAndItsMomentFirst() {
         let command = Spinectl.command(namedBy: ["help", "backup", "restore"])
-        let help: [Substring] = lines(HelpLayout.arranged(command.helpMessage(), of: command))
+        let help: [Substring] = help(of: command)
         let titles: [Substring] = help.filter { $0.hasSuffix("OPTIONS:") }
         #expect(titles.first == "COMMON OPTIONS:")
         #expect(titles.suffix(2) == ["CONNECTION OPTIONS:", "OTHER OPTIONS:"])

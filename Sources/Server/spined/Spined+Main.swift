@@ -17,7 +17,10 @@ extension Spined {
             for warning in given.warnings { command.log.format.say(warning, level: .warning) }
             try await command.run()
         } catch {
-            guard exitCode(for: error) != .success else { exit(withError: error) }
+            guard exitCode(for: error) != .success else {
+                print(HelpLayout.arranged(fullMessage(for: error), in: optionSections))
+                exit()
+            }
             func value(_ flag: String) -> String? {
                 if let arguments { return arguments.value(of: flag) }
                 return StartArguments.uncheckedValue(

@@ -1,4 +1,5 @@
 import ArgumentParser
+import NodeRuntime
 import ProductVersion
 import RecoveryTools
 
@@ -74,7 +75,8 @@ struct Spinectl: AsyncParsableCommand {
         } catch let error where parser.exitCode(for: error) == .success {
             // Help, the version or a completion script.
             let text = parser.fullMessage(for: error)
-            if !text.isEmpty { print(HelpLayout.arranged(text, of: command(namedBy: words))) }
+            let sections = OptionSection.all(of: command(namedBy: words))
+            if !text.isEmpty { print(HelpLayout.arranged(text, in: sections)) }
         } catch {
             _ = StandardStreams.finish()
             parser.exit(withError: error)

@@ -129,7 +129,7 @@ package struct ArchivePlanner {
                 [.keyspaceDeletion, .retention].contains($0.kind)
             }
             .prefix(10).map {
-                "a revert cannot undo the \($0); see `spinectl snapshot restore --as`"
+                "a revert cannot undo the \($0); see `spinectl backup restore --as`"
             }
             plan.warnings += lasting
             let excluded = Exclusions(plan.exclusions)

@@ -1,7 +1,8 @@
 import ArgumentParser
+import NodeRuntime
 
 extension OptionSection {
-    /// In the order of the help. An option belongs to the first section that names it.
+    /// In the order of the help.
     static func all(of command: any ParsableCommand.Type) -> [OptionSection] {
         let own: [OptionSection] = own(of: command)
         return (own.isEmpty ? [.common("")] : own) + shared

@@ -1,38 +1,42 @@
-import ArgumentParser
-
-/// Options that a command's help lists under one title.
-struct OptionSection {
+/// Options that the help of `spined` or `spinectl` lists under one title.
+package struct OptionSection {
     let title: String
-    /// Long names, without their dashes.
-    let names: [String]
+    /// Long names, without their dashes. One that ends in `*` is a prefix.
+    package let names: [String]
 
     /// - Parameter names: with spaces between them.
-    init(_ title: String, _ names: String) {
+    package init(_ title: String, _ names: String) {
         (self.title, self.names) = (title, names.split(separator: " ").map(String.init))
     }
 
     /// The first section. It also takes the options that no section names.
-    static func common(_ names: String) -> OptionSection { OptionSection("Common", names) }
+    package static func common(_ names: String) -> OptionSection { OptionSection("Common", names) }
 }
 
 /// Sorts the options of a long help into sections, with the common ones first. ArgumentParser's own titles cannot: it
 /// prints titled options before the others, and gives a nested group the title of the outer one.
-enum HelpLayout {
+package enum HelpLayout {
     /// A help with more options than this gets sections.
-    static let unsortedOptionsMax = 10
+    private static let unsortedOptionsMax = 10
 
-    /// - Parameter help: any message of ArgumentParser. One without a list of options is returned as it is.
-    static func arranged(_ help: String, of command: any ParsableCommand.Type) -> String {
+    /// - Parameters:
+    ///   - help: any message of ArgumentParser. One without a list of options is returned as it is.
+    ///   - sections: at least one. An option belongs to the first that names it.
+    package static func arranged(_ help: String, in sections: [OptionSection]) -> String {
         var lines: [Substring] = help.split(separator: "\n", omittingEmptySubsequences: false)
         guard let heading = lines.firstIndex(of: "OPTIONS:") else { return help }
         let end: Int = lines[heading...].firstIndex(of: "") ?? lines.endIndex
         var options = options(in: lines[(heading + 1)..<end])
         guard options.count > unsortedOptionsMax else { return help }
 
-        let sections: [OptionSection] = OptionSection.all(of: command)
         var bodies: [[Substring]] = sections.map { section in
             section.names.flatMap { name -> [Substring] in
-                options.firstIndex { $0.name == name }.map { options.remove(at: $0).lines } ?? []
+                func isNamed(_ option: (name: String, lines: [Substring])) -> Bool {
+                    name.hasSuffix("*")
+                        ? option.name.hasPrefix(name.dropLast()) : option.name == name
+                }
+                defer { options.removeAll(where: isNamed) }
+                return options.filter(isNamed).flatMap(\.lines)
             }
         }
         bodies[0] += options.flatMap(\.lines)
