@@ -43,7 +43,7 @@ wanted() {
 if [ $# -eq 0 ]; then
     whole=()
     select_areas --full | awk '$2 != "-" { print "skipped the area " $1 ": it needs " ($2 == "root" ? "root" : \
-        $2 == "build" ? "another build" : "a " $2) ", and runs with --full" }' >>"$SPINE_SKIPS"
+        $2 == "build" ? "another build" : $2 == "long" ? "minutes" : "a " $2) ", and runs with --full" }' >>"$SPINE_SKIPS"
 fi
 
 # build TITLE CONFIGURATION "PROGRAM..." OPTION...: one check. It prints the time of each module that it compiles.

@@ -169,7 +169,7 @@ def test_every_file_of_tests_is_in_an_area():
     files = sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("Tests/*/*_test.py"))
     assert sorted(row[3] for row in select("--full") if row[3:]) == files
     default = select()
-    assert {row[1] for row in select("--full") if row not in default} == {"root", "browser", "build"}
+    assert {row[1] for row in select("--full") if row not in default} == {"root", "browser", "build", "long"}
 
 
 @pytest.mark.parametrize(("word", "files"), [

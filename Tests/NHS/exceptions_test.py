@@ -74,18 +74,24 @@ class Town:
         rows = [organisations.row(self.ours, status="INACTIVE", closed="20200101"), organisations.row(self.theirs)]
         organisations.Directory(self.node, self.pds_token).load(rows).ok()
 
-    def listed(self, code, **query):
+    def if_complete(self, code, **query):
         """The entries of all pages; None while the list is incomplete or unavailable."""
         response = self.eps.exceptions(organisation=code, **query)
         if response.status == 503 or not (page := response.ok().json)["complete"]:
             return None
-        rest = self.listed(code, **query | {"page": page["next"]}) if "next" in page else []
+        rest = self.if_complete(code, **query | {"page": page["next"]}) if "next" in page else []
         return None if rest is None else page["exceptions"] + rest
+
+    def listed(self, code, **query):
+        """Waits for a sweep to end."""
+        found = []
+        eventually("a complete list", lambda: found.append(self.if_complete(code, **query)) or found[-1] is not None)
+        return found[-1]
 
     def expect(self, code, *wanted, **query):
         """Waits until the list is exactly these pairs of a prescription and a kind or a cause. Returns the entries by ID."""
         def is_listed():
-            found[:] = [self.listed(code, **query)]
+            found[:] = [self.if_complete(code, **query)]
             return found[0] is not None and len(found[0]) == len(wanted) and all(
                 any(each["prescriptionId"] == p.id and word in (each["kind"], each.get("cause")) for each in found[0]) for p, word in wanted)
 
@@ -121,6 +127,18 @@ def town(cluster):
 
 def cli(town, token):
     return Spinectl(town.cluster.binaries, {"SPINE_FHIR_TOKEN": token}, lambda: ["--url", town.node.fhir])
+
+
+def whole_list(spinectl, *words):
+    """The output of `eps exceptions`. Entries can appear before the sweep that a closure starts, during which it exits with 2."""
+    def is_complete():
+        runs.append(spinectl.run("eps", "exceptions", *words))
+        return runs[-1].returncode != 2
+
+    runs = []
+    eventually("a complete list", is_complete)
+    assert runs[-1].returncode == 0, runs[-1].stderr
+    return runs[-1].stdout
 
 
 def metric(cluster, kind):
@@ -175,13 +193,13 @@ def test_a_closed_pharmacys_repeat_is_freed_and_dispensed_once(town, cluster):
         town.expect(town.ours, (repeat, CLOSED))
         assert "closed" in town.eps.send(repeat.release(town.theirs)).error(400, "PRESCRIPTION_WITH_ANOTHER_DISPENSER").text
     with check("spinectl lists and acknowledges"):
-        listing = ["eps", "exceptions", "--organisation", town.practice]
-        assert practice.json(*listing) == {"complete": True, "exceptions": town.listed(town.practice)}
+        own = ["--organisation", town.practice]
+        assert json.loads(whole_list(practice, *own, "--output", "json")) == {"complete": True, "exceptions": town.listed(town.practice)}
         practice.ok("eps", "acknowledge", waiting.id, "--kind", "stranded", "--organisation", town.practice)
-        assert [line.split()[0] for line in practice.ok(*listing).stdout.splitlines()] == ["PRESCRIPTION", repeat.id]
-        assert "acknowledged" in practice.ok(*listing, "--all", "--kind", "stranded", "--kind", "uncollected").stdout
-        practice.fails(*listing, "--kind", "lost", saying="lost")
-        assert repeat.id in cli(town, cluster.login("root")).ok("eps", "exceptions").stdout
+        assert [line.split()[0] for line in whole_list(practice, *own).splitlines()] == ["PRESCRIPTION", repeat.id]
+        assert "acknowledged" in whole_list(practice, *own, "--all", "--kind", "stranded", "--kind", "uncollected")
+        practice.fails("eps", "exceptions", *own, "--kind", "lost", saying="lost")
+        assert repeat.id in whole_list(cli(town, cluster.login("root")))
     with check("the practice frees it, and a repetition changes nothing"):
         practice.fails(*free[:4], town.theirs, *free[5:], saying="HTTP 400")
         request_id = rx.new_id()
@@ -493,4 +511,4 @@ def test_a_few_exceptions_among_thousands_and_a_closure_of_many_pages(town):
     town.close()
     town.expect(town.practice, (lost, "nomination-removed"), *((p, CLOSED) for p in affected[:150]), *((p, "pharmacy-closed") for p in affected[150:]))
     assert "next" in town.eps.exceptions(organisation=town.practice).json
-    assert len(cli(town, town.token).json("eps", "exceptions", "--organisation", town.ours)["exceptions"]) == 150
+    assert len(json.loads(whole_list(cli(town, town.token), "--organisation", town.ours, "--output", "json"))["exceptions"]) == 150
