@@ -28,6 +28,33 @@ import Testing
         #expect(try VersionRow.decodeAll(documented) == [Self.put, Self.deletion])
     }
 
+    @Test func reusedTermsGiveTheSameVersionsAndLeaveEarlierOnesAlone() throws {
+        var generator = SeededGenerator(seed: 82)
+        func text() -> Bytes {
+            (0..<Int.random(in: 1...40, using: &generator)).map { _ in
+                .random(in: 0...255, using: &generator)
+            }
+        }
+        var terms: [IndexTerm] = []
+        var kept: [(decoded: RecordVersion, original: RecordVersion)] = []
+        for round in 0..<300 {
+            var version = round % 7 == 0 ? Self.deletion : Self.put
+            if var record = version.record {
+                record.terms = (0..<Int.random(in: 0...6, using: &generator)).map { _ in
+                    IndexTerm(name: text(), value: text())
+                }.sortedWithoutDuplicates()
+                version.kind = .put(record)
+            }
+            var row = VersionRow.encode(version)[...]
+            var fields = ByteReader(try RowView(taking: &row).fields)
+            let decoded = try RecordVersion(
+                key: version.key, decodingFields: &fields, reusing: &terms)
+            #expect(decoded == version && fields.remaining == 0)
+            if round % 3 == 0 { kept.append((decoded, version)) }
+        }
+        #expect(kept.allSatisfy { $0.decoded == $0.original })
+    }
+
     /// The same, "Record checksum".
     @Test func aChecksumIsEncodedAsDocumented() throws {
         var version = Self.put

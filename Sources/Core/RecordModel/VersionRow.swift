@@ -128,6 +128,28 @@ extension RecordVersion {
 
     /// Reads what `encodeFields` wrote. Refuses terms that are not in order.
     package init(key: Bytes, decodingFields reader: inout ByteReader) throws(DecodingFailure) {
+        try self.init(key: key, decodingFields: &reader) { reader throws(DecodingFailure) in
+            try reader.readTerms()
+        }
+    }
+
+    /// The same, for many rows in turn.
+    ///
+    /// - Parameter terms: those of the previous row. Their memory is used again unless its version is still in use.
+    package init(
+        key: Bytes, decodingFields reader: inout ByteReader, reusing terms: inout [IndexTerm]
+    ) throws(DecodingFailure) {
+        try self.init(key: key, decodingFields: &reader) { reader throws(DecodingFailure) in
+            try reader.readTerms(into: &terms)
+            return terms
+        }
+    }
+
+    @inline(__always)
+    private init(
+        key: Bytes, decodingFields reader: inout ByteReader,
+        readTerms: (inout ByteReader) throws(DecodingFailure) -> [IndexTerm]
+    ) throws(DecodingFailure) {
         let tagOffset = reader.offset
         let tag = try reader.read(UInt8.self, "kind")
         let isDeletion = tag & Self.deletionTag != 0
@@ -151,7 +173,7 @@ extension RecordVersion {
             let version = try reader.readPositive("version")
             let lease = Int64(bitPattern: try reader.readVarint("lease"))
             let termsOffset = reader.offset
-            let terms = try reader.readTerms()
+            let terms = try readTerms(&reader)
             guard terms.isStrictlyAscending else {
                 throw .invalid(field: "terms", offset: termsOffset)
             }
@@ -197,6 +219,19 @@ extension ByteReader {
         terms.reserveCapacity(count)
         for _ in 0..<count { terms.append(try readTerm()) }
         return terms
+    }
+
+    fileprivate mutating func readTerms(into terms: inout [IndexTerm]) throws(DecodingFailure) {
+        func overwrite(_ bytes: inout Bytes, with new: ArraySlice<UInt8>) {
+            new.withUnsafeBufferPointer { bytes.replaceSubrange(bytes.indices, with: $0) }
+        }
+        let count = try readCount("terms", elementBytesMin: 2)
+        if terms.count > count { terms.removeLast(terms.count - count) }
+        for index in terms.indices {
+            overwrite(&terms[index].name, with: try readLengthPrefixed("term.name"))
+            overwrite(&terms[index].value, with: try readLengthPrefixed("term.value"))
+        }
+        while terms.count < count { terms.append(try readTerm()) }
     }
 
     mutating func readTerm() throws(DecodingFailure) -> IndexTerm {

@@ -212,7 +212,7 @@ import Testing
             keyspace: .default, point: reader.restorePoint, metadata: KeyspaceMetadata())
         let batch = ShardLoader.Batch(
             pieces: [try reader.exportedRows()[...]], lower: nil, upper: bytes("z"))
-        try loader.ingest(batch, into: engine)
+        try loader.write(batch, for: engine).install()
         var (rows, sorted) = ([(Bytes, Bytes)](), PackedRows())
         let tally = try loader.derive(
             batch, emit: { try $0.tables.forEach { rows.append((Bytes($0), Bytes($1))) } })

@@ -12,11 +12,16 @@ final class ParallelLoad {
     /// Groups that are finished at once. Each has its own sorters' files and memory.
     private static let groupsMax = min(GroupBuild.jobsMax - 1, 4)
 
+    /// Passes from the thread that has written the tables to the one that installs them.
+    private struct Written: @unchecked Sendable { let tables: ShardLoader.Tables }
+
     private let builder: GroupBuilder
     private let restoreID: String
     private let engine: any StorageEngine
     private let directory: RestoredDirectory?
     private let batchBytes: Int
+    /// These hold no batch, so the cores go on to later batches while the disk works.
+    private let installations = OrderedJobs()
     private var finishing: [Task<Void, any Error>] = []
 
     /// - Parameter directory: keeps the checkpoints.
@@ -41,6 +46,7 @@ final class ParallelLoad {
 
     private func settle(_ jobs: OrderedJobs) async throws {
         try await jobs.collect(leaving: 0)
+        try await installations.collect(leaving: 0)
         while !finishing.isEmpty { try await finishing.removeFirst().cancellableValue }
     }
 
@@ -65,12 +71,16 @@ final class ParallelLoad {
         let batches = try build.batches(after: resumed, bytesTarget: bytes)
         while let batch = try await next(of: batches, jobs) {
             try await build.start(batch, in: jobs) { [loader = build.loader, engine] _ in
-                try loader.ingest(batch, into: engine)
-            } then: { [directory, upper = batch.upper] in
-                try directory?.setCheckpoint(upper, of: keyspace.id)
+                Written(tables: try loader.write(batch, for: engine))
+            } then: { [installations, directory, upper = batch.upper] written in
+                installations.start({ try written.tables.install() }) {
+                    try directory?.setCheckpoint(upper, of: keyspace.id)
+                }
+                try await installations.collect(leaving: GroupBuild.jobsMax - 1)
             }
         }
         jobs.append { [self] in
+            try await installations.collect(leaving: 0)
             try build.check(advice: directory.map { "; delete \($0.path)" } ?? "")
             if finishing.count == Self.groupsMax {
                 try await finishing.removeFirst().cancellableValue

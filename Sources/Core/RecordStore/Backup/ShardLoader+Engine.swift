@@ -2,7 +2,7 @@ import Primitives
 import RecordModel
 import StorageEngine
 
-/// Ingests the rows into the engine of a node that has never run. Each call is durable when it returns, and several
+/// Ingests the rows into the engine of a node that has never run. Each installation is durable when it returns, and several
 /// threads may work on different keys. After `complete`, the shard is a verified restore at log index 1, which the
 /// cluster activates when it first has a leader.
 extension ShardLoader {
@@ -11,8 +11,18 @@ extension ShardLoader {
         try AppliedState.load(from: try engine.makeReadOnceView(), layout).restore != nil
     }
 
-    /// Stores a batch in `current` and `history`.
-    package func ingest(_ batch: Batch, into engine: any StorageEngine) throws {
+    /// The table files of a batch, which are no part of the engine yet.
+    package struct Tables {
+        fileprivate let replacements: [(tables: (any Replacement)?, upper: Bytes)]
+
+        /// Syncs, verifies and ingests them, so it mostly waits for the disk. Call it once.
+        package func install() throws {
+            for (tables, upper) in replacements { try tables?.install(below: upper) }
+        }
+    }
+
+    /// Writes a batch's rows of `current` and `history`.
+    package func write(_ batch: Batch, for engine: any StorageEngine) throws -> Tables {
         // Batches must not overlap, or RocksDB would have to merge them.
         let spans = [
             KeySpan(
@@ -30,8 +40,10 @@ extension ShardLoader {
             }
             try tables[table]?.add(key, value)
         }
-        try tables[0]?.install(below: layout.current(batch.upper) + [0])
-        try tables[1]?.install(below: layout.history(of: batch.upper).upper)
+        return Tables(replacements: [
+            (tables[0], layout.current(batch.upper) + [0]),
+            (tables[1], layout.history(of: batch.upper).upper),
+        ])
     }
 
     /// The next batch of the keys that an interrupted run has ingested; nil after the last.

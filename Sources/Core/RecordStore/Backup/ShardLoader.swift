@@ -173,6 +173,7 @@ package struct ShardLoader: Sendable {
         _ batch: Batch, progress: (UInt64) -> Void = { _ in }, emit: (Output) throws -> Void
     ) throws -> Tally {
         var (restore, tally, rows) = (RestoreState("", to: point), Tally(), Output())
+        var terms: [IndexTerm] = []
         func flush() throws {
             try emit(rows)
             rows.removeAll()
@@ -181,7 +182,7 @@ package struct ShardLoader: Sendable {
         }
         try batch.forEach { key, row, isCurrent in
             var fields = ByteReader(row.fields)
-            let version = try RecordVersion(key: key, decodingFields: &fields)
+            let version = try RecordVersion(key: key, decodingFields: &fields, reusing: &terms)
             try fields.expectEnd()
             if let fault = restore.fault(in: version, skipped: point.skippedRevisions) {
                 throw RecordStoreError.inconsistent("a row of the backup: \(fault)")
