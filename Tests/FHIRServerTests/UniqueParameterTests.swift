@@ -25,6 +25,24 @@ import Testing
         "PUT Patient/\(id) \(body(id, values))"
     }
 
+    /// A guard without clauses would conflict with every write of a Patient.
+    @Test func aKeptValueIsGuardedByItsTermWhileTheIndexIsIncomplete() async throws {
+        try await withAccess(storing: []) { fhir, _ in
+            try await fhir.expect("201 \(Self.define())\n201 \(Self.put("a", "1"))")
+            try await fhir.index()
+            let view = try SearchView(fhir.service.reader())
+            view.ignoreIndex()
+            let unique = try #require(try UniqueParameter.all(in: view, since: .none).first)
+            let stored = try #require(try view.resource(Bytes("Patient/a".utf8)))
+            var check = UniquenessCheck(
+                view, writing: [(stored.record.key, stored.tree)], deleting: [])
+            let duplicate = try check.duplicate(of: unique, isNew: false)
+            let guarded: [[[TermRange]]] = check.guards.map(\.clauses)
+            let terms: [TermRange] = try unique.terms(in: stored.tree).map(TermRange.exact)
+            #expect(duplicate == nil && guarded == [[terms]])
+        }
+    }
+
     @Test func aTypeThatDoesNotFitItsPathIsRefused() async throws {
         func composite(_ expression: String) -> String {
             let definition = "'definition':'http://hl7.org/fhir/SearchParameter/"

@@ -128,7 +128,14 @@ package struct UniquenessCheck {
                 .indexing, "A unique parameter needs the search index, which is not started yet")
         }
         let isIndexed = view.isIndexed(unique.parameter)
-        guard isNew || !gained.isEmpty else { return ([], isIndexed) }
+        guard isNew || !gained.isEmpty else {
+            // The guard tests only later writes, which have their terms even while the index is incomplete.
+            let hasTerms: Bool =
+                view.definition?.specs.contains {
+                    unique.parameter.id.suffix(8).elementsEqual(Term.bytes($0.digest))
+                } == true
+            return ([], hasTerms)
+        }
         if isNew || !isIndexed {
             let limit = view.limits.unindexedMax
             let all = try view.reader.keys(in: .prefix(prefix), limit: limit + 1)
