@@ -14,6 +14,7 @@ from lib import prescriptions, processes
 from lib.backups import wait_archived
 from lib.demographics import security
 from NHS import eps_client, retention_test
+from Recovery.relay import paused_at
 from Recovery.support import content, manifests, moment
 
 LONDON = ["--fhir-time-zone", "Europe/London"]
@@ -168,6 +169,26 @@ def test_a_forged_index_is_found_without_a_drill(site, monkeypatch, online):
     with check("a new pass clears the finding"):
         assert http("POST", f"{cluster.nodes[0].fhir}/$reindex")[0] == 202
         processes.wait_until("the end of the finding", lambda: not is_reported(), PATIENCE, 0.2)
+
+
+@pytest.mark.parametrize("cause", ["parameter", pytest.param("request", marks=pytest.mark.full)])
+def test_an_early_pass_does_not_hide_a_forgery(site, monkeypatch, cause):
+    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+    monkeypatch.setenv("SPINE_INDEX_SAMPLE", "0")
+    source, point = filled(site)
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    expected = searches(source)
+    source.kill()
+    forge(site, point)
+    cluster = site.cluster(flags=LONDON)
+    with paused_at(site, cluster, ("ApplyRestoreRows", 1, True, b"okafos"), ["snapshot", "restore", point, *site.identity]) as resume:
+        send(cluster, "PUT", "/SearchParameter/rank", RANK)
+        if cause == "request":
+            assert http("POST", f"{cluster.nodes[0].fhir}/$reindex")[0] == 202
+        resume()
+    wait_indexed(cluster)
+    assert repaired(cluster) == 12 and "was forged or damaged" in log(cluster.nodes[0])
+    assert searches(cluster, [*QUERIES, "family=okafos", "rank=3"]) == [*expected, [], ["p11", "p3", "p7"]]
 
 
 def test_a_clear_text_point_has_the_index(site):

@@ -11,11 +11,12 @@ from lib import processes
 
 
 class Relay(grpc.GenericRpcHandler):
-    """Passes unary calls to a member, and withholds the response to one of them. With `holds_later`, later calls of that method wait too."""
+    """Passes unary calls to a member, and withholds the response to one of them. With `holds_later`, later calls of that method wait too.
+    Only requests that have the bytes `containing` are counted."""
 
-    def __init__(self, endpoint, method, count, holds_later=False):
+    def __init__(self, endpoint, method, count, holds_later=False, containing=b""):
         self.channel = grpc.insecure_channel(endpoint, options=[("grpc.enable_http_proxy", 0)])
-        self.method, self.left, self.holds_later = method, count, holds_later
+        self.method, self.left, self.holds_later, self.containing = method, count, holds_later, containing
         self.reached, self.released = threading.Event(), threading.Event()
 
     def service(self, details):
@@ -29,7 +30,7 @@ class Relay(grpc.GenericRpcHandler):
                 response = self.channel.unary_unary(details.method)(request, timeout=PATIENCE, metadata=metadata, wait_for_ready=True)
             except grpc.RpcError as error:
                 context.abort(error.code(), error.details())
-            if details.method.endswith(f"/{self.method}"):
+            if details.method.endswith(f"/{self.method}") and self.containing in request:
                 self.left -= 1
                 if self.left == 0:
                     self.reached.set()

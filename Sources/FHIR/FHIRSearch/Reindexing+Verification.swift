@@ -5,11 +5,11 @@ import RecordStore
 /// After a restore that took entries from a recovery point, the leader derives each of them again
 /// (docs/formats/derived-index.md, "Verification").
 extension Reindexing {
-    /// nil if there is nothing to verify. It waits for a running pass, whose entries are of several generations.
+    /// nil if there is nothing to verify. It waits for a restore that sends the index. Passes wait for it.
     package static func nextVerification(_ view: SearchView, recordsMax: Int = recordsMax) throws
         -> DerivedCommand?
     {
-        guard let state = view.indexState, state.cursor == nil,
+        guard let state = view.indexState, state.restoring?.isAbandoned != false,
             let from = state.verification?.cursor,
             let definition = view.definition
         else { return nil }

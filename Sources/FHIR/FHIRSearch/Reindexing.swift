@@ -75,7 +75,7 @@ package enum Reindexing {
         ]
     }
 
-    /// nil if the index is complete.
+    /// nil if the index is complete, or a pass has to wait for `nextVerification`.
     ///
     /// - Parameters:
     ///   - level: decides the extractor version of a new pass.
@@ -112,7 +112,9 @@ package enum Reindexing {
         {
             if let record = try view.reader.record(key) { add(record) }
         }
-        guard let from = state.cursor, !isFull, !awaitsRestore else {
+        // A pass would replace forged entries before the verification has seen them.
+        guard let from = state.cursor, !isFull, !awaitsRestore, state.verification?.cursor == nil
+        else {
             return entries.isEmpty ? nil : .step(pass: state.pass, entries: entries, advance: nil)
         }
         var next: Bytes?
@@ -156,7 +158,7 @@ package enum Reindexing {
             // The SearchParameters are too many to read before they are indexed themselves.
         }
         // A new leader may not have learned yet of the level at which the current pass began.
-        let version = max(
+        var version = max(
             IndexDefinition.extractorVersion(at: level), view.definition?.version ?? 0)
         var zone = version >= 3 ? local : .utc
         if version < 4 { unindexed = UnindexedParameters() }
@@ -164,6 +166,11 @@ package enum Reindexing {
             return IndexDefinition(
                 specs, version: version, inherited: nil, inheritsWords: false, zone: zone,
                 unindexed: unindexed)
+        }
+        // The verification derives the entries by the definition that they were made with.
+        if state.verification?.cursor != nil {
+            (specs, unindexed) = (current.specs, current.unindexed)
+            (version, zone) = (current.version, current.zone)
         }
         let visitsAll =
             restart || current.zone.name != zone.name || current.version < 5 && version >= 5

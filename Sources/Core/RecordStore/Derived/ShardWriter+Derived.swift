@@ -47,8 +47,12 @@ extension ShardWriter {
                 packing: index?.packing)
             begun.coversTerms = index?.coversTerms == true
             begun.restoring = index?.restoring.map { abandon($0, at: timestamp) }
-            // The pass may visit only some records.
-            if index?.verification?.cursor != nil { begun.verification = index?.verification }
+            // Only a pass that an operator has asked for keeps the generation, and only that clears a finding.
+            if let found = index?.verification,
+                found.cursor != nil || found.repaired > 0 && generation != index?.generation
+            {
+                begun.verification = found
+            }
             store(begun)
         case .step(let pass, let entries, let advance):
             guard let index, index.pass == pass else { break }
