@@ -6,10 +6,12 @@ import re
 import shlex
 import shutil
 import subprocess
+from contextlib import closing
 
 import pytest
 from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery, wait_for_status, write
 from Harness import ROOT
+from Harness.calls import eventually
 from Harness.checks import check, is_full
 from Harness.cluster import PARTITIONED
 from lib import auth, fhir
@@ -266,6 +268,27 @@ def test_recover_holds_an_intruders_older_subscription(site, request, method, ba
     assert write(server("root"), "later", "Elm")
     wait_for_delivery(honest, "later")
     assert not intruder.accepted() and report["counts"]["holds"] == 1 and "Subscription/planted" in str(report["steps"])
+
+
+@pytest.mark.full
+def test_a_period_matches_a_write_by_its_audit_entry(site):
+    """The entry's time follows the commit, so the period itself has no write."""
+    cluster, repository = site.cluster(), site.path("repository")
+    users = auth.Users(cluster, site.binaries)
+    users.add_role("records", auth.READWRITE, b"", "fhir")
+    users.add("mallory", "records")
+    root = users.ctl("root")
+    root.ok("audit", "set", "all", "--keyspace", "fhir", *endpoints(cluster))
+    signer = root.json("backup", "enable", *endpoints(cluster), "--repository", repository, "--recipient", site.recipient,
+                       "--archive-interval", "1s")["signer"]
+    wait_archived(root, cluster)
+    with closing(fhir.Server(cluster.nodes[0].fhir, token=users.token("mallory"))) as server:
+        assert write(server, "forged", "Elm")
+    (entry,) = eventually("the audit entry", lambda: root.json("audit", "search", "--actor", "mallory", "--kind", "write", *endpoints(cluster)))
+    wait_archived(root, cluster)
+    plan = root.json("recover", "plan", site.path("incident"), *endpoints(cluster), *site.identity, "--repository", repository, "--signer", signer,
+                     "--exclude", f"mallory@{entry['time']}..")["plan"]
+    assert "1 to delete" in str(plan["expected"]) and "no archived write matches" not in str(plan["warnings"])
 
 
 @pytest.mark.full

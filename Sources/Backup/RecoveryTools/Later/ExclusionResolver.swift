@@ -112,6 +112,7 @@ struct ExclusionResolver {
             }
         }
         var added: [Rule] = try unresolved.flatMap { try Self.rules(for: $0, named[$0] ?? []) }
+        var extended: Set<Rule> = []
         for (actor, times) in anchors.sorted(by: { $0.key < $1.key }) {
             let entries: [Exclusions.Entry] = given.entries.filter { $0.actor == actor }
             let outside: [(period: Rule, commit: Commit)] = periods.filter { $0.actor == actor }
@@ -129,21 +130,26 @@ struct ExclusionResolver {
                     added += found.flatMap(\.rules)
                 }
             }
-            added += cover(outside, of: actor, log)
+            added += cover(outside, of: actor, log, extending: &extended)
         }
         var seen: Set<Rule> = []
-        return Exclusions(
+        var resolved = Exclusions(
             given.rules.filter(\.isResolved) + added.filter { seen.insert($0).inserted })
+        resolved.extended = extended
+        return resolved
     }
 
     /// The rules for the commits whose entries lie in their period. It warns of those that may have such an entry.
-    private func cover(_ outside: [(period: Rule, commit: Commit)], of actor: String, _ log: Log)
-        -> [Rule]
-    {
+    private func cover(
+        _ outside: [(period: Rule, commit: Commit)], of actor: String, _ log: Log,
+        extending periods: inout Set<Rule>
+    ) -> [Rule] {
         var (covered, unknown): ([Commit], [Commit]) = ([], [])
         for (period, commit) in outside where !given.excludes(actor: actor, at: commit.time) {
             if let time = log.entryTime(of: commit) {
-                if Exclusions([period]).excludes(actor: actor, at: time) { covered.append(commit) }
+                guard Exclusions([period]).excludes(actor: actor, at: time) else { continue }
+                covered.append(commit)
+                periods.insert(period)
             } else if let from = period.from, commit.time < from,
                 from <= commit.time.adding(seconds: Self.nearSeconds)
             {

@@ -40,6 +40,8 @@ package struct Exclusions: Sendable {
     package var rules: [Rule] { didSet { index() } }
     /// `resolved` replaces them with rules.
     package var entries: [Entry]
+    /// The periods that hold the audit entry of a transaction outside them, for which `resolved` has added a rule.
+    var extended: Set<Rule> = []
     /// A list of transactions can be long, so rules for one moment are found by their time.
     private var moments: [UTCTime: [Rule]] = [:]
     private var periods: [Rule] = []

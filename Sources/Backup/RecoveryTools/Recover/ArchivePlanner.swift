@@ -39,11 +39,12 @@ package struct ArchivePlanner {
         _ method: RecoveryPlan.Method, cluster: String, repository: String,
         on live: LiveCluster? = nil
     ) async throws -> RecoveryPlan {
-        var plan = try await examine(method, cluster, repository, live)
+        let (examined, extended) = try await examine(method, cluster, repository, live)
+        var plan: RecoveryPlan = examined
         if !exclusions.entries.isEmpty {
             plan.excludedEntries = exclusions.entries.map { "\($0.actor)@\($0.time)" }
         }
-        try await countLaterWrites(for: &plan)
+        try await countLaterWrites(for: &plan, matched: extended)
         return plan
     }
 
@@ -87,9 +88,10 @@ package struct ArchivePlanner {
         return try await operation.run(in: chain, identities: identities, workspace: workspace)
     }
 
+    /// - Returns: also `Exclusions.extended`.
     @inline(never) private func examine(
         _ method: RecoveryPlan.Method, _ cluster: String, _ repository: String, _ live: LiveCluster?
-    ) async throws -> RecoveryPlan {
+    ) async throws -> (RecoveryPlan, Set<Exclusions.Rule>) {
         let doubts = Mutex<[String]>([])
         let recording = Workspace(scratch: workspace.scratch) { [workspace] line in
             workspace.note(line)
@@ -149,7 +151,7 @@ package struct ArchivePlanner {
         let restored = try await RestorePlan(.time(plan.clean), in: chain, identities: identities)
         try await plan.describe(restored, in: chain, identities: identities)
         try await warnOfUnlocked(in: &plan, restored)
-        return plan
+        return (plan, exclusions.extended)
     }
 
     @inline(never) private func warnOfUnlocked(in plan: inout RecoveryPlan, _ restored: RestorePlan)
@@ -211,8 +213,9 @@ package struct ArchivePlanner {
         plan.warnings += Timeline.listed(found, "passwords were set by excluded users") { $0 }
     }
 
+    /// - Parameter matched: periods that have matched a write by its audit entry. The plan may have given them a start.
     @inline(never) private func countLaterWrites(
-        for plan: inout RecoveryPlan
+        for plan: inout RecoveryPlan, matched: Set<Exclusions.Rule>
     ) async throws {
         let later = try await LaterTransactions(
             after: plan.clean, in: chain, identities: identities, workspace: workspace)
@@ -220,9 +223,11 @@ package struct ArchivePlanner {
             later, excluding: plan.unheld, until: plan.until, workspace: workspace)
         if let warning = holds.warning { plan.warnings.append(warning) }
         // A rule for one transaction has been matched when it was resolved.
-        var unmatched: [Exclusions] = plan.exclusions.filter { $0.revision == nil }.map {
-            Exclusions([$0])
-        }
+        var unmatched: [Exclusions] = plan.exclusions.filter { rule in
+            var open: Exclusions.Rule = rule
+            open.from = nil
+            return rule.revision == nil && matched.isDisjoint(with: [rule, open])
+        }.map { Exclusions([$0]) }
         let all = Exclusions(plan.exclusions)
         var namesakes: [Exclusions.Rule: String] = [:]
         try await later.forEach { write in
