@@ -148,7 +148,7 @@ private struct IndexIntake {
             let position = try? KeyLayout.position(
                 in: row.span, from: KeyLayout.derivedPrefixBytes),
             position.revision <= restoring.revision, row == layout.derived(entry: position),
-            let (key, count) = try? Self.outline(ofEntry: value, under: row)
+            let (key, count) = try? DerivedEntry.outline(of: value, under: row)
         else { throw Self.fault("an entry is malformed") }
         postingsLeft &+= UInt64(count) &* Self.hash(position)
         if try !isOvertaken(position), try !isPending(key) { return writer.pending.put(row, value) }
@@ -207,20 +207,6 @@ private struct IndexIntake {
 
     private func newest(_ key: Bytes) throws(RecordReadFailure) -> StoredRow? {
         try reading { () throws(RecordStoreError) in try writer.shard.newest(key) }
-    }
-
-    /// Its key and its count of terms. A `DerivedEntry` would allocate each term.
-    private static func outline(ofEntry value: Bytes, under row: Bytes) throws(RecordStoreError)
-        -> (Bytes, Int)
-    {
-        try DerivedValue.decode(value, under: row) {
-            reader throws(DecodingFailure) -> (Bytes, Int) in
-            let key = Bytes(try reader.readLengthPrefixed("key"))
-            _ = try reader.readVarint("timestamp")
-            let count = try reader.readCount("terms")
-            for _ in 0..<count { _ = try reader.readLengthPrefixed("term") }
-            return (key, count)
-        }
     }
 
     private static func hash(_ position: VersionPosition) -> UInt64 {

@@ -172,15 +172,7 @@ struct StagedRowCheck {
             }
         case .entry:
             let position = try KeyLayout.position(in: row.span, from: start)
-            // A `DerivedEntry` would allocate each term.
-            let (key, terms) = try DerivedValue.decode(value, under: row) {
-                reader throws(DecodingFailure) -> (Bytes, Int) in
-                let key = Bytes(try reader.readLengthPrefixed("key"))
-                _ = try reader.readVarint("timestamp")
-                let count = try reader.readCount("terms")
-                for _ in 0..<count { _ = try reader.readLengthPrefixed("term") }
-                return (key, count)
-            }
+            let (key, terms) = try DerivedEntry.outline(of: value, under: row)
             indexed.keys &-= Self.hash(key)
             indexed.positions? &-= Self.hash(key, position)
             postings &+= UInt64(terms) &* Self.hash([], position)

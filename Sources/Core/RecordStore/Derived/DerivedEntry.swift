@@ -26,6 +26,20 @@ package struct DerivedEntry: Sendable {
         }
     }
 
+    /// An entry's key and its count of terms, without an allocation for the terms.
+    static func outline(of value: Bytes, under row: Bytes) throws(RecordStoreError)
+        -> (key: Bytes, termCount: Int)
+    {
+        try DerivedValue.decode(value, under: row) {
+            reader throws(DecodingFailure) -> (key: Bytes, termCount: Int) in
+            let key = Bytes(try reader.readLengthPrefixed("key"))
+            _ = try reader.readVarint("timestamp")
+            let count = try reader.readCount("terms")
+            for _ in 0..<count { _ = try reader.readLengthPrefixed("term") }
+            return (key, count)
+        }
+    }
+
     package var termCount: Int { spans.count }
 
     package var terms: [Bytes] { spans.map { Bytes(value[$0]) } }
