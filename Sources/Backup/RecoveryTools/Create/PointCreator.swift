@@ -145,15 +145,19 @@ package struct PointCreator {
 
     /// Only a packed index shows that the cluster has reached level 5. Damage ends the index early, and a restore derives
     /// the rest.
-    private func copyIndex(of reader: RecordReader) async throws {
-        guard (try? reader.derivedState())?.packing != nil else { return }
-        var export = try? IndexExport(reader, withPostings: true)
-        while true {
-            let rows: PackedRows?
-            do { rows = try export?.next(bytesTarget: 1 << 20) } catch {
-                return workspace.warn("the search index of \(reader.keyspace) is damaged: \(error)")
+    func copyIndex(of reader: RecordReader) async throws {
+        func read<Value>(_ step: () throws -> Value?) -> Value? {
+            do { return try step() } catch {
+                workspace.warn(
+                    "the search index of \(reader.keyspace) cannot be read, so the point lacks some or all of it, "
+                        + "and a restore derives the rest from the records: \(error)")
+                return nil
             }
-            guard let rows else { return }
+        }
+        guard read({ try reader.derivedState()?.packing }) != nil,
+            var export = read({ try IndexExport(reader, withPostings: true) })
+        else { return }
+        while let rows = read({ try export.next(bytesTarget: 1 << 20) }) {
             try await sink.appendIndex(rows.bytes)
         }
     }
