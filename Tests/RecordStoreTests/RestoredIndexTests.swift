@@ -151,6 +151,28 @@ import Testing
         try restore.expectTheSameIndex()
     }
 
+    @Test func theRecordsOfAPartsTermsArePrefetched() throws {
+        let restore = try Restore(seed: 1)
+        let (store, layout) = (restore.early.store, restore.early.store.layout)
+        var total = 0
+        for part in restore.parts {
+            var keys: Set<Bytes> = []
+            try PackedRows(part.rows).forEach { row, _ in
+                guard row.first == Table.index.rawValue else { return }
+                keys.insert(try layout.parse(index: Bytes(row)).key)
+            }
+            let command = Command(
+                id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1),
+                body: .restore(.indexRows(restoreID: "r", part)))
+            let entry = LogEntry(
+                term: Term(1), index: store.appliedIndex.next, timestamp: .zero,
+                semantics: ClusterLevel.latest.semantics, payload: .command(command.encode()))
+            #expect(Prefetch([entry], of: store)?.count == keys.count)
+            total += keys.count
+        }
+        #expect(total > 0)
+    }
+
     @Test func whatNeedsTheIndexIsRefusedMeanwhile() throws {
         let early = try Restore(seed: 1).early
         let waiting = CommandRefusal.indexRestoring(secondsLeft: 90)

@@ -310,11 +310,34 @@ import Testing
         }
     }
 
+    /// The rows of the index's state and of its definition.
+    @Test(arguments: [1, 2] as [UInt8]) func aPointSaysThatItLacksAnUnreadableIndex(kind: UInt8)
+        async throws
+    {
+        let engine = MemoryEngine()
+        let shard = try Shard(engine, keyspace: .fhir)
+        try shard.run(.derived(.begin(generation: 7, definition: [1], replacing: 0)))
+        let pass: UInt64 = shard.store.appliedIndex.rawValue
+        try shard.run(.derived(.step(pass: pass, entries: [], advance: .init(from: [], to: nil))))
+        try shard.run(.derived(.pack(epoch: 1, rows: 1)))
+        var batch = WriteBatch()
+        batch.put([Table.derived.rawValue, 0, 0, 0, 2, kind], [1, 2, 3])
+        try engine.commit(batch)
+        let said = Messages()
+        let workspace = Workspace { line in said.lines.withLock { $0.append(line) } }
+        try await withDirectory { path in
+            let sink = DirectorySink(path: path + "/point", productVersion: "", workspace: quiet)
+            try await PointCreator(sink: sink, workspace: workspace).copyIndex(
+                of: try shard.store.makeReader())
+        }
+        #expect(said.has("warning: the search index of fhir cannot be read"))
+    }
+
     @Test func aPartHasFewRowsForWhichApplyReadsARecord() throws {
         var rows = PackedRows()
-        for number in 0..<250 { rows.append([Table.index.rawValue, UInt8(number)], [1]) }
+        for _ in 0..<1_000 { rows.append([Table.index.rawValue, 0], [1]) }
         let parts = try IndexSender.parts(of: rows)
-        #expect(parts.map(\.count) == [500, 500, 250])
+        #expect(parts.map(\.count) == [2_000, 2_000, 1_000])
         #expect(Bytes(parts.joined()) == rows.bytes)
     }
 }

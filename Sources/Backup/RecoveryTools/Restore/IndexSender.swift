@@ -12,8 +12,8 @@ final class IndexSender: Sendable {
     private static let heartbeatInterval: Duration = .seconds(2)
     /// The bytes of an index for each byte of its entries.
     private static let bytesPerEntryByte = 1.4
-    /// Apply reads a record for each such row, and the group's writes wait meanwhile.
-    static let termRowsMax = 100
+    /// Apply reads a record for each such row, with `Prefetch`, and the group's writes wait meanwhile.
+    static let termRowsMax = 400
 
     private struct Progress {
         let versions: UInt64

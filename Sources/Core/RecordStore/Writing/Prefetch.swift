@@ -80,7 +80,20 @@ package struct Prefetch: Sendable {
         case .expunge(let key):
             add(.record(key))
             add(rows: layout.history(of: key))
+        case .restore(.indexRows(_, let part)): add(restoredTerms: part.rows)
         default: break
+        }
+    }
+
+    /// Apply checks each record term against its record. Those rows come first in a part.
+    private mutating func add(restoredTerms rows: Bytes) {
+        var fields = ByteReader(rows)
+        while let row = try? fields.readLengthPrefixed("key"),
+            row.starts(with: layout.indexRange.lower),
+            let key = try? layout.parse(index: Bytes(row)).key,
+            (try? fields.readLengthPrefixed("value")) != nil
+        {
+            add(.row(layout.current(key)))
         }
     }
 
