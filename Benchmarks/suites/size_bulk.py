@@ -105,30 +105,40 @@ def await_read(member: Member, read: Request, ended: threading.Event) -> float:
                 raise
 
 
-def restore(site: Site, is_online: bool) -> Figures:
-    """Until every base's index is complete, and a search has found its patient. `first_read_seconds` ends at the first PDS read."""
-    member, backup = Member(site, site.cache_for(site.state_bytes("loaded")), "restored"), site.folder / "backup"
-    if is_online:
-        member.serve()
+def timed_with_first_read(site: Site, member: Member, work: Callable[[], Figures]) -> Figures:
+    """Adds `first_read_seconds`, which ends at the first PDS read."""
     workload = site.subject(member).workload
     read = workload.read(workload.anyone())
 
-    def work() -> Figures:
-        target = member.connection if is_online else ["--data-dir", member.first.data, "--encryption-key-file", member.encryption_key]
+    def watched() -> Figures:
         began, ended = time.monotonic(), threading.Event()
         with ThreadPoolExecutor(1) as pool:
             first_read = pool.submit(await_read, member, read, ended)
             try:
-                figures = member.execute("snapshot", "restore", backup / "repository", "--identity", backup / "identity.txt",
-                                         "--scratch-dir", site.scratch, *target)
-                member.serve()
-                member.wait_indexed()
-                check_searches(site, member, 1)
+                figures = work()
             finally:
                 ended.set()
         return figures | {"first_read_seconds": first_read.result() - began}
 
-    figures = timed(member, work)
+    return timed(member, watched)
+
+
+def restore(site: Site, is_online: bool) -> Figures:
+    """Until every base's index is complete, and a search has found its patient."""
+    member, backup = Member(site, site.cache_for(site.state_bytes("loaded")), "restored"), site.folder / "backup"
+    if is_online:
+        member.serve()
+
+    def work() -> Figures:
+        target = member.connection if is_online else ["--data-dir", member.first.data, "--encryption-key-file", member.encryption_key]
+        figures = member.execute("snapshot", "restore", backup / "repository", "--identity", backup / "identity.txt",
+                                 "--scratch-dir", site.scratch, *target)
+        member.serve()
+        member.wait_indexed()
+        check_searches(site, member, 1)
+        return figures
+
+    figures = timed_with_first_read(site, member, work)
     check_state(site, member)
     return figures
 

@@ -16,7 +16,7 @@ from . import postgresql, recovery, spine_people
 from .fhir import disk_bytes
 from .national_phases import Figures
 from .national_report import figure
-from .size_bulk import LOADED_BASE, SAMPLE, check_searches, timed
+from .size_bulk import LOADED_BASE, SAMPLE, check_searches, timed, timed_with_first_read
 from .size_cluster import FOREVER, Member, Site
 from .size_load import EXPECTED_BYTES_PER_PATIENT
 from .size_report import Comparison
@@ -64,6 +64,7 @@ def restore(site: Site, side: str, is_online: bool = False) -> Figures:
     site = with_programs(site, side)
     member = Member(site, site.cache_for(site.state_bytes(side)), "restored")
     if is_online:
+        member.flags[member.flags.index(f"--pds-base={Member.BASES['pds']}")] = f"--pds-base={LOADED_BASE}"
         member.serve()
 
     def work() -> Figures:
@@ -74,7 +75,7 @@ def restore(site: Site, side: str, is_online: bool = False) -> Figures:
         check_searches(site, member, 1, LOADED_BASE)
         return figures
 
-    figures = timed(member, work)
+    figures = timed_with_first_read(site, member, work) if is_online else timed(member, work)
     check_searches(site, member, SAMPLE, LOADED_BASE)
     return figures
 
@@ -117,4 +118,6 @@ def comparisons(done: dict[str, Figures]) -> list[Comparison]:
         ("Offline restore of a loaded base until searches work ÷ the earlier release's", "s",
          of("point-offline.seconds"), of("released-offline.seconds"), "<=", 0.4),
         ("The same ÷ `age`, `zstd` and `tar` of the state", "s", of("point-offline.seconds"), of("point-pipeline.pipeline_restore"), "<=", 4),
+        ("Online restore of it until the first PDS read ÷ the same", "s", of("point-online.first_read_seconds"),
+         of("point-pipeline.pipeline_restore"), "<=", 3),
     ] if done.keys() & PHASES.keys() else []

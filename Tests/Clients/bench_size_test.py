@@ -3,6 +3,7 @@
 import argparse
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -106,3 +107,11 @@ def test_a_tiny_run_measures_every_figure(binaries, folder):
     assert list(done) == phases and result.stdout.count("not measured") == (not HAS_POSTGRESQL), result.stdout
     assert done["reads"]["cold_table_bytes"] > 0 < done["mix"]["busiest_thread_percent"] and "not 2%" in result.stdout, done
     assert not list((folder / "data").iterdir())
+
+
+@pytest.mark.full
+def test_a_tiny_online_restore_measures_the_first_read(binaries, folder):
+    result = run_suite("size", binaries, folder, "--patients", "500", "--only", "point,point-pipeline,point-online")
+    assert result.returncode == 0, result.stdout[-4000:] + result.stderr[-2000:]
+    online = json.loads((folder / "lines").read_text().splitlines()[-1])
+    assert online["first_read_seconds"] > 0 and re.search(r"until the first PDS read ÷ the same: [\d.]+ ÷ [\d.]+ s", result.stdout), result.stdout
