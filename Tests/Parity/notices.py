@@ -32,6 +32,22 @@ def _stripped(value: Any) -> Any:
     return value
 
 
+def has_notice(response: Response) -> bool:
+    return bool(NOTICE.search(response.body.decode("latin-1") + response.header("warning")))
+
+
+def have_same_size(one: Response, other: Response) -> bool:
+    """Other ids and times compress differently."""
+    encodings = one.header("content-encoding"), other.header("content-encoding")
+    return encodings == ("gzip", "gzip") or (encodings[0], one.header("content-length")) == (encodings[1], other.header("content-length"))
+
+
+def without_size(response: Response, *others: str) -> Response:
+    """Only a body above some size is compressed."""
+    return replace(response, headers={name: values for name, values in response.headers.items()
+                                      if name not in ("content-length", "content-encoding", *others)})
+
+
 def without_notices(old: Response, new: Response) -> tuple[Response, Response]:
     # 0.4.0 has no ranges, so it does not expose their headers.
     new = replace(new, headers={name: type(values)(value.removesuffix(", Accept-Ranges, Content-Range") for value in values)
@@ -39,14 +55,12 @@ def without_notices(old: Response, new: Response) -> tuple[Response, Response]:
     if new.status == 404:
         old, new = (replace(each, body=NEW_ROUTES.sub(b"", each.body), headers={
             name: values for name, values in each.headers.items() if name != "content-length"}) for each in (old, new))
-    if not NOTICE.search(new.body.decode("latin-1") + new.header("warning")):
+    if not has_notice(new):
         return old, new
     try:
         bodies = [json.dumps(_stripped(json.loads(each.body, parse_float=str))).encode() for each in (old, new)]
     except ValueError:
         # XML, or no body. A record with a notice never gives 304.
         return old, old
-    first, second = (replace(each, body=body, headers={name: values for name, values in each.headers.items()
-                                                       if name not in ("warning", "content-length")})
-                     for each, body in zip((old, new), bodies, strict=True))
+    first, second = (without_size(replace(each, body=body), "warning") for each, body in zip((old, new), bodies, strict=True))
     return first, second

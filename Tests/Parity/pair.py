@@ -4,11 +4,12 @@ import re
 from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import Any
+from urllib.parse import unquote, urlsplit
 
 import grpc
 from lib import etcd
 from Parity.equivalence import HTTP_DATE, Equivalence
-from Parity.notices import without_notices
+from Parity.notices import has_notice, have_same_size, without_notices, without_size
 from Parity.servers import Server, Site
 from Parity.wire import SECONDS, Connection, Request, Response
 
@@ -26,6 +27,8 @@ class Pair:
         self.causes: dict[str, Counter[str]] = defaultdict(Counter)
         # Of the old server, by kind of request.
         self.statuses: dict[str, Counter[int | str]] = defaultdict(Counter)
+        # The NHS numbers of PDS updates that named a list item by an id which each server made.
+        self.patched_differently: set[str] = set()
 
     def close(self) -> None:
         for port in list(self.connections):
@@ -40,6 +43,18 @@ class Pair:
 
     def exchange(self, kind: str, request: Request, caller: str = "", port: str = "FHIR") -> Response:
         """Returns the old server's response. The request names that server's ids."""
+        olds, news = self._send(kind, request, port)
+        self.statuses[kind][olds[-1].status] += 1
+        # A notice in the body shows only as its size.
+        if request.method == "HEAD" and olds[-1].status == news[-1].status == 200 and not have_same_size(olds[-1], news[-1]):
+            whole = self._send(kind, replace(request, method="GET"), port)[1][-1]
+            if has_notice(whole) and have_same_size(whole, news[-1]):
+                olds, news = ([without_size(each) for each in side] for side in (olds, news))
+        headers = [(name, value[:80]) for name, value in request.headers]
+        self.compare_responses(kind, olds, news, f"{caller}: {request.method} {request.target[:400]} {headers} {request.body!r:.400}")
+        return olds[-1]
+
+    def _send(self, kind: str, request: Request, port: str) -> tuple[list[Response], list[Response]]:
         translate = self.equivalence.translate
         translated = replace(request, target=translate(request.target), headers=[(name, translate(value)) for name, value in request.headers],
                              body=request.body and translate(request.body.decode("latin-1")).encode("latin-1"))
@@ -54,13 +69,9 @@ class Pair:
         elif news[-1].is_last:
             self.note(f"{kind}: the connection ends", f"{request.method} {request.target[:400]}")
             self._disconnect(port)
-        self.statuses[kind][olds[-1].status] += 1
-        headers = [(name, value[:80]) for name, value in request.headers]
-        # 0.4.0 overlooks a bad escape if the target is a whole URL.
-        if request.target.startswith("http") and "%zz" in request.target and news[-1].status == 400:
-            return olds[-1]
-        self.compare_responses(kind, olds, news, f"{caller}: {request.method} {request.target[:400]} {headers} {request.body!r:.400}")
-        return olds[-1]
+        if translated.body != request.body and olds[-1].status == 200:
+            self.patched_differently.update(re.findall(r"^/personal-demographics/.*/(\d{10})", unquote(urlsplit(request.target).path)))
+        return olds, news
 
     @staticmethod
     def _receive(connection: Connection, is_head: bool) -> list[Response]:

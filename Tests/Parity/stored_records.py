@@ -1,5 +1,6 @@
 """Compares the records that both servers hold in the end, which shows writes that no response does."""
 
+import re
 from contextlib import closing
 
 from Parity.equivalence import masked
@@ -14,9 +15,14 @@ def _records(server: Server, keyspace: str, token: str | None) -> list[str]:
                        for each in client.all()), key=masked)
 
 
+def _without_digest(record: str, numbers: set[str]) -> str:
+    """The receipt of a PDS update has a digest of its patch."""
+    return re.sub(r'( \$request/\w+ {"id":"(\d{10})"),"digest":"\w+"', lambda found: found[1] if found[2] in numbers else found[0], record)
+
+
 def compare(pair: Pair) -> None:
     for keyspace in ("default", *pair.site.configuration.bases):
         olds, news = (_records(server, keyspace, pair.site.logins.get("root")) for server in pair.site.servers)
         for old, new in zip(olds, news, strict=False):
-            pair.compare(f"stored records of {keyspace}", old, new, old[:200])
+            pair.compare(f"stored records of {keyspace}", *(_without_digest(each, pair.patched_differently) for each in (old, new)), old[:200])
         pair.compare(f"number of records in {keyspace}", str(len(olds)), str(len(news)), "")

@@ -3,6 +3,7 @@
 import random
 import re
 
+from Parity.equivalence import IDS
 from Parity.wire import AUTHORITY, Request
 
 XML = "application/fhir+xml"
@@ -73,7 +74,8 @@ def _change_method(request: Request, chance: random.Random) -> None:
 def _change_path(request: Request, chance: random.Random) -> None:
     path, mark, query = request.target.partition("?")
     head, _, last = path.rpartition("/")
-    escaped = "".join(f"%{byte:02X}" for byte in last.encode(errors="surrogateescape")[:2]) + last[2:]
+    # Each server gets an id in its own form, so it must stay recognisable.
+    escaped = last if IDS.match(last) else "".join(f"%{byte:02X}" for byte in last.encode(errors="surrogateescape")[:2]) + last[2:]
     request.target = chance.choice((
         f"{path}/", f"/{path}", f"{head}//{last}", f"{head}/./{last}", f"{head}/x/../{last}", f"{head}%2F{last}", f"{head}/{escaped}",
         f"{path}/more", f"{path}0", f"{path}%20", f"{path}%", f"{path}%ff", f"{path};a=b", f"{path}é", path.lower(), head or "/",
@@ -115,6 +117,9 @@ def vary(request: Request, chance: random.Random) -> None:
     weights = VARIATIONS | (OF_BODIES if request.body else {})
     for variation in chance.choices(list(weights), list(weights.values()), k=chance.choice((1, 1, 2, 3))):
         variation(request, chance)
+    # 0.4.0 refuses a bad escape, but overlooks it if the target is a whole URL.
+    if re.search("%(?![0-9A-Fa-f]{2})", request.target):
+        request.target = re.sub(r"^http://[^/]*", "", request.target)
 
 
 def avoid_faults_of_the_client_port(request: Request) -> None:
