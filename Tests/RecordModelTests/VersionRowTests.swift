@@ -39,7 +39,7 @@ import Testing
         var kept: [(decoded: RecordVersion, original: RecordVersion)] = []
         for round in 0..<300 {
             var version = round % 7 == 0 ? Self.deletion : Self.put
-            if var record = version.record {
+            if case .put(var record) = version.kind {
                 record.terms = (0..<Int.random(in: 0...6, using: &generator)).map { _ in
                     IndexTerm(name: text(), value: text())
                 }.sortedWithoutDuplicates()
