@@ -263,7 +263,7 @@ class Story:
         report = self.recover(self.options.report_dir, clean, ["--trusted-before", break_in, "--new-repository", self.new_repository],
                               "--admin-password-file", clean.password_file("root"))
         seconds = time.monotonic() - began
-        self.team.ok("drill", "verify", self.options.report_dir)
+        self.team.ok("backup", "drill", "verify", self.options.report_dir)
         if "pin" not in report["plan"]:
             raise ClusterError(f"the backups were not pinned: {report['plan']['warnings']}")
         say(f"6. spinectl recover finds the damage and fills a new cluster in {seconds:.1f} s. "
@@ -274,9 +274,9 @@ class Story:
 
     def examine_backups(self, moment: str, incident: str) -> None:
         directory = self.options.report_dir / "backups"
-        say(f"9. spinectl drill run examines the attacked repository, and writes {directory / 'report.html'}:")
+        say(f"9. spinectl backup drill run examines the attacked repository, and writes {directory / 'report.html'}:")
         report = self.team.json(
-            "drill", "run", "--repository", self.repository, *self.trust, "--to-time", moment, "--incident-time", incident,
+            "backup", "drill", "run", "--repository", self.repository, *self.trust, "--to-time", moment, "--incident-time", incident,
             "--signing-key", self.folder / "report-key.pem", "--report-dir", directory, "--rto", "10m", "--rpo", "1m", "--first", "fhir")
         for check in report["checks"]:
             say(f"   {check['status']:4}  {check['name']}: {check['detail']}")
