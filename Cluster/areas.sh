@@ -52,6 +52,8 @@ builds                    -       apart  Tests/Clients/build_test.py
 client                    -       apart  Tests/Clients/client_test.py
 config-file               -       apart  Tests/Clients/config_file_test.py
 contexts                  -       apart  Tests/Clients/contexts_test.py
+fhir-port                 -       apart  Tests/Clients/fhir_port_test.py
+closed-output             -       apart  Tests/Clients/closed_output_test.py
 dns                       -       apart  Tests/Clients/dns_test.py
 doctor                    -       apart  Tests/Clients/doctor_test.py
 etcd-snapshot             -       online Tests/Clients/etcd_snapshot_test.py

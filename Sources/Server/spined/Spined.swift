@@ -29,6 +29,11 @@ struct Spined: AsyncParsableCommand {
         commandName: "spined",
         abstract:
             "Run one node of a Spine record store. Flags and ports match etcd's wherever they mean the same.",
+        discussion: """
+            Examples:
+              spined --data-dir data
+              spined --config-file /etc/spine/spined.yaml
+            """,
         version:
             "spined \(ProductVersion.number) (commit \(ProductVersion.commit)) (etcd API \(EtcdService.version))"
     )

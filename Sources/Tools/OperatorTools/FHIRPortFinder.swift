@@ -53,7 +53,10 @@ package struct FHIRPortFinder: Sendable {
     private func ask(_ endpoints: [String]) async throws -> [Outcome] {
         try await withThrowingTaskGroup(of: (index: Int, outcome: Outcome)?.self) { tasks in
             for (index, endpoint) in endpoints.enumerated() {
-                tasks.addTask { (index, try await ask(endpoint)) }
+                tasks.addTask {
+                    let outcome = try await ask(endpoint)
+                    return (index, outcome)
+                }
             }
             defer { tasks.cancelAll() }
             var outcomes: [Int: Outcome] = [:]
