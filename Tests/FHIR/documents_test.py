@@ -364,6 +364,13 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
         assert views.ids(views.run(user, views.view("Binary"))) == ["own"]
         assert system.request("DELETE", "DocumentReference/l").status == 204
         assert download(user, "scan").status == 403
+    with check("without a securityContext, it has the label of a letter that links to it"):
+        expect(201, upload(system, "bare", data))
+        expect(201, system.put("DocumentReference/k", letter("k", data) | {
+            "meta": {"security": [label]}, "content": [{"attachment": {"url": "Binary/bare"}}]}))
+        assert [download(each, "bare").status for each in (user, reader)] == [403, 200]
+        expect(200, system.request("PATCH", "DocumentReference/k", [{"op": "remove", "path": "/meta"}], {"Content-Type": "application/json-patch+json"}))
+        assert download(user, "bare").body == data
 
 
 @pytest.mark.parametrize("route", ["direct", "partitioned"])

@@ -141,7 +141,7 @@ import Testing
                 try await admin.with("system/*.rs").expect("200 GET Binary/\(id)")
             }
             #expect(try await user.ids("Binary") == "open")
-            try await admin.store(letter("a", "Binary/bare"))
+            try await admin.expect("200 PATCH DocumentReference/a [{'op':'remove','path':'/meta'}]")
             try await user.expect("200 GET Binary/bare\n200 GET Binary/open")
         }
     }

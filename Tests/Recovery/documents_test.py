@@ -203,8 +203,9 @@ def test_a_check_names_the_bases_that_are_closed(site, minio):
 
 def test_a_restore_under_another_name_names_the_letters_that_it_detaches(site):
     cluster, point = site.cluster(), site.path("point")
-    base = cluster.nodes[0].fhir
-    server = fhir.Server(base)
+    # A write makes the links under any other URL of the base relative.
+    base, server = "https://spine.example/records", fhir.Server(cluster.nodes[0].fhir)
+    cluster.ok("settings", "set", "fhir-base-url", base)
     assert server.put("Binary/scan", documents.resource("Binary/scan", b"text")).status == 201
     for name, url in (("absolute", f"{base}/"), ("relative", ""), ("foreign", "https://other.example/r4/"),
                       ("corrected", f"{base}/"), ("corrected", ""), ("deleted", f"{base}/")):
