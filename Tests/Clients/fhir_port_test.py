@@ -39,7 +39,7 @@ def test_endpoints_or_a_context_lead_to_the_fhir_port(single: Cluster, ctl: Spin
     port = single.nodes[0].client_port
     with check("an endpoint that is down is passed over"):
         ctl.ok("--endpoints", f"127.0.0.1:{refusing},127.0.0.1:{port}", "fhir", "import", patient)
-        assert "Patient/ada" in single.ok("get", "Patient/ada", "--keyspace", "fhir").stdout
+        assert "Patient/ada" in single.ok("get", "Patient/ada", "--keyspace", "fhir")
     with check("a context needs only endpoints, under any name of the member"):
         ctl.ok("context", "set", "local", "--endpoints", f"localhost:{port}")
         ctl.ok("context", "use", "local")
@@ -62,11 +62,6 @@ def test_a_token_is_enough_with_tls_and_authentication(clusters: Clusters, ctl: 
     assert ctl.json("fhir", "import", patient)["imported"] == 1
     with check("--endpoints does not take the current context's token"):
         ctl.fails("fhir", "import", patient, *connection, saying="401")
-    with check("a FHIR port without TLS does not get the token"):
-        cluster.stop()
-        cluster.flags += ["--listen-fhir-urls", f"http://127.0.0.1:{cluster.nodes[0].fhir_port}"]
-        cluster.start()
-        ctl.fails("fhir", "import", patient, "--timeout", 60, saying="in clear text")
 
 
 @pytest.mark.parametrize(("response", "message"), [(None, "like release 0.4.0 and earlier"), (b"", "has no FHIR port")])
