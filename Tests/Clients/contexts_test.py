@@ -193,7 +193,7 @@ def test_contexts_choose_the_cluster_and_credentials(binaries, clusters, folder)
         patients.write_text('{"resourceType": "Patient", "id": "ada"}\n')
         ctl.ok("fhir", "import", patients)
         assert "Patient/ada" in ctl.ok("get", "Patient/ada", "--keyspace", "fhir").stdout
-        ctl.ok("context", "set", "nowhere", "--keyspace", "fhir")
+        ctl.ok("context", "set", "nowhere", "--repository", folder / "backups")
         assert "context nowhere has no fhir-url" in ctl.fails("--context", "nowhere", "fhir", "import", patients)
         with recording_server() as (url, seen):
             ctl.fails("fhir", "import", patients, "--url", url)

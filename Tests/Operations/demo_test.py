@@ -115,6 +115,6 @@ def test_comparing_histories_notices_a_wrong_version(monkeypatch, source, restor
         recovery.compare_histories(source, restored, {"Patient/1": 2})
 
 
-def test_drill(binaries):
-    result = run("drill.py", "--bin", binaries, "--short", stderr=subprocess.PIPE, text=True)
+def test_drill(binaries, tmp_path):
+    result = run("drill.py", "--bin", binaries, "--short", "--report-dir", tmp_path / "report", stderr=subprocess.PIPE, text=True)
     assert result.returncode == 0, result.stderr
