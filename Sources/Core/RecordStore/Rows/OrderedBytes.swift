@@ -16,14 +16,14 @@ enum OrderedBytes {
 
     /// What the encodings of all strings that begin with `prefix` begin with.
     static func appendUnterminated(_ prefix: Bytes, to key: inout Bytes) {
-        prefix.withUnsafeBytes { bytes in
+        prefix.withUnsafeBufferPointer { bytes in
             var start = 0
             for at in 0..<bytes.count where bytes[at] == escape {
-                key.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[start...at]))
+                key.append(contentsOf: UnsafeBufferPointer(rebasing: bytes[start...at]))
                 key.append(escapedZero)
                 start = at + 1
             }
-            key.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[start...]))
+            key.append(contentsOf: UnsafeBufferPointer(rebasing: bytes[start...]))
         }
     }
 
