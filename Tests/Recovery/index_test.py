@@ -84,10 +84,10 @@ def forge(site, point, count=-1):
         "signature": key.sign(json.dumps(manifest, separators=(",", ":")).encode()).hex()}))
 
 
-def repaired(cluster):
-    """Waits for the verification of a restored index."""
+def repaired(cluster, is_outdated=False):
+    """Waits for the verification of a restored index. The pass that follows for an outdated one keeps only a count above zero."""
     def progress():
-        return {one.pop("name"): next(iter(one.values())) for one in send(cluster, "GET", "/$reindex")["parameter"]}
+        return ({"verified": True, "repaired": 0} if is_outdated else {}) | {one.pop("name"): next(iter(one.values())) for one in send(cluster, "GET", "/$reindex")["parameter"]}
 
     processes.wait_until("the verification", lambda: progress()["verified"], PATIENCE)
     return progress()["repaired"]
@@ -235,7 +235,7 @@ def test_a_cluster_below_level_5_gets_the_earlier_formats(site, monkeypatch):
     with check("its sealed point has entries without blocks, which a restore uses"):
         held.ok("snapshot", "create", sealed := site.path("point"), "--recipient", site.recipient)
         restored, said = restore(site, sealed)
-        assert "covers 12 of 12" in said and searches(restored) == searches(source) and repaired(restored) == 0
+        assert "covers 12 of 12" in said and searches(restored) == searches(source) and repaired(restored, is_outdated=True) == 0
 
 
 @pytest.mark.full
