@@ -31,7 +31,7 @@ import Testing
     @Test func reusedTermsGiveTheSameVersionsAndLeaveEarlierOnesAlone() throws {
         var generator = SeededGenerator(seed: 82)
         func text() -> Bytes {
-            (0..<Int.random(in: 1...40, using: &generator)).map { _ in
+            (0..<Int.random(in: 1...150, using: &generator)).map { _ in
                 .random(in: 0...255, using: &generator)
             }
         }

@@ -222,15 +222,29 @@ extension ByteReader {
     }
 
     fileprivate mutating func readTerms(into terms: inout [IndexTerm]) throws(DecodingFailure) {
-        func overwrite(_ bytes: inout Bytes, with new: ArraySlice<UInt8>) {
-            new.withUnsafeBufferPointer { bytes.replaceSubrange(bytes.indices, with: $0) }
-        }
         let count = try readCount("terms", elementBytesMin: 2)
-        if terms.count > count { terms.removeLast(terms.count - count) }
-        for index in terms.indices {
-            overwrite(&terms[index].name, with: try readLengthPrefixed("term.name"))
-            overwrite(&terms[index].value, with: try readLengthPrefixed("term.value"))
+        var (ahead, taken, offset) = (self, 0, 0)
+        // Terms whose lengths take one byte each. `readTerm` takes the rest, and finds any fault.
+        try ahead.readRaw(count: remaining, "terms").withUnsafeBufferPointer { rest in
+            func field(at start: Int) -> Range<Int>? {
+                guard start < rest.count, rest[start] < 0x80, start + Int(rest[start]) < rest.count
+                else { return nil }
+                return (start + 1)..<(start + 1 + Int(rest[start]))
+            }
+            func overwrite(_ bytes: inout Bytes, with range: Range<Int>) {
+                let new = UnsafeBufferPointer(rebasing: rest[range])
+                bytes.replaceSubrange(bytes.indices, with: new)
+            }
+            while taken < min(count, terms.count), let name = field(at: offset),
+                let value = field(at: name.upperBound)
+            {
+                overwrite(&terms[taken].name, with: name)
+                overwrite(&terms[taken].value, with: value)
+                (taken, offset) = (taken + 1, value.upperBound)
+            }
         }
+        _ = try readRaw(count: offset, "terms")
+        terms.removeLast(terms.count - taken)
         while terms.count < count { terms.append(try readTerm()) }
     }
 

@@ -119,7 +119,10 @@ final class ParallelLoad {
             copiedEnd = end
         }
         try await OrderedJobs.run { jobs in
-            let writer = RangeWriter(loader, engine, jobs, fileBytes: fileBytes)
+            // After a copy few rows are left, and nothing else runs beside their first and last file.
+            let isCopied: Bool = copiedEnd != loader.keyBeforeEntries
+            let writer = RangeWriter(
+                loader, engine, jobs, fileBytes: isCopied ? fileBytes / 4 : fileBytes)
             digest = try await build.streamRest(
                 adding: loader.stateRows(restoreID: restoreID, build.tally),
                 to: { try await writer.add($0) },

@@ -7,7 +7,7 @@ import SnapshotArchive
 /// Blocks of records in a temporary file without a name. They are compressed, and encrypted under a key that exists only
 /// in memory, so the scratch disk keeps no patient data. For one task at a time.
 final class ScratchFile: @unchecked Sendable {
-    private static let compressionLevel: Int32 = -1
+    private static let compressionLevel: Int32 = -5
 
     private let descriptor: Int32
     private let directory: String

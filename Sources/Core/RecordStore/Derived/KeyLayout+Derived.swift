@@ -132,19 +132,29 @@ extension KeyLayout {
         }
     }
 
+    @inline(__always)
     private static func number(in row: Span<UInt8>, at offset: inout Int, bytesMax: Int) -> UInt64?
     {
-        guard offset < row.count, row[offset] <= bytesMax, offset + Int(row[offset]) < row.count
-        else { return nil }
-        let end = offset + 1 + Int(row[offset])
+        guard offset < row.count else { return nil }
+        let count = Int(row[offset])
+        let end = offset &+ 1 &+ count
+        guard count <= bytesMax, end <= row.count else { return nil }
+        defer { offset = end }
+        if count == 0 { return 0 }
         // A leading zero would put the row out of numeric order.
-        guard end == offset + 1 || row[offset + 1] != 0 else { return nil }
-        var number: UInt64 = 0
-        for index in (offset + 1)..<end { number = number << 8 | UInt64(row[index]) }
-        offset = end
-        return number
+        guard row[offset &+ 1] != 0 else { return nil }
+        guard end >= 8 else {
+            var number: UInt64 = 0
+            for index in (offset + 1)..<end { number = number << 8 | UInt64(row[index]) }
+            return number
+        }
+        let word: UInt64 = row.withUnsafeBytes {
+            $0.loadUnaligned(fromByteOffset: end &- 8, as: UInt64.self).bigEndian
+        }
+        return word & (UInt64.max &>> UInt64(truncatingIfNeeded: 64 &- 8 &* count))
     }
 
+    @inline(__always)
     static func position(in row: Span<UInt8>, from start: Int) throws(RecordStoreError)
         -> VersionPosition
     {

@@ -119,10 +119,6 @@ package struct IndexPack: Sendable {
                 term.set(unescaping: PackedRows.Raw(rebasing: posting[..<(termBytes - 2)]))
                 termHash = hash.of(term.bytes)
             }
-            // A longer form of a number would sort elsewhere, where no search looks.
-            guard posting.count - termBytes == position.encodedBytes else {
-                throw PostingBlock.malformed
-            }
             sum &+= termHash &* factors.product(of: position)
         }
         return (first, last, sum)
@@ -191,13 +187,5 @@ package struct IndexSlice: Sendable {
                 }
             }
         }
-    }
-}
-
-extension VersionPosition {
-    /// In a key of table `derived`.
-    fileprivate var encodedBytes: Int {
-        2 + (71 - revision.rawValue.leadingZeroBitCount) / 8
-            + (39 - subRevision.leadingZeroBitCount) / 8
     }
 }
