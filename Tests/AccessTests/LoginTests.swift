@@ -117,7 +117,7 @@ import Testing
             ])
         #expect(
             Set(EntryPoint.methods.values.filter { $0.requirement == .anyone }.map(\.name)) == [
-                "Auth/Authenticate", "Auth/AuthStatus",
+                "Auth/Authenticate", "Auth/AuthStatus", "Members/GetFHIRPorts",
             ])
     }
 }
