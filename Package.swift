@@ -392,7 +392,7 @@ let package = Package(
                 "Cryptography", "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity",
                 "WireProtocol", "MultiRaft",
                 "Primitives", "RecordModel", "Threading", "Transfers",
-                "YAMLReading", "OutgoingHTTP", log, nioCore, protobuf,
+                "YAMLReading", "OutgoingHTTP", log, nioCore, nioPosix, protobuf,
             ],
             swiftSettings: strict),
 

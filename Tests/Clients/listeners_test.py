@@ -1,5 +1,6 @@
 """Where spined listens: with no flags, on several URLs, and on Unix sockets (docs/reference/flags.md)."""
 
+import os
 import socket
 import stat
 import subprocess
@@ -35,6 +36,35 @@ def test_defaults_are_loopback_only(binaries, folder, name, text, step, hosts):
             assert name in run(*inside, "etcdctl", f"--endpoints={host}:2379", "get", "k")
             created = run(*inside, "curl", "-sSf", "--noproxy", "*", f"http://{host}:8080/fhir/Patient", *PATIENT)
             assert "Socket" in created, created
+
+
+def test_fhir_commands_prefer_the_default_port_to_the_default_endpoint(binaries, folder):
+    """In a network namespace, because the ports are fixed."""
+    if subprocess.run(["unshare", "--net", "true"], capture_output=True, check=False).returncode:
+        pytest.skip("needs permission to create namespaces: run it as root")
+    spined = [binaries / "spined", "--data-dir", folder / "first", f"--listen-fhir-urls=http://{HOST}:2381"]
+    with serving(["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", *spined], folder / "first.log") as first:
+        inside = ["nsenter", "--net", "--target", str(first.pid)]
+
+        def imported(name, *prefix):
+            (folder / "p.json").write_text(f'{{"resourceType": "Patient", "id": "{name}"}}')
+            return subprocess.run([*prefix, binaries / "spinectl", "fhir", "import", folder / "p.json"], capture_output=True, text=True,
+                                  timeout=90, check=False, env={"PATH": os.environ["PATH"], "SPINE_CONFIG": str(folder / "none.yaml")})
+
+        def keys(port):
+            return run(*inside, binaries / "spinectl", "get", "Patient/", "--prefix", "--keyspace=fhir", f"--endpoints={HOST}:{port}")
+
+        with check("if port 8080 is closed, the member at port 2379 is used, with a notice"):
+            result = imported("ada", *inside)
+            assert result.returncode == 0 and "using http://localhost:2381/fhir" in result.stderr, result
+        second = [binaries / "spined", "--data-dir", folder / "second", f"--listen-client-urls=http://{HOST}:3379",
+                  f"--listen-peer-urls=http://{HOST}:3380"]
+        with check("a server at port 8080 comes first"), serving([*inside, *second], folder / "second.log"):
+            assert imported("bob", *inside).returncode == 0
+            assert "Patient/bob" in keys(3379) and "Patient/bob" not in keys(2379) and "Patient/ada" in keys(2379)
+    with check("without either, the error gives both causes"):
+        result = imported("cy", "unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
+        assert result.returncode == 1 and "localhost:8080" in result.stderr and "cannot find the FHIR port" in result.stderr, result
 
 
 def test_each_listener_takes_several_urls(binaries, folder):

@@ -1,3 +1,5 @@
+import NIOCore
+import NIOPosix
 import SpineClient
 import WireProtocol
 
@@ -13,6 +15,21 @@ package struct FHIRPortFinder: Sendable {
     /// - Parameter timeout: of each request.
     package init(security: SpineClient.Security?, timeout: Duration) {
         (self.security, self.timeout) = (security, timeout)
+    }
+
+    /// Whether a program listens on this port of `localhost`. It is sent nothing.
+    package static func isListening(onLocalPort port: Int) async -> Bool {
+        let bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .connectTimeout(.seconds(3))
+        do {
+            try await bootstrap.connect(host: "localhost", port: port).get().close(promise: nil)
+            return true
+        } catch ChannelError.connectTimeout {
+            // A closed port refuses at once, so this is a listener with a full backlog.
+            return true
+        } catch {
+            return false
+        }
     }
 
     enum Outcome: Sendable {

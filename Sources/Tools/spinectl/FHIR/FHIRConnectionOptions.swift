@@ -9,16 +9,17 @@ import Threading
 struct FHIRConnectionOptions: ParsableArguments {
     /// With `localhost`, a member on the default ports has the default URL.
     private static let defaultEndpoint = "localhost:2379"
-    private static let defaultURL = "http://localhost:8080/fhir"
+    private static let defaultPort = 8080
+    private static let defaultURL = "http://localhost:\(defaultPort)/fhir"
 
     @Option(
         help:
-            "Comma-separated HOST:PORT of client ports. Each member is asked for its FHIR port. (default: the context's, or \(defaultEndpoint))"
+            "Comma-separated HOST:PORT of client ports. Each member is asked for its FHIR port. (default: the context's, or \(defaultEndpoint) if port \(defaultPort) is closed)"
     )
     var endpoints: String?
     @Option(
         help:
-            "Comma-separated FHIR base URLs, tried in turn. (default: $SPINE_FHIR_URL, the context's, those of the endpoints, or \(defaultURL))"
+            "Comma-separated FHIR base URLs, tried in turn. (default: $SPINE_FHIR_URL, the context's, those of named endpoints, or \(defaultURL))"
     )
     var url: String?
     @Option(help: ContextSelection.help)
@@ -102,10 +103,23 @@ struct FHIRConnectionOptions: ParsableArguments {
             return try waitFor { try await finder.urls(of: named, retryingFor: patience) }
         }
         if let selection { return try selection.required(.fhirURL, or: "--url or --endpoints") }
-        // Nothing names a cluster, and an earlier release or another client port may serve the default URL.
-        let found = try? waitFor {
-            try await finder.urls(of: Self.defaultEndpoint, retryingFor: .zero)
+        return try waitFor { await Self.localURL(finder) }
+    }
+
+    /// For when nothing names a cluster. The default URL comes first, because released scripts rely on it.
+    private static func localURL(_ finder: FHIRPortFinder) async -> String {
+        if await FHIRPortFinder.isListening(onLocalPort: defaultPort) { return defaultURL }
+        let absent = "nothing listens at \(defaultURL)"
+        do {
+            let found = try await finder.urls(of: defaultEndpoint, retryingFor: .zero)
+            if found != defaultURL {
+                complain("\(absent); using \(found), the FHIR port of \(defaultEndpoint)")
+            }
+            return found
+        } catch {
+            // The server may be starting, so the command still tries it.
+            complain(printable("\(absent) yet, and \(error)"))
+            return defaultURL
         }
-        return found ?? Self.defaultURL
     }
 }
