@@ -22,6 +22,8 @@ package final class DatabaseMetrics: Sendable {
     package let faultyParameters = Count()
     /// This member's replicas whose restored index has not been compared with all its records yet.
     package let unverifiedIndexes = Count()
+    /// Records that this member has compared with such an index, as the leader.
+    package let verifiedRecords = Count()
     /// Entries of those indexes that differed from their records, until the next index pass.
     package let repairedIndexEntries = Count()
     /// Requests, by the rule that each has overridden.

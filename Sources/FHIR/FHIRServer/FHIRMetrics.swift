@@ -177,6 +177,10 @@ package final class FHIRMetrics: Sendable {
                 "spine_fhir_unverified_indexes",
                 "Bases and partitions on this member whose restored search index is still being verified.",
                 database.unverifiedIndexes.value),
+            .counter(
+                "spine_fhir_verified_records_total",
+                "Records that this member has compared with a restored search index, as the leader.",
+                database.verifiedRecords.value),
             .gauge(
                 "spine_fhir_repaired_index_entries",
                 "Entries of restored search indexes that differed from their resources.",

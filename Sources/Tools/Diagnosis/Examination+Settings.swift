@@ -67,7 +67,7 @@ extension Examination {
             report(
                 .warning, nil, "a restored search index is not yet verified",
                 action:
-                    "Wait: the leader compares every entry with its resource. Searches work meanwhile.",
+                    "Wait: the leader compares every entry with its resource, and counts them in spine_fhir_verified_records_total. Searches work meanwhile.",
                 .recovery)
         }
     }

@@ -19,6 +19,7 @@ package struct FHIRIndexer: Sendable {
     private let faults = Faults()
     private let marks = Marks()
     package var packingPolicy = PackingPolicy()
+    package var windowRecordsMax: Int = VerificationWindow.recordsMax
 
     /// What this replica had at the last step.
     private final class Marks: Sendable {
@@ -27,6 +28,8 @@ package struct FHIRIndexer: Sendable {
         /// The last part of a restore's index, and when this replica first saw it.
         let restoredPart = Mutex<(microseconds: UInt64, seen: ContinuousClock.Instant)?>(nil)
         let verification = Mutex<DerivedIndexState.Verification?>(nil)
+        /// Only the leader has one, and only during a verification.
+        let window = Mutex<VerificationWindow?>(nil)
     }
 
     /// This replica's share of `faultyParameters`, and the index generation for which it was counted.
@@ -82,6 +85,7 @@ package struct FHIRIndexer: Sendable {
                 Int(clamping: new?.repaired ?? 0) - Int(clamping: old?.repaired ?? 0))
             old = new
         }
+        if new?.cursor == nil { marks.window.withLock { $0 = nil } }
     }
 
     private func noteMarks(in reader: RecordReader) throws {
@@ -134,6 +138,7 @@ package struct FHIRIndexer: Sendable {
         async throws(FHIRFailure) -> Bool
     {
         let status = partition.records.status
+        if !status.isLeader { marks.window.withLock { $0 = nil } }
         let command: DerivedCommand? = try await partition.withView(linearizable: false) {
             try noteMarks(in: $0.reader)
             report(verification: $0.indexState?.verification)
@@ -185,14 +190,27 @@ package struct FHIRIndexer: Sendable {
         return true
     }
 
-    /// Proposes one step that compares a restored index with its records.
+    /// Takes one step of the comparison of a restored index with its records, once the restore has sent it or has stopped.
     private func verify(recordsMax: Int) async throws(FHIRFailure) -> Bool {
-        guard marks.verification.withLock({ $0?.cursor != nil }) else { return false }
-        let command = try await partition.withView(linearizable: false) {
-            try Reindexing.nextVerification($0, recordsMax: recordsMax)
+        guard let cursor: Bytes = marks.verification.withLock({ $0?.cursor }),
+            marks.restoredPart.withLock({ $0 == nil })
+        else { return false }
+        let window: VerificationWindow = currentWindow(at: cursor)
+        guard window.isFilled else {
+            try await window.fill(from: partition, recordsMax: windowRecordsMax)
+            return true
         }
-        guard let command, case .verify(_, let repairs, let advance) = command else { return false }
-        _ = try await partition.submit(command)
+        let next: (command: DerivedCommand, records: Int)? = try await partition.withView(
+            linearizable: false
+        ) {
+            try Reindexing.nextVerification(
+                $0, recordsMax: recordsMax, hasEntry: window.hasEntry(of:with:))
+        }
+        guard let next, case .verify(_, let repairs, let advance) = next.command else {
+            return false
+        }
+        _ = try await partition.submit(next.command)
+        partition.db.settings.metrics.verifiedRecords.add(next.records)
         if !repairs.isEmpty {
             logger.error(
                 "the restored FHIR index was forged or damaged; entries that differed from their resources were repaired",
@@ -200,6 +218,13 @@ package struct FHIRIndexer: Sendable {
         }
         if advance.to == nil { logger.info("FHIR index verification finished") }
         return true
+    }
+
+    private func currentWindow(at cursor: Bytes) -> VerificationWindow {
+        if let known = marks.window.withLock({ $0 }), known.covers(cursor) { return known }
+        let window = VerificationWindow(from: cursor)
+        marks.window.withLock { $0 = window }
+        return window
     }
 
     /// Proposes one step that moves loose postings into blocks.

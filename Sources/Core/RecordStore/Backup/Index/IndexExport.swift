@@ -11,12 +11,14 @@ package struct IndexExport: Sendable {
     /// nil once the end mark has been given.
     private var postings: PostingExport?
 
-    /// nil without a complete index: during a pass, the entries are of several generations.
+    /// nil without a complete index: during a pass, the entries are of several generations. A pass that waits for a
+    /// verification has changed none yet, so the entries alone can still be read.
     ///
     /// - Parameter withPostings: needs cluster level 5.
     package init?(_ reader: RecordReader, withPostings: Bool) throws(RecordStoreError) {
         let shard = reader.uncheckedShard
-        guard let state = try shard.derivedState(), state.cursor == nil,
+        guard let state = try shard.derivedState(),
+            state.cursor == nil || !withPostings && state.verification?.cursor != nil,
             let definition = try shard.derivedDefinition()
         else { return nil }
         (self.reader, self.definition) = (reader, definition)
