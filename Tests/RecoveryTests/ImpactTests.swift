@@ -96,6 +96,17 @@ import Testing
         }
     }
 
+    @Test func aResourceThatReturnsAfterItsDeletionIsNotNew() throws {
+        let allergy: RecordVersion = version("AllergyIntolerance/a", "'patient':\(subject)", at: 3)
+        try add(patient("A11111", at: 1))
+        for returned in [patient("A11111", at: 2), allergy] {
+            var deletion: RecordVersion = returned
+            deletion.kind = .deletion
+            try add(returned, over: deletion)
+        }
+        #expect(try lines() == ["patient created", "patient recreated", "allergy recreated"])
+    }
+
     @Test func aKeptForgeryMarksEveryPatientThatItTouched() throws {
         let rows: [Bytes] = ["d", "c", "e"].map {
             VersionRow.encode(

@@ -266,7 +266,8 @@ package final class ImpactReport {
             }
             for clinical in ClinicalChange.all(
                 type: key.type, id: key.id, before: tree(change.before), after: tree(after),
-                isExpunge: after.isExpunge)
+                isExpunge: after.isExpunge,
+                followsDeletion: change.before != nil && change.before?.content == nil)
             {
                 (line.kind, line.description) = (clinical.kind, clinical.text())
                 line.organisations = clinical.organisations

@@ -35,11 +35,15 @@ package struct ClinicalChange: Codable, Equatable, Sendable {
     }
 
     /// At least one. A version is nil if the resource was absent.
+    ///
+    /// - Parameter followsDeletion: the resource has existed before, as when a revert brings it back.
     package static func all(
-        type: String, id: String, before: JSONObject?, after: JSONObject?, isExpunge: Bool = false
+        type: String, id: String, before: JSONObject?, after: JSONObject?, isExpunge: Bool = false,
+        followsDeletion: Bool = false
     ) -> [ClinicalChange] {
-        let verb =
-            isExpunge ? "erased" : after == nil ? "deleted" : before == nil ? "created" : "changed"
+        let creation: String = followsDeletion ? "recreated" : "created"
+        let verb: String =
+            isExpunge ? "erased" : after == nil ? "deleted" : before == nil ? creation : "changed"
         let subjects = Set([before, after].compactMap(\.self).flatMap { Filing($0).subjects })
         var change = ClinicalChange(kind: "\(type) \(verb)", patients: subjects.sorted())
         let resource = JSONValue.object(after ?? before ?? JSONObject())
@@ -149,7 +153,11 @@ package struct ClinicalChange: Codable, Equatable, Sendable {
             kind: "prescription \(verb)", detail: new.id.text, patients: [new.patient],
             organisations: [new.steps[0].organisation], concernsPractice: false,
             order: new.steps[0].request?.bundle, items: new.items.map { Item(id: $0.id) })
-        let known = Set((old?.steps ?? []).compactMap(\.request?.key))
+        // A prescription that is written back after its deletion repeats none of its steps.
+        let isWrittenBack: Bool =
+            verb == "recreated" && !new.steps.dropFirst().allSatisfy(\.isEarly)
+        let earlier: [Prescription.Step] = isWrittenBack ? new.steps : old?.steps ?? []
+        let known = Set(earlier.compactMap(\.request?.key))
         let changes: [ClinicalChange] = new.steps.compactMap { step in
             guard let request = step.request, !known.contains(request.key) else { return nil }
             var change = whole
