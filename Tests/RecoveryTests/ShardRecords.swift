@@ -108,6 +108,7 @@ struct ShardRecords: RecoveryRecords, RecoveryWrites {
             switch isDropped(transaction) ? .replayed : outcomes.removeFirst() {
             case .replayed: wire.kind = .replayed
             case .present: wire.kind = .present
+            case .redundant: (wire.kind, wire.reason) = (.present, "its result was already there")
             case .setAside(let reason): (wire.kind, wire.reason) = (.setAside, reason)
             }
             response.outcomes.append(wire)

@@ -27,9 +27,11 @@ package final class Replay {
         package var selected = 0
         /// By this run or an earlier one.
         package var replayed = 0
-        /// Nothing had undone them.
+        /// They needed no write.
         package var present = 0
         package var review = 0
+        /// Those of `present` whose results were there without them, such as a revert's without the attack.
+        package var redundant = 0
         /// Those of `selected` that were stored after the trusted time.
         package var untrusted = 0
         /// The authors of the selected transactions. Beyond `authorsMax`, they are counted together.
@@ -79,8 +81,12 @@ package final class Replay {
         summary = Summary(
             after: later.start, until: until ?? later.start,
             gaps: later.gaps.filter { gap in until.map { gap.from < $0 } ?? true })
+        var reverts = ArchivedReverts(after: later.start, excluding: exclusions)
         try await later.forEach { transaction in
             summary.until = until ?? max(summary.until, transaction.time)
+            if transaction.time <= summary.until {
+                reverts.take(transaction, isExcluded: isExcluded(transaction))
+            }
             if transaction.changes.contains(where: {
                 $0.after.isExpunge && !RetentionRecords.isShortLived($0.after.key)
             }) {
@@ -93,6 +99,7 @@ package final class Replay {
                     transaction.time
             }
         }
+        for warning in reverts.returningDamage { workspace.warn(warning) }
         if let until, later.end < until {
             workspace.warn("the archive ends at \(later.end), before \(until)")
         }
@@ -196,7 +203,7 @@ package final class Replay {
         (summary.replayed, summary.present, summary.review) = (
             sender.replayed, sender.present, sender.setAside
         )
-        listed = sender.listed
+        (summary.redundant, listed) = (sender.redundant, sender.listed)
         guard summary.review > 0 else { return }
         try review.add(merges)
         try await review.lookUp(in: later, excluding: exclusions)

@@ -19,6 +19,8 @@ final class ReplaySender {
     }
 
     private(set) var (replayed, present, setAside) = (0, 0, 0)
+    /// Those of `present` that the cluster has skipped, because it had their results without them.
+    private(set) var redundant: Int = 0
     /// Every key of the transactions that are set aside.
     let listed: ListedKeys
     private let clients: [KeyspaceID: any RecoveryRecords]
@@ -147,6 +149,9 @@ final class ReplaySender {
             for (transaction, outcome) in zip(transactions, outcomes) {
                 switch outcome.kind {
                 case .replayed: replayed += 1
+                case .present where !outcome.reason.isEmpty:
+                    (present, redundant) = (present + 1, redundant + 1)
+                    leaveOut(transaction)
                 case .present where buildsOnAttack(transaction):
                     try list(transaction, "it is still in force, and replaced an excluded version")
                 case .present: present += 1

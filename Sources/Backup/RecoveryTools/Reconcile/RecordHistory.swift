@@ -102,8 +102,11 @@ struct RecordHistory {
             unmarked.actor = version.authorship.author
             hasSparedWrite = hasSparedWrite || task.attack.covers(unmarked, in: group)
         }
-        if isNewestExcluded, taint == nil, version.authorship.kind == .direct, !isExpected(previous)
-        {
+        // A replay treats a revert's write like a client's, so only its content can clear it.
+        let mayBuildOn: Bool =
+            version.authorship.kind == .direct
+            || version.authorship.kind == .revert && task.scope.method == .restore
+        if isNewestExcluded, taint == nil, mayBuildOn, !isExpected(previous) {
             taint = .some(expected)
         }
         if let clean = taint, version.content == nil || isSame(version, clean) { taint = nil }

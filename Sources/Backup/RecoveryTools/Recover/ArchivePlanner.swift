@@ -48,7 +48,7 @@ package struct ArchivePlanner {
         return plan
     }
 
-    /// Adds the account that the plan should lead to, and puts its warnings first.
+    /// Adds the account that the plan should lead to, and puts its warnings ahead of the ordinary ones.
     ///
     /// - Parameter cluster: the one to revert, whose users and settings may be newer than the archive's.
     package func forecast(
@@ -69,7 +69,9 @@ package struct ArchivePlanner {
         }
         let dropped: Set<String> = Set(
             account.warnings + account.gaps.map(\.reason) + matched.map(Self.warning(ofUnmatched:)))
-        plan.warnings = account.warnings + plan.warnings.filter { !dropped.contains($0) }
+        plan.warnings =
+            plan.returningDamage + account.warnings
+            + plan.warnings.filter { !dropped.contains($0) && !ArchivedReverts.isAlarm($0) }
     }
 
     static func warning(ofUnmatched rule: Exclusions.Rule) -> String {
@@ -230,7 +232,14 @@ package struct ArchivePlanner {
         }.map { Exclusions([$0]) }
         let all = Exclusions(plan.exclusions)
         var namesakes: [Exclusions.Rule: String] = [:]
+        var reverts = ArchivedReverts(after: plan.clean, excluding: all)
+        let (isRestore, until): (Bool, UTCTime) = (plan.method == .restore, plan.until)
         try await later.forEach { write in
+            if write.time <= until {
+                reverts.take(
+                    write,
+                    isExcluded: isRestore ? all.excludesFromReplay(write) : all.excludes(write))
+            }
             unmatched.removeAll { $0.excludes(write) }
             guard !unmatched.isEmpty, let actor = write.actor else { return }
             for rule in unmatched.flatMap(\.rules)
@@ -250,6 +259,8 @@ package struct ArchivePlanner {
                 .refused, "no archived write matches the exclusions; \(Self.advice)")
         }
         plan.warnings += unmatched.flatMap(\.rules).map(Self.warning(ofUnmatched:))
+        plan.warnings.insert(contentsOf: reverts.returningDamage, at: 0)
+        if isRestore { plan.warnings += reverts.repeated }
         guard plan.steps.contains(.replay) else { return }
         let found = try await Replay(
             later, until: plan.until, excluding: Exclusions(plan.exclusions), workspace: workspace

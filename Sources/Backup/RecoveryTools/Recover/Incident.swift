@@ -77,7 +77,12 @@ package struct Incident: Sendable {
                 rule.from = rule.from ?? start
                 return rule
             }, entries: given.entries)
-        damage = Self.listed(evidence.outliers.map(\.outlier))
+        let undone: [ActorTally.Share] = evidence.authors.filter { $0.undone.count > 0 }
+        damage =
+            Self.listed(evidence.outliers.map(\.outlier))
+            + Timeline.listed(undone, "authors of undone changes") {
+                "undone by an earlier revert: \($0.undone.count.counting("harmful change")) by \($0.author), first at \(UTCTime(microseconds: $0.undone.first))"
+            }
         // A replay repeats neither of these, so they need no exclusion.
         let writes = evidence.outliers.filter {
             ![.keyspaceDeletion, .retention].contains($0.outlier.kind)
@@ -131,17 +136,6 @@ package struct Incident: Sendable {
                 "marked as a \(mark), and not checked for damage: writes: \($0.writes), deletions: \($0.deletes), by \($0.author), "
                     + "from \(UTCTime(microseconds: $0.period.first)) to \(UTCTime(microseconds: $0.period.last)); check that your team ran this \(mark)"
             }
-        }
-        // A period alone spares a revert's writes, but a rule with their author's name does not.
-        let undone = shares.filter { share in
-            share.recovery == .revert
-                && exclusions.rules.contains {
-                    $0.names(share.name) && $0.from?.microseconds ?? 0 <= share.period.last
-                        && share.period.first <= $0.to?.microseconds ?? .max
-                }
-        }
-        warnings += Timeline.listed(undone, "reverts are excluded") {
-            "the exclusions may include writes of an earlier revert by \($0.author), so the damage that it undid may return"
         }
         let start: UInt64 = exclusions.rules.compactMap(\.from?.microseconds).min() ?? .max
         if shares.contains(where: { $0.recovery == .revert && start < $0.period.last }) {

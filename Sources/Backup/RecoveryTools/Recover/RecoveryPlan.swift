@@ -109,6 +109,9 @@ package struct RecoveryPlan: Codable, Sendable {
         Exclusions(exclusions.filter(\.isAttributed))
     }
 
+    /// The warnings that a revert is excluded without the writes that it undid.
+    var returningDamage: [String] { warnings.filter(ArchivedReverts.isAlarm) }
+
     package var steps: [Step] {
         let restoring: [Step] = [.restore, .replay, .verify, .release, .backups]
         if formatVersion > 1 {

@@ -79,7 +79,8 @@ extension RecoveryRun {
             "reviews": account[.review] + account[.doubtful],
         ]
         var tasks: [String] =
-            account.tasks + reviewTasks(account, holds, options: reconciliation.scope.options)
+            plan.returningDamage + account.tasks
+            + reviewTasks(account, holds, options: reconciliation.scope.options)
         tasks += try await connection.healthTasks()
         // The account misses an excluded user's later write that another has replaced, or that it may not read.
         tasks += try await uncoveredWrites()

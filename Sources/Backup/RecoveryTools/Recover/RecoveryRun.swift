@@ -38,6 +38,7 @@ package struct RecoveryRun {
         workspace.note("checking the cluster, the keys and the rights")
         try await checkCluster()
         guard !report.remaining.isEmpty else { return }
+        for warning in plan.returningDamage { workspace.warn(CSV.escaped(warning)) }
         try await checkBackups()
         if report.remaining.contains(.backups), let problem = try await submitClusterApproval() {
             // A run that has begun must not leave the records half recovered for want of an approval.
@@ -226,9 +227,12 @@ package struct RecoveryRun {
         report.counts["replayed"] = done.replayed
         report.counts["excluded"] = done.excluded
         report.counts["review"] = done.review
+        if done.redundant > 0 { report.counts["redundant"] = done.redundant }
         return Outcome(
             .replay,
-            "\(done.replayed.counting("transaction")) replayed, \(done.excluded) excluded, \(done.review) set aside",
+            "\(done.replayed.counting("transaction")) replayed, \(done.excluded) excluded, \(done.review) set aside"
+                + (done.redundant > 0
+                    ? ", \(done.redundant) skipped because their results were already there" : ""),
             tasks: done.review > 0
                 ? [
                     "review \(done.review.counting("transaction")) in \(directory[.review]), and send each organisation its file from there"

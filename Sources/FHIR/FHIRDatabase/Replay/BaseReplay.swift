@@ -64,12 +64,17 @@ struct BaseReplay: ReplayTarget {
         var lifts: [Int: TxnRequest] = [:]
         for (change, state) in changes where ResourceKey(change.key) != nil {
             let marks = RecoveryHold.marks(before: change.before, after: change.after)
+            // Nothing shows which partition had a resource that was never restored.
+            let written: [Int] = state.hasVersions ? [state.partition] : Array(db.layout.all)
             for (held, deletion) in RecoveryHold.lifting(
                 change.key, tree: change.after.parsedContent, of: change.after.modRevision)
                 + marks.map(\.lifting)
             {
-                let partition = db.layout.partition(holding: held, writtenIn: state.partition)
-                lifts[partition, default: TxnRequest(success: [])].success.append(deletion)
+                for partition in Set(
+                    written.map { db.layout.partition(holding: held, writtenIn: $0) })
+                {
+                    lifts[partition, default: TxnRequest(success: [])].success.append(deletion)
+                }
             }
         }
         try await db.prepare(lifts)

@@ -1,4 +1,6 @@
+import FHIRCore
 import FHIRSearch
+import JSON
 import Primitives
 import RecordModel
 import RecordStore
@@ -42,6 +44,9 @@ package struct KeyProbe: Sendable {
     /// A resource's terms follow from its value, and from the method that wrote it.
     var ignoresTerms: Bool
 
+    /// A probe that has the change itself as `replaced` asks only whether the key already had the change's result.
+    private var asksForResult: Bool { replaced.map(Authorship.Origin.init) == origins[0] }
+
     /// Walks the key's history back to the first probed change.
     package func state(in reader: RecordReader, _ attacks: [ReplayOptions.Attack])
         throws(RecordReadFailure) -> State
@@ -56,6 +61,10 @@ package struct KeyProbe: Sendable {
             match: match(next))
         state.historyFloor = reader.historyFloor
         state.isCompacted = !isSkipped && first.revision <= reader.historyFloor
+        if asksForResult {
+            state.match = try matchBeforeLaterWrites(next, in: reader, attacks)
+            return state
+        }
         // While it is set, versions have been undone until one has its content.
         var undoing: RecordVersion?
         while let version = next {
@@ -83,6 +92,30 @@ package struct KeyProbe: Sendable {
         return state
     }
 
+    /// Passes over later replays and clients' writes, so that a repeated replay decides as the first one did.
+    private func matchBeforeLaterWrites(
+        _ newest: RecordVersion?, in reader: RecordReader, _ attacks: [ReplayOptions.Attack]
+    ) throws(RecordReadFailure) -> State.Match {
+        var next: RecordVersion? = newest
+        while let version = next, isLater(version, attacks) {
+            next = try reader.history(of: key, limit: 1, before: version.modRevision).first
+            // Compaction has removed its predecessor.
+            if next == nil, version.content?.version != 1 { return .differs }
+        }
+        return match(next)
+    }
+
+    private func isLater(_ version: RecordVersion, _ attacks: [ReplayOptions.Attack]) -> Bool {
+        let (own, authorship) = (Authorship.Origin(version), version.authorship)
+        switch authorship.kind {
+        case .replay(let stated, _): return resolved(stated) > origins[0]
+        case .revert: return false
+        case .direct:
+            return own > origins[0]
+                && !attacks.contains { $0.includes(authorship.author, own.time) }
+        }
+    }
+
     /// The replay of a transaction across groups may name only its time, which no other version of the key has.
     private func resolved(_ origin: Authorship.Origin) -> Authorship.Origin {
         guard origin.revision == .none else { return origin }
@@ -94,7 +127,9 @@ package struct KeyProbe: Sendable {
     private func match(_ newest: RecordVersion?) -> State.Match {
         let origin = replaced.map(Authorship.Origin.init)
         // A record ends with its lease, whose keys are not replayed.
-        guard isSame(newest, replaced) || newest?.content == nil && replaced?.content?.lease != 0
+        guard
+            isSame(newest, replaced) || newest?.content == nil && replaced?.content?.lease != 0
+                || isCopied(newest)
         else { return .differs }
         guard let newest else { return .content }
         let isKnown: Bool =
@@ -103,6 +138,18 @@ package struct KeyProbe: Sendable {
                 && [Authorship.Origin(newest), newest.authorship.origin.map(resolved)].contains(
                     origin)
         return isKnown ? .version : .content
+    }
+
+    /// Whether `replaced` is a revert's copy of a resource, in which references to the resource's own transaction have
+    /// their version's number.
+    private func isCopied(_ version: RecordVersion?) -> Bool {
+        guard ignoresTerms, let version, let value = version.content?.value,
+            ReferenceResolver.mayHaveOwnVersion(value), var tree = version.parsedContent
+        else { return false }
+        let revision: Revision =
+            version.authorship.origin.map(resolved)?.revision ?? version.modRevision
+        ReferenceResolver.fillOwnVersion(&tree, "\(revision)")
+        return JSONValue.object(tree).serialized() == replaced?.content?.value
     }
 
     private func isSame(_ a: RecordVersion?, _ b: RecordVersion?) -> Bool {

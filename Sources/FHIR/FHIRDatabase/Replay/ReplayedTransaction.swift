@@ -84,6 +84,8 @@ package enum ReplayOutcome: Equatable, Sendable {
     case replayed
     /// Nothing has undone it.
     case present
+    /// It replaced versions that are left out, and its records already had the contents that it wrote.
+    case redundant
     /// The reason may quote a record.
     case setAside(String)
 }

@@ -39,13 +39,25 @@ package struct Replayer: Sendable {
     private enum Decision {
         case done(ReplayOutcome)
         case write([ReplayTarget.Probed])
+        /// It is set aside for this reason, unless it is redundant.
+        case conflict(String)
+    }
+
+    private struct Obstacle {
+        var reason: String
+        /// The change itself is sound, but the key does not have the version that it replaced.
+        var isConflict: Bool
+
+        init(_ reason: String, isConflict: Bool = false) {
+            (self.reason, self.isConflict) = (reason, isConflict)
+        }
     }
 
     private let target: any ReplayTarget
     private let options: ReplayOptions
     private var batch: [ReplayedTransaction]
     private var outcomes: [Int: ReplayOutcome] = [:]
-    /// By the transactions that were set aside.
+    /// By the transactions that were set aside or redundant.
     private var broken: Set<ReplayedRecords.Reference> = []
 
     /// - Parameter batch: in the original order.
@@ -85,9 +97,13 @@ package struct Replayer: Sendable {
         guard !open.isEmpty else { return }
         let states = try await probe(open)
         var writes: [(index: Int, missing: [ReplayTarget.Probed])] = []
+        var conflicts: [Int] = []
         for index in open {
             switch decide(batch[index], states) {
             case .done(let outcome): outcomes[index] = outcome
+            case .conflict(let reason):
+                outcomes[index] = .setAside(reason)
+                conflicts.append(index)
             case .write(let missing):
                 for (change, _) in missing where !broken.isEmpty {
                     let references = ReplayedRecords.references(
@@ -97,21 +113,38 @@ package struct Replayer: Sendable {
                 writes.append((index, missing))
             }
         }
+        for index in try await redundant(among: conflicts) { outcomes[index] = .redundant }
         for (index, result) in await write(writes) { outcomes[index] = try result.get() }
         var found: [ReplayTarget.Probed] = []
         for index in open {
             switch outcomes[index] {
             case .replayed, .present: found += Self.split(batch[index], states).standing
-            case .setAside where target.holdsResources:
-                for change in batch[index].changes {
-                    broken.formUnion(
-                        ReplayedRecords.Reference.broken(without: change.after, over: change.before)
-                    )
-                }
-            case .setAside, nil: break
+            case .redundant:
+                found += Self.split(batch[index], states).missing
+                leaveOut(index)
+            case .setAside: leaveOut(index)
+            case nil: break
             }
         }
         try await target.found(found)
+    }
+
+    private mutating func leaveOut(_ index: Int) {
+        for change in batch[index].changes where target.holdsResources {
+            broken.formUnion(
+                ReplayedRecords.Reference.broken(without: change.after, over: change.before))
+        }
+    }
+
+    /// The transactions of one wave whose whole result is there without them, as is a revert's without the attack.
+    ///
+    /// Only the contents decide, because an intruder can mark a write as a revert's.
+    private func redundant(among indices: [Int]) async throws -> [Int] {
+        guard !indices.isEmpty else { return [] }
+        let states: States = try await probe(indices, comparing: { $0.after })
+        return indices.filter { index in
+            batch[index].changes.allSatisfy { (states[$0.key]?.match ?? .differs) != .differs }
+        }
     }
 
     /// A failure does not cancel the writes in flight, which must still be audited.
@@ -139,12 +172,15 @@ package struct Replayer: Sendable {
         }
     }
 
-    private func probe(_ indices: [Int]) async throws -> States {
+    private func probe(
+        _ indices: [Int],
+        comparing compared: (ReplayedTransaction.Change) -> RecordVersion? = { $0.before }
+    ) async throws -> States {
         var probes: [Bytes: KeyProbe] = [:]
         for transaction in indices.map({ batch[$0] }) {
             for change in transaction.changes {
                 let first = KeyProbe(
-                    key: change.key, origins: [], replaced: change.before,
+                    key: change.key, origins: [], replaced: compared(change),
                     isRevert: transaction.isRevert,
                     ignoresTerms: target.holdsResources && ResourceKey(change.key) != nil)
                 probes[change.key, default: first].origins.append(change.origin)
@@ -183,42 +219,52 @@ package struct Replayer: Sendable {
         guard !missing.isEmpty else {
             return .done(Self.outcome(ofFinished: standing))
         }
-        for (change, state) in missing {
-            if let reason = obstacle(to: change, state, of: transaction) {
-                return .done(.setAside(reason))
-            }
+        let obstacles: [Obstacle] = missing.compactMap {
+            obstacle(to: $0.change, $0.state, of: transaction)
         }
-        return .write(missing)
+        guard let reason = obstacles.first?.reason else { return .write(missing) }
+        return standing.isEmpty && obstacles.allSatisfy(\.isConflict)
+            ? .conflict(reason) : .done(.setAside(reason))
     }
 
     private func obstacle(
         to change: ReplayedTransaction.Change, _ state: KeyProbe.State,
         of transaction: ReplayedTransaction
-    ) -> String? {
+    ) -> Obstacle? {
         if change.after.isExpunge {
-            guard transaction.isTrusted else { return "an untrusted erasure is never repeated" }
+            guard transaction.isTrusted else {
+                return Obstacle("an untrusted erasure is never repeated")
+            }
             guard !state.isErased, state.hasLaterWrite || state.hasLaterReplay else { return nil }
-            return "\(change.name) has been written since this erasure"
+            return Obstacle("\(change.name) has been written since this erasure")
         }
-        if state.isErased { return "\(change.name) has been expunged since" }
+        if state.isErased { return Obstacle("\(change.name) has been expunged since") }
         if let record = change.after.content {
-            guard record.matchesChecksum else { return "\(change.name) fails its checksum" }
-            guard record.lease == 0 else { return "\(change.name) belonged to a lease" }
+            guard record.matchesChecksum else {
+                return Obstacle("\(change.name) fails its checksum")
+            }
+            guard record.lease == 0 else { return Obstacle("\(change.name) belonged to a lease") }
         }
         if target.holdsResources, change.key.starts(with: ReplayedRecords.receiptPrefix) {
             // A receipt builds on no other, and only shows whether the client has sent its request again.
             let isRepeated: Bool =
                 state.revision != .none && state.hasLaterWrite && change.before?.content == nil
-            return isRepeated ? "its client has repeated the request since the recovery" : nil
+            return isRepeated
+                ? Obstacle("its client has repeated the request since the recovery") : nil
         }
         let isForgotten: Bool =
             state.isCompacted
             || options.forgottenThrough.map { transaction.time <= $0 } == true
         if isForgotten, state.match != .version {
-            return "the history of \(change.name) is compacted, so it may have been applied already"
+            return Obstacle(
+                "the history of \(change.name) is compacted, so it may have been applied already")
         }
-        if state.hasLaterWrite { return "\(change.name) has been written since" }
+        if state.hasLaterWrite {
+            return Obstacle("\(change.name) has been written since", isConflict: true)
+        }
         guard state.match == .differs || state.hasLaterReplay else { return nil }
-        return "the version of \(change.name) that it replaced is not the one now present"
+        return Obstacle(
+            "the version of \(change.name) that it replaced is not the one now present",
+            isConflict: true)
     }
 }

@@ -100,7 +100,9 @@ struct BackupReplayCommand: AsyncParsableCommand {
             "left out: \(summary.excluded) excluded, \(summary.bookkeeping) bookkeeping, \(summary.leased) leased, \(summary.erased) expunged later",
             dryRun
                 ? "to apply exactly this plan, replace --dry-run with --until \(summary.until) --plan \(summary.plan)\(out == nil ? " --out DIR" : "")"
-                : "done: \(summary.replayed) replayed, \(summary.present) never undone, \(summary.review) set aside",
+                : "done: \(summary.replayed) replayed, \(summary.present - summary.redundant) never undone, \(summary.review) set aside",
+            summary.redundant > 0
+                ? "skipped: \(summary.redundant) whose results were already there" : nil,
             summary.review > 0 ? "review those in \(out ?? "")/all.csv" : nil,
             holds,
         ]
