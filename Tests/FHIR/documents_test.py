@@ -371,6 +371,17 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
         assert [download(each, "bare").status for each in (user, reader)] == [403, 200]
         expect(200, system.request("PATCH", "DocumentReference/k", [{"op": "remove", "path": "/meta"}], {"Content-Type": "application/json-patch+json"}))
         assert download(user, "bare").body == data
+    with check("the label outlasts the letter, in a Basic that passes validation and whose deletion frees the Binary"):
+        expect(200, system.put("DocumentReference/k", letter("k", data) | {
+            "meta": {"security": [label]}, "content": [{"attachment": {"url": "Binary/bare"}}]}))
+        assert system.request("DELETE", "DocumentReference/k").status == 204
+        assert [download(each, "bare").status for each in (user, reader)] == [403, 200]
+        (entry,) = expect(200, system.get("Basic?code=kept-label"))["entry"]
+        keeper = f"Basic/{entry['resource']['id']}"
+        expect(200, system.put(keeper, entry["resource"]))
+        assert download(user, "bare").status == 403
+        assert system.request("DELETE", keeper).status == 204
+        assert download(user, "bare").body == data
 
 
 @pytest.mark.parametrize("route", ["direct", "partitioned"])

@@ -4,7 +4,7 @@ extension ArraySlice<UInt8> {
     /// The standard library's `contains` for a subsequence is not specialised, and takes microseconds for one word.
     ///
     /// - Parameter run: not empty.
-    func contains(run: Bytes) -> Bool {
+    package func contains(run: Bytes) -> Bool {
         guard count >= run.count else { return false }
         let first = run[0]
         return (startIndex...(endIndex - run.count)).contains { start in

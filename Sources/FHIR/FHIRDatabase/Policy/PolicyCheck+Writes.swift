@@ -38,6 +38,10 @@ extension PolicyCheck {
             if !isAdvisory {
                 writes.compares += Set(found.flatMap(\.compares)).subtracting(writes.compares)
                     .sorted { $0.range.lower.lexicographicallyPrecedes($1.range.lower) }
+                for (change, verdict) in zip(changes, found)
+                where change.resource == nil && !verdict.wasLabelled {
+                    writes.unlabelled.insert(change.key)
+                }
             }
             return Set(found.flatMap(\.rules))
         } catch {
@@ -54,7 +58,7 @@ extension PolicyCheck {
     }
 
     private func judge(_ change: Change, in view: SearchView) throws -> (
-        rules: [RecordPolicy.Rule], compares: [Compare]
+        rules: [RecordPolicy.Rule], compares: [Compare], wasLabelled: Bool
     ) {
         let isNew = change.resource?.hasNewID == true
         let newest = isNew ? nil : try view.lastVersion(of: change.key)
@@ -100,7 +104,8 @@ extension PolicyCheck {
         }
         return (
             RecordPolicy.rules(caller.kind, action, facts),
-            isNew ? [] : Precondition(unchanged: newest?.content).compares(change.key)
+            isNew ? [] : Precondition(unchanged: newest?.content).compares(change.key),
+            before.map { $0.label != .unrestricted } ?? false
         )
     }
 

@@ -112,11 +112,13 @@ struct PolicyCheck: Sendable {
         if caller.kind == .user, filing.type == "Binary" {
             let contexts: [Demographics.Confidentiality?] = try
                 ([filing.tree] + (latest.map { [$0.tree] } ?? [])).map {
-                    try contextLabel(of: $0, in: view)
+                    try view.securityContext(of: $0).map { Filing($0.tree).label }
                 }
             for label in contexts { facts.label = max(facts.label, label ?? .unrestricted) }
-            if facts.label == .unrestricted, contexts.contains(nil) {
-                facts.label = try referrersLabel(ofBinary: filing.id, in: view)
+            if facts.label == .unrestricted, contexts.contains(nil),
+                try view.patientRecords.hasLabelledReferrer(ofBinary: filing.id)
+            {
+                facts.label = .restricted
             }
         }
         let name = "\(filing.type)/\(filing.id)"
@@ -170,29 +172,6 @@ struct PolicyCheck: Sendable {
             if facts.service == nil, people.isEmpty { facts.restriction = .unrestricted }
         }
         return facts
-    }
-
-    /// The label of a Binary's `securityContext`, which counts after its deletion too. nil without one, and for a person,
-    /// whose label does not extend to their records.
-    private func contextLabel(of binary: JSONObject, in view: SearchView) throws
-        -> Demographics.Confidentiality?
-    {
-        guard let text = binary["securityContext"]?["reference"]?.string,
-            let context = try view.lastContent(at: text),
-            !Filing.personTypes.contains(context.key.type)
-        else { return nil }
-        return Filing(context.tree).label
-    }
-
-    /// The strictest label of the resources that have a Binary as their content. Links under any base count, because a
-    /// client chooses its `Host`, and a restore may rename the base. Common material, with too many referrers, has none.
-    private func referrersLabel(ofBinary id: String, in view: SearchView) throws
-        -> Demographics.Confidentiality
-    {
-        let referrers: [Resource] =
-            try view.patientRecords.referrers(of: Bytes("Binary/\(id)".utf8), anyBase: true) ?? []
-        return referrers.filter { !["Provenance", "AuditEvent"].contains($0.key.type) }
-            .map { Filing($0.tree).label }.max() ?? .unrestricted
     }
 }
 

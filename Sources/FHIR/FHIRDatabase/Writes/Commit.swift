@@ -157,6 +157,7 @@ final class Commit: Sendable {
         if let provenance = given.provenance {
             try await ProvenanceRule(db: db, base: base).add(provenance, to: &writes)
         }
+        try await BinaryLabelRule(db)?.addKeepers(to: &writes)
         return (sent, writes, broken)
     }
 

@@ -38,6 +38,7 @@ extension Database {
         var deletion = WriteSet(deletions: [key])
         let broken = try await policy?.erasing.check(&deletion, in: self) ?? []
         audit?.review?.noteWrite(breaking: broken)
+        try await BinaryLabelRule(self)?.storeKeeper(forErasing: key)
         let pending: [RecoveryHold] =
             type == "Patient" ? try await separationMarks(forErasing: id) : []
         let count = try await erase(key, marking: pending)

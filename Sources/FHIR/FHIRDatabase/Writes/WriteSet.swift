@@ -29,6 +29,8 @@ package struct WriteSet: Sendable {
     var wasValidated = false
     /// A revert passes recovery holds, and may return a resource to its earlier patient.
     var isRevert = false
+    /// The deletions whose stored versions have no label. `compares` pin those versions.
+    var unlabelled: Set<Bytes> = []
     /// For the writer, by key.
     var warnings: [Bytes: String] = [:]
     /// The `mergePending` marks of the Patients that it separates. They are stored with it.

@@ -313,7 +313,7 @@ extension SearchView {
     }
 
     /// The Binaries and Provenances in other partitions that may be filed through the key.
-    fileprivate func foreignDependents(of key: Bytes) throws -> [Bytes] {
+    func foreignDependents(of key: Bytes) throws -> [Bytes] {
         guard let id = ResourceKey(key)?.id else { return [] }
         let types = ["Binary", "Provenance"]
         return try holders(named: [id], of: types).filter { $0 != partitions?.own }.flatMap {
@@ -324,18 +324,23 @@ extension SearchView {
         }
     }
 
-    /// The indexed resources that may link to a key, up to `limit` for each kind of link.
-    func positions(linkingTo key: Bytes, limit: Int) throws -> Set<VersionPosition> {
-        try watch(linksTo: key)
-        guard isIndexed else { return [] }
+    /// An indexed resource that links to the key has one of these.
+    func terms(linkingTo key: Bytes) -> [Bytes] {
         var terms = [Term.referring(to: key), ResourceLink.term(key)]
         // Until the index has all links, a letter is found by its DocumentReference's `location`.
         if !indexesAllLinks, let location = Parameter.standard("location", of: "DocumentReference")
         {
             terms.append(Term.make(location.id, .url, key, ""))
         }
+        return terms
+    }
+
+    /// The indexed resources that may link to a key, up to `limit` for each kind of link.
+    func positions(linkingTo key: Bytes, limit: Int) throws -> Set<VersionPosition> {
+        try watch(linksTo: key)
+        guard isIndexed else { return [] }
         var found: Set<VersionPosition> = []
-        for term in terms {
+        for term in terms(linkingTo: key) {
             try charge(SearchLimits.entryWork)
             let cursor = try reader.postings(of: term, in: positions, descending: false)
             var count = 0
