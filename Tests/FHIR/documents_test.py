@@ -371,17 +371,37 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
         assert [download(each, "bare").status for each in (user, reader)] == [403, 200]
         expect(200, system.request("PATCH", "DocumentReference/k", [{"op": "remove", "path": "/meta"}], {"Content-Type": "application/json-patch+json"}))
         assert download(user, "bare").body == data
-    with check("the label outlasts the letter, in a Basic that passes validation and whose deletion frees the Binary"):
-        expect(200, system.put("DocumentReference/k", letter("k", data) | {
-            "meta": {"security": [label]}, "content": [{"attachment": {"url": "Binary/bare"}}]}))
-        assert system.request("DELETE", "DocumentReference/k").status == 204
-        assert [download(each, "bare").status for each in (user, reader)] == [403, 200]
-        (entry,) = expect(200, system.get("Basic?code=kept-label"))["entry"]
+
+
+@pytest.mark.parametrize("others", [0, 120])
+def test_a_binary_keeps_the_label_of_its_letter(clusters, spinectl, folder, others):
+    cluster = clusters.serving(nodes=1, flags=spinectl.ok("fhir", "keygen", folder / "keys").stdout.split())
+    auth.Users(cluster, cluster.binaries)
+
+    def caller(scope):
+        token = spinectl.ok("fhir", "token", "--signing-key", folder / "keys/signing-key.pem", "--scope", scope).stdout.strip()
+        return fhir.Server(cluster.nodes[0].fhir, token=token)
+
+    def linking(name):
+        return letter(name) | {"content": [{"attachment": {"url": "Binary/scan"}}]}
+
+    system, user = caller("system/*.cruds"), caller("user/*.rs")
+    served(lambda: upload(system, "scan", b"scan"))
+    for number in range(others):
+        expect(201, system.put(f"DocumentReference/n{number}", linking(f"n{number}")))
+    assert download(user, "scan").body == b"scan"
+    label = {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}
+    expect(201, system.put("DocumentReference/l", linking("l") | {"meta": {"security": [label]}}))
+    assert download(user, "scan").status == 403
+    assert system.request("DELETE", "DocumentReference/l").status == 204
+    assert download(user, "scan").status == 403
+    with check("the Basic that keeps the label is valid, and its deletion frees the Binary"):
+        (entry,) = expect(200, system.get("Basic?code=urn:spine:policy%7Ckept-label"))["entry"]
         keeper = f"Basic/{entry['resource']['id']}"
         expect(200, system.put(keeper, entry["resource"]))
-        assert download(user, "bare").status == 403
+        assert download(user, "scan").status == 403
         assert system.request("DELETE", keeper).status == 204
-        assert download(user, "bare").body == data
+        assert download(user, "scan").body == b"scan"
 
 
 @pytest.mark.parametrize("route", ["direct", "partitioned"])
