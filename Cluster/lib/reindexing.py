@@ -20,3 +20,12 @@ def progress(server: fhir.Server) -> dict[str, Any]:
 def wait_complete(server: fhir.Server, seconds: float) -> None:
     processes.wait_until(
         "a complete search index", lambda: progress(server).get("status") == "complete", seconds, pause=0.2)
+
+
+def wait_verified(server: fhir.Server, seconds: float) -> None:
+    """Until a restored index has been compared with its records. A base without `verified` has no such index."""
+    def is_verified() -> bool:
+        found = progress(server)
+        return bool(found and found.get("verified", True))
+
+    processes.wait_until("a verified search index", is_verified, seconds, pause=0.5)

@@ -2,20 +2,23 @@
 
 import hashlib
 import json
+import random
 import subprocess
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from Durability.nodes import metric
 from Harness.calls import PATIENCE, http
 from Harness.checks import check
 from Harness.cluster import log
-from lib import prescriptions, processes
+from lib import fhir, prescriptions, processes, reindexing
 from lib.backups import wait_archived
 from lib.demographics import security
 from NHS import eps_client, retention_test
 from Recovery.relay import paused_at
 from Recovery.support import content, manifests, moment
+from suites.slow_disk import SlowDisk
 
 LONDON = ["--fhir-time-zone", "Europe/London"]
 RANK = {"resourceType": "SearchParameter", "id": "rank", "url": "urn:example:rank", "name": "Rank", "status": "active", "code": "rank",
@@ -191,6 +194,29 @@ def test_an_early_pass_does_not_hide_a_forgery(site, monkeypatch, cause):
     assert searches(cluster, [*QUERIES, "family=okafos", "rank=3"]) == [*expected, [], ["p11", "p3", "p7"]]
 
 
+@pytest.mark.full
+def test_the_verification_reads_in_bulk(site):
+    """The entries take four times the cache, and are not in the order of their keys."""
+    count, file, point, source = 4000, site.path("input").with_suffix(".ndjson"), site.path("point"), site.cluster()
+    file.write_text("\n".join(json.dumps({
+        "resourceType": "Patient", "id": f"p{n}", "identifier": [{"value": f"{n}-{m}-{'x' * 200}"} for m in range(20)]})
+        for n in random.Random(1).sample(range(count), count)))
+    source.ok("fhir", "load", file, "--base", "fhir-loaded", "--replicas", 1)
+    wait_indexed(source, "-loaded")
+    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.kill()
+    disk = SlowDisk(site.path("disk"), seconds=0)
+    restored = site.clusters.new(nodes=1, wrap=disk.wrap, flags=["--cache-bytes", 4 << 20, "--scrub-bytes-per-second", 0])
+    site.ctl.ok("snapshot", "restore", point, *site.identity, "--data-dir", restored.nodes[0].data)
+    restored.start()
+    restored.wait_serving()
+    server = fhir.Server(f"{restored.nodes[0].fhir}-loaded")
+    reindexing.wait_verified(server, PATIENCE)
+    assert reindexing.progress(server)["repaired"] == 0
+    assert 0 < disk.reads < count / 2
+    assert metric(restored.nodes[0], "spine_fhir_verified_records_total") >= count
+
+
 def test_a_clear_text_point_has_the_index(site):
     def packs_of(folder):
         return [folder / "packs" / f"{pack['sha256']}.pack" for group in json.loads((folder / "manifest.json").read_text())["keyspaces"]
@@ -269,10 +295,12 @@ def test_a_drill_finds_a_wrong_entry(site, monkeypatch):
 
 @pytest.mark.full
 def test_a_deferred_prescription_is_derived_again(site):
-    (source, eps, fhir), point, code = retention_test.start(site.clusters), site.path("point"), eps_client.pharmacy()
+    (source, eps, server), point, code = retention_test.start(site.clusters), site.path("point"), eps_client.pharmacy()
+    # An empty base can be searched before its first pass, which would replace the deferral.
+    wait_indexed(source)
     broken = eps_client.new(nominated=code)
     eps.ok(broken.order(), eps_client.new(nominated=eps_client.pharmacy()).order())
-    fhir.put({name: value for name, value in fhir.get(retention_test.task(broken)).items() if name != "output"})
+    server.put({name: value for name, value in server.get(retention_test.task(broken)).items() if name != "output"})
     assert retention_test.failed(eps.ok(prescriptions.nominated_release(code))) == [broken.id]
     wait_indexed(source)
     source.ok("snapshot", "create", point, "--recipient", site.recipient)
