@@ -77,6 +77,16 @@ import Testing
         }
     }
 
+    @Test func theServersOwnRecordsNeedNoStepOfTheIndexer() async throws {
+        try await withIndexedFHIR { fhir in
+            try await fhir.store("Patient/a")
+            #expect(try await fhir.send(.get, "$export", ["Prefer": "respond-async"]).status == 202)
+            let reader = try fhir.service.reader()
+            #expect(try !reader.keys(in: .prefix(Bytes("$export/".utf8)), limit: 1).isEmpty)
+            #expect(try reader.unindexedKeys(prefix: [], oversized: false, limit: 9) == [])
+        }
+    }
+
     @Test func aPassSendsOnlyTheEntriesThatChange() async throws {
         try await withIndexedFHIR({ $0.validation = .off }) { fhir in
             try await fhir.store("Device/d\nPatient/a 'gender':'male'\nPatient/b\nTask/t")

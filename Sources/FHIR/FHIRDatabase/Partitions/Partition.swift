@@ -104,12 +104,21 @@ package struct Partition: Sendable {
         do { return try await records.query(query) } catch { throw FHIRFailure(error) }
     }
 
+    /// The server's own records are sent with their empty terms. Each would otherwise cost a step of the indexer, and
+    /// leave a tombstone in the range of unindexed records, which searches scan.
     package func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
-        do { return try await records.execute(txn) } catch { throw FHIRFailure(error) }
+        let putsOwnRecord: Bool = txn.success.contains { operation in
+            guard case .put(let put) = operation else { return false }
+            return ResourceKey(put.key) == nil
+        }
+        guard putsOwnRecord else { return try await execute(part: .txn(txn)) }
+        return try await withTerms(txn, guards: [], filings: [:], execute(part:))
     }
 
     func execute(part: TransactionPart) async throws(FHIRFailure) -> AppliedTxn {
-        if case .txn(let txn) = part { return try await execute(txn) }
+        if case .txn(let txn) = part {
+            do { return try await records.execute(txn) } catch { throw FHIRFailure(error) }
+        }
         guard case .derived(let command) = part.body, let applied = try await submit(command)
         else { preconditionFailure("a transaction has another command's result") }
         return applied
