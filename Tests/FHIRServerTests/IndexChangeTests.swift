@@ -1,6 +1,7 @@
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
+import HTTPTypes
 import JSON
 import Primitives
 import RecordModel
