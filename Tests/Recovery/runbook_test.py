@@ -329,6 +329,53 @@ def test_recover_keeps_the_writes_between_two_periods(site):
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("base", ["fhir", PARTITIONED])
+def test_recover_restores_after_a_revert(site, base):
+    old, repository = site.cluster().use_base(base), site.path("repository")
+    signer = old.json("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")["signer"]
+    users = auth.Users(old, site.binaries)
+    users.add_role("records", auth.READWRITE, b"", base)
+    users.add("mallory", "records")
+    root, names = users.ctl("root"), [f"p{number}" for number in range(12)]
+    write_secret(password := site.path("password"), users.passwords["root"])
+
+    def server(user):
+        return closing(fhir.Server(f"{origin(users.cluster.nodes[0])}/{base}", token=users.token(user)))
+
+    def planned(*words):
+        common = [site.path("incident"), *endpoints(users.cluster), *site.identity]
+        plan = root.json("recover", "plan", *common, "--repository", repository, "--signer", signer, *words)
+        return plan["plan"], ["recover", "run", *common, "--plan", plan["planSha256"]]
+
+    with server("root") as honest, server("mallory") as stolen:
+        assert all(write(honest, name, "Elm") for name in names)
+        wait_archived(root, old)
+        attack = ["--exclude", f"mallory@{now()}.."]
+        assert write(stolen, "forged", "Ash") and write(stolen, "p0", "Ash")
+        assert all(stolen.request("DELETE", f"Patient/{name}").status == 204 for name in names[1:])
+        run, start = planned(*attack)[1], now()
+        assert root.json(*run)["counts"]["reverted"] == 13
+        revert = ["--exclude", f"{start}..{now()}"]
+        assert write(honest, "p0", "Oak") and write(honest, "p1", "Oak")
+    wait_archived(root, old)
+    old.kill()
+    users.cluster = site.cluster()
+    restore = ["--new-repository", site.path("repository")]
+    with check("the default plan names the attack, and one without the revert warns first of all"):
+        assert "undone by an earlier revert: 11 harmful changes by mallory" in str(planned(*restore)[0]["damage"])
+        assert re.match("THE DAMAGE .* by root.* of mallory to 13 records", planned(*restore, *revert)[0]["warnings"][0])
+    run = [*planned(*restore, *attack)[1], "--admin-password-file", password]
+    assert (run[2] / "impact/all.csv").read_text().count('"patient recreated"') >= 11
+    for _ in range(2):
+        report = root.json(*run)
+        assert [report["counts"].get(name) for name in ("replayed", "redundant", "review")] == [2, 13, 0], report["counts"]
+        assert report["outstanding"] == {"holds": 0, "marks": 0, "reviews": 0}
+        forget_steps(run[2], 1)
+    with server("root") as restored:
+        assert [restored.request("GET", f"Patient/{name}").status for name in ("p0", "p1", "p2", "forged")] == [200, 200, 200, 404]
+
+
+@pytest.mark.full
 def test_the_commands_restore_the_last_trusted_moment(isolated, site, incident):
     """After a break-in that precedes the damage, they restore the last trusted moment."""
     cluster, values, break_in = incident
