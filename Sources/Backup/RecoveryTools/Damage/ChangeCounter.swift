@@ -228,6 +228,8 @@ final class ChangeCounter {
         if let row, keyspace.isFHIR, row.actor == nil, row.key.starts(with: ExceptionKey.prefix) {
             return
         }
+        // The server places and ends marks under the name of a client who undoes a merge or finishes a review.
+        if let row, keyspace.isFHIR, row.key.starts(with: RecoveryHold.markPrefix) { return }
         let (version, record) = (try row?.decoded(), try row?.record())
         var mark = version.flatMap { ActorTally.Mark($0.authorship.kind) }
         // No revert expunges, so that mark is false.
