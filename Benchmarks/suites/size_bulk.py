@@ -28,14 +28,14 @@ INDEXES = "ALTER TABLE resources ADD PRIMARY KEY (id); CREATE INDEX ON resources
 
 
 def timed(member: Member, work: Callable[[], Figures]) -> Figures:
-    """CPU is that of the members and spinectl. `later_cpu` is what the members use afterwards, until they are idle."""
+    """CPU is that of the members and spinectl."""
     os.sync()
     began, before, reads = time.monotonic(), member.cpu(), member.disk.reads
     figures = work()
     seconds, after = time.monotonic() - began, member.cpu()
     print(f"  {seconds:,.1f} s; checking", flush=True)
     return figures | {"seconds": seconds, "cpu": after - before + figures.get("spinectl_cpu", 0), "table_reads": member.disk.reads - reads,
-                      "later_cpu": member.cpu_at_rest() - after, "peak_mib": max(peak_mib(node.pid) for node in member.nodes)}
+                      "peak_mib": max(peak_mib(node.pid) for node in member.nodes)}
 
 
 def check_searches(site: Site, member: Member, count: int, base: str = "fhir") -> None:
@@ -124,7 +124,7 @@ def timed_with_first_read(site: Site, member: Member, work: Callable[[], Figures
 
 
 def restore(site: Site, is_online: bool) -> Figures:
-    """Until every base's index is complete, and a search has found its patient."""
+    """Until every base's index is complete, and a search has found its patient. The offline one then verifies the indexes."""
     member, backup = Member(site, site.cache_for(site.state_bytes("loaded")), "restored"), site.folder / "backup"
     if is_online:
         member.serve()
@@ -139,8 +139,12 @@ def restore(site: Site, is_online: bool) -> Figures:
         return figures
 
     figures = timed_with_first_read(site, member, work)
+    serving = time.monotonic()
     check_state(site, member)
-    return figures
+    if is_online:
+        return figures
+    member.wait_verified()
+    return figures | {"verification_seconds": time.monotonic() - serving}
 
 
 def load_first(site: Site) -> Figures:

@@ -75,6 +75,13 @@ class Member(NationalCluster):
             with closing(fhir.Server(self.url(base), tls=self.tls)) as server:
                 reindexing.wait_complete(server, FOREVER)
 
+    def wait_verified(self) -> None:
+        for base in self.BASES.values():
+            with closing(fhir.Server(self.url(base), tls=self.tls)) as server:
+                reindexing.wait_verified(server, FOREVER)
+                if repaired := reindexing.progress(server).get("repaired"):
+                    raise ClusterError(f"the verification of {base} has repaired {repaired} entries")
+
     def cpu_at_rest(self) -> float:
         """A compaction that waits for the disk uses little CPU, so the reads must have stopped too."""
         while True:

@@ -26,6 +26,7 @@ ROWS = {
     "Mix: busiest thread": "mix.busiest_thread", f"Its CPU at {NATIONAL_PEAK:,} requests a second, % of a core": "mix.busiest_thread_percent",
     "Mix in memory: table reads per request": "memory.table_reads", "Mix in memory: bytes from the device per request": "memory.device_bytes",
     **{f"{BULK[kind]} until the first PDS read, s": f"{kind}.first_read_seconds" for kind in RESTORES},
+    "Verification of a restored index, in the background, s": "offline.verification_seconds",
     **{f"{title}{what}": f"{phase}.{name}" for phase, title in BULK.items() for what, name in (
         (", s", "seconds"), (": peak memory of a member, MiB", "peak_mib"), (": peak memory of `spinectl`, MiB", "spinectl_peak_mib"))}}
 

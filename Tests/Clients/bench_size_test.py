@@ -106,7 +106,7 @@ def test_a_tiny_run_measures_every_figure(binaries, folder):
     done = {line["case"]: line for line in map(json.loads, (folder / "lines").read_text().splitlines())}
     assert list(done) == phases and result.stdout.count("not measured") == (not HAS_POSTGRESQL), result.stdout
     assert done["reads"]["cold_table_bytes"] > 0 < done["mix"]["busiest_thread_percent"] and "not 2%" in result.stdout, done
-    assert not list((folder / "data").iterdir())
+    assert done["offline"]["verification_seconds"] > 0 and not list((folder / "data").iterdir())
 
 
 @pytest.mark.full
