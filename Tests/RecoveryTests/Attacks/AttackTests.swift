@@ -11,8 +11,10 @@ import Testing
     private static let chosen: [UInt64] =
         environment["SPINE_ATTACK_SEEDS"]?.split(separator: "-").compactMap { UInt64($0) } ?? []
 
-    /// Together they have every kind of attack and outcome. The first five have found faults.
-    private static let shortSeeds: [UInt64] = [12, 29, 67, 128, 173, 6, 9, 120, 151]
+    /// Together they have every kind of attack and outcome. All but the last four have found faults.
+    private static let shortSeeds: [UInt64] = [
+        12, 29, 67, 128, 173, 772, 971, 1_115, 1_181, 1_327, 6, 9, 120, 151,
+    ]
 
     @Test func theResultEqualsItsModelOrListsTheDifference() async throws {
         var seeds: [UInt64] = Self.isLarge ? Array(1...2_000) : Self.shortSeeds

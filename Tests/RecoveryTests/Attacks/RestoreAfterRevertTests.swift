@@ -84,6 +84,30 @@ import Testing
         #expect(both.returningDamage.isEmpty)
     }
 
+    /// `oscar` undoes each forgery of `mallory`, so the revert of `oscar` brings them back.
+    @Test func aRevertsWriteThatBringsBackAnExcludedVersionIsSetAside() async throws {
+        let story: Story = try await Story(isPartitioned: false)
+        let names: [Name] = ["note/0", "note/1", "note/new"].map {
+            Name(keyspace: "default", key: $0)
+        }
+        let clean: AttackModel.Records = try story.cluster.contents()
+        let forgeries: [Content?] = [Content(notes: ["forged"]), nil, Content(notes: ["forged"])]
+        for (name, forged) in zip(names, forgeries) {
+            try await story.cluster.write([(name, forged)], by: "mallory")
+        }
+        let rule = Exclusions.Rule(actor: "oscar", from: story.cluster.tick())
+        for name in names { try await story.cluster.write([(name, clean[name])], by: "oscar") }
+        try await InProcessRecovery(
+            .revert, excluding: Exclusions([rule]), forecasts: false, of: story.cluster,
+            from: story.backups, workspace: quiet
+        ).run(with: nil)
+        let recovery: InProcessRecovery = try await story.restore(excluding: [story.attack])
+        try await recovery.run(with: nil)
+        #expect(try recovery.cluster.contents() == clean)
+        #expect(recovery.listed.keys.sorted() == names)
+        #expect(Set(recovery.listed.values) == [ReturningForgeries.reason])
+    }
+
     @Test func aWriteGainsNothingFromTheMarkOfARevert() async throws {
         let story: Story = try await Story(isPartitioned: false)
         let (forged, undone) = (

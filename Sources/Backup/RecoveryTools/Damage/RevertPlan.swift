@@ -90,6 +90,7 @@ package final class RevertPlan {
                 scan.skipped = partial.add
                 if keyspace.isFHIR {
                     scan.later = { try later.add($0, after: $1, in: keyspace, isTrusted: true) }
+                    scan.atStart = { [merges] in try merges.addEarlier($0, in: keyspace) }
                 }
                 scan.vanished = { [receipts] revisions in
                     for each in revisions {

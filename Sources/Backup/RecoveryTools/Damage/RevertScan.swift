@@ -21,6 +21,8 @@ final class RevertScan {
     /// What the versions of one key have shown so far.
     private struct History {
         var previous: RowView?
+        /// The last version before the period.
+        var atStart: RowView?
         /// The version before the run, and the run's last.
         var before, last: RowView?
         var isInRun = false
@@ -55,6 +57,8 @@ final class RevertScan {
     var skipped: ((RevertPlan.Step) throws -> Void)?
     /// Receives each version since the start of the period, with its predecessor.
     var later: ((RowView, RowView?) throws -> Void)?
+    /// Receives each key's last version before the period, from `next`.
+    var atStart: ((RowView) throws -> Void)?
     /// The authors of the versions that stay only because they are marked as a revert's.
     private(set) var sparedAuthors: Set<String> = []
     /// What selected writes have done to the server's own keys, which a revert leaves.
@@ -86,6 +90,7 @@ final class RevertScan {
             guard try await cursor.nextKey({ try take($0, into: &history) }) != nil else {
                 return nil
             }
+            if let row = history.atStart { try atStart?(row) }
             if let step = try step(history) ?? suspect(history) { return step }
         }
     }
@@ -125,7 +130,7 @@ final class RevertScan {
             harms.insert(harm)
         }
         var resumesRun = false
-        if isLater { try later?(row, previous) }
+        if isLater { try later?(row, previous) } else { history.atStart = row }
         if isLater, !isSelected, case let version = try row.decoded(),
             version.authorship.kind == .revert
         {

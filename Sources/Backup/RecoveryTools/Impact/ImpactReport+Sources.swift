@@ -35,6 +35,7 @@ extension ImpactReport {
         let undone = TransactionSorter(scratch: workspace.scratch)
         let kept = TransactionSorter(scratch: workspace.scratch)
         let later = TransactionSorter(scratch: workspace.scratch)
+        let merges = MergeReview(scratch: workspace.scratch)
         let units = RevertUnits(selection)
         for keyspace in RevertUnits.keyspaces(of: source, in: selection) {
             let scan = try RevertScan(
@@ -47,6 +48,7 @@ extension ImpactReport {
                 source, keyspace, undoing: period, selection, excluding: exclusions)
             if keyspace.isFHIR {
                 scan.later = { try later.add($0, after: $1, in: keyspace, isTrusted: true) }
+                scan.atStart = { try merges.addEarlier($0, in: keyspace) }
             }
             while let step = try await scan.next().map(units.bound) {
                 try step.addUndoneVersions(to: undone)
@@ -56,7 +58,6 @@ extension ImpactReport {
         try await undone.forEach { try add($0) }
         try await kept.forEach { try addKept($0) }
         let selected = try RevertSelection(period, actors: selection.actors, excluding: exclusions)
-        let merges = MergeReview(scratch: workspace.scratch)
         try await merges.find(among: later.forEach, isExcluded: selected.includes)
         try add(merges)
         try await lookUp(in: source) { try selected.includes($0, in: $1.orderedPart) }
@@ -68,14 +69,7 @@ extension ImpactReport {
     package func lookUp(in later: LaterTransactions, excluding exclusions: Exclusions) async throws
     {
         guard !wanted.isEmpty else { return }
-        var plan = later.origin.plan
-        let bases = plan.keyspaces.map(\.name).filter {
-            KeyspaceID(nameOrShard: $0)?.isFHIR == true
-        }
-        plan.keepsErased = true
-        let restored = try await ChainSource(
-            plan, in: later.origin.chain, share: Set(bases), identities: later.origin.identities,
-            workspace: workspace)
+        let restored: ChainSource = try await later.restoredBases(workspace)
         try await lookUp(in: restored) { _, _ in false }
         try await later.forEach { each in
             let isHonest = each.isTrusted && !exclusions.excludesFromReplay(each)

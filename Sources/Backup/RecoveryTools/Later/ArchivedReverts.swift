@@ -17,6 +17,8 @@ struct ArchivedReverts {
     private static let pairsMax: Int = 1_000
     private static let alarm: String = "THE DAMAGE THAT A REVERT UNDID RETURNS"
 
+    /// Some write with a revert's mark is not excluded.
+    private(set) var isAnyReplayed: Bool = false
     private let start: UTCTime
     private let exclusions: Exclusions
     /// The number of a revert's changes, with the times of the first and the last.
@@ -33,6 +35,7 @@ struct ArchivedReverts {
     mutating func take(_ transaction: ArchivedTransaction, isExcluded: Bool) {
         for change in transaction.changes where change.after.authorship.kind == .revert {
             if transaction.keyspace.isFHIR, ReplayedRecords.isDerived(change.after.key) { continue }
+            if !isExcluded { isAnyReplayed = true }
             if let before = change.before, Authorship.Origin(before).time > start,
                 exclusions.excludes(before, in: change.group ?? transaction.keyspace)
             {

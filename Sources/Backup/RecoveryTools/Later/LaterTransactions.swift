@@ -70,6 +70,18 @@ package final class LaterTransactions {
             after: plan, in: chain, only: keyspaces, identities: identities, workspace: workspace)
     }
 
+    /// The FHIR bases as the restore has them.
+    func restoredBases(_ workspace: Workspace) async throws -> ChainSource {
+        var plan: RestorePlan = origin.plan
+        let bases: [String] = plan.keyspaces.map(\.name).filter {
+            KeyspaceID(nameOrShard: $0)?.isFHIR == true
+        }
+        plan.keepsErased = true
+        return try await ChainSource(
+            plan, in: origin.chain, share: Set(bases), identities: origin.identities,
+            workspace: workspace)
+    }
+
     /// In timestamp order across all keyspaces. It may be called again.
     package func forEach(_ body: (ArchivedTransaction) async throws -> Void) async throws {
         try await sorted.forEach(body)

@@ -56,7 +56,9 @@ package final class MergeReview {
         var base, source: String
         var before, after: String?
         var time: UTCTime
-        var isExcluded, isDeletion: Bool
+        var isExcluded: Bool = false
+        var isDeletion: Bool = false
+        var isRevert: Bool = false
     }
 
     /// The longest chain of merges that the server accepts.
@@ -65,33 +67,75 @@ package final class MergeReview {
     private let scratch: String
     /// By the transaction's index.
     private let writes: ExternalSorter
+    /// By the merged Patient, in the order of time.
+    private let links: ExternalSorter
     private let encoder = JSONEncoder()
     private let decoder = JSONDecoder()
 
     package var count: Int { writes.count }
 
     /// A review without writes.
-    init(scratch: String) { (self.scratch, writes) = (scratch, ExternalSorter(scratch: scratch)) }
+    init(scratch: String) {
+        self.scratch = scratch
+        (writes, links) = (ExternalSorter(scratch: scratch), ExternalSorter(scratch: scratch))
+    }
 
-    /// - Parameter until: later writes are not reviewed, but a later undoing of a merge counts.
+    /// Takes a record's last version before the transactions. A merge of that time may pass a wrong merge's writes on.
+    func addEarlier(_ row: RowView, in keyspace: KeyspaceID) throws {
+        guard keyspace.isFHIR, row.key.starts(with: "Patient/".utf8),
+            let key = ResourceKey(Bytes(row.key)),
+            let survivor = Self.tree(try row.decoded()).flatMap(PatientIdentity.successor)
+        else { return }
+        let link: Link = Link(
+            base: keyspace.whole.name, source: key.id, after: survivor,
+            time: UTCTime(microseconds: 0))
+        try add(link, to: links, under: Self.name(link.source, in: link.base))
+    }
+
+    /// Takes the restored Patients.
+    func addEarlier(than later: LaterTransactions, _ workspace: Workspace) async throws {
+        let source: ChainSource = try await later.restoredBases(workspace)
+        let end: ArraySlice<UInt8> = ArraySlice("Patient0".utf8)
+        for id in source.keyspaces.map(\.id) where id.isFHIR {
+            let cursor: RowCursor = try RowCursor(source, id)
+            var done: Int = 0
+            while let row = try await cursor.nextKey(), compareBytes(row.key, end) < 0 {
+                try addEarlier(row, in: id)
+                done += 1
+                if done % 4_096 == 0 {
+                    workspace.progress("looking for earlier merges in \(id)", done, of: 0)
+                }
+            }
+        }
+    }
+
+    /// - Parameters:
+    ///   - until: later writes are not reviewed, but a later undoing of a merge counts.
+    ///   - addingEarlier: calls `addEarlier`, if the caller has not. It runs only if some merge may be wrong.
     func find(
         among transactions: @escaping Transactions, until: UTCTime? = nil,
-        isExcluded: (ArchivedTransaction) -> Bool
+        isExcluded: (ArchivedTransaction) -> Bool, addingEarlier: () async throws -> Void = {}
     ) async throws {
         func isPast(_ transaction: ArchivedTransaction) -> Bool {
             until.map { $0 < transaction.time } == true
         }
-        let links = ExternalSorter(scratch: scratch)
+        let changes: ExternalSorter = ExternalSorter(scratch: scratch)
+        var mayBeWrong: Bool = false
         try await transactions { transaction in
             // The revert that precedes a replay undoes honest merges too.
             if isPast(transaction), transaction.changes.first?.after.authorship.kind != .direct {
                 return
             }
             for link in Self.links(in: transaction, isExcluded) {
-                try add(link, to: links, under: Self.name(link.source, in: link.base))
+                mayBeWrong = mayBeWrong || (link.isExcluded ? link.after : link.before) != nil
+                try add(link, to: changes, under: Self.name(link.source, in: link.base))
             }
         }
-        let (joins, patients) = try wrongJoins(links)
+        guard mayBeWrong else { return }
+        try await addingEarlier()
+        let cursor: ExternalSorter.Cursor = try changes.cursor()
+        while let (name, link) = try cursor.next() { try links.add(key: name, value: link) }
+        let (joins, patients) = try wrongJoins()
         guard joins.count > 0 else { return }
         let candidates = ExternalSorter(scratch: scratch)
         var index: UInt64 = 0
@@ -151,7 +195,7 @@ package final class MergeReview {
     }
 
     /// The doubtful joins, under the name of each of their patients, and those names.
-    private func wrongJoins(_ links: ExternalSorter) throws -> (ExternalSorter, BloomFilter) {
+    private func wrongJoins() throws -> (ExternalSorter, BloomFilter) {
         let (all, wrong) = (ExternalSorter(scratch: scratch), ExternalSorter(scratch: scratch))
         var (names, frontier) = (BloomFilter(), ExternalSorter(scratch: scratch))
         func file(_ join: Join, under ids: [String]) throws {
@@ -161,7 +205,7 @@ package final class MergeReview {
             }
             try add(join, to: frontier, under: Self.name(ids[ids.count - 1], in: join.base))
         }
-        try forEachPeriod(in: links) { join in
+        try forEachPeriod { join in
             try add(join, to: all, under: Self.name(join.patients[0], in: join.base))
             if join.doubt != nil { try file(join, under: join.patients) }
         }
@@ -184,12 +228,14 @@ package final class MergeReview {
         return (wrong, names)
     }
 
-    private func forEachPeriod(in links: ExternalSorter, _ body: (Join) throws -> Void) throws {
+    private func forEachPeriod(_ body: (Join) throws -> Void) throws {
         let cursor = try links.cursor()
         var (open, current): ([String: Join], ArraySlice<UInt8>) = ([:], [])
+        // The bases and survivors of the current Patient's excluded merges, which an earlier revert may have brought back.
+        var forged: Set<[String]> = []
         func finish() throws {
             for base in open.keys.sorted() { try open[base].map(body) }
-            open = [:]
+            (open, forged) = ([:], [])
         }
         while let (name, link): (ArraySlice<UInt8>, Link) = try next(cursor) {
             if name != current { try finish() }
@@ -205,11 +251,16 @@ package final class MergeReview {
                 }
                 try body(ended)
             }
-            open[link.base] = link.after.map {
-                Join(
-                    base: link.base, patients: [link.source, $0], from: link.time,
-                    doubt: link.isExcluded ? "is excluded" : nil)
+            guard let survivor = link.after else { continue }
+            let merge: [String] = [link.base, survivor]
+            if link.isExcluded {
+                forged.insert(merge)
+            } else if !link.isRevert {
+                forged.remove(merge)
             }
+            open[link.base] = Join(
+                base: link.base, patients: [link.source, survivor], from: link.time,
+                doubt: forged.contains(merge) ? "is excluded" : nil)
         }
         try finish()
     }
@@ -265,7 +316,8 @@ package final class MergeReview {
             return Link(
                 base: transaction.keyspace.whole.name, source: key.id, before: before, after: after,
                 time: transaction.time, isExcluded: isExcluded(transaction),
-                isDeletion: change.after.content == nil)
+                isDeletion: change.after.content == nil,
+                isRevert: change.after.authorship.kind == .revert)
         }
     }
 

@@ -49,9 +49,11 @@ package final class Replay {
 
     private enum Choice {
         case excluded, bookkeeping, leased, erased
-        /// With the reason for setting it aside, if it went through a wrong merge.
-        case selected(ArchivedTransaction, doubt: String?)
+        case selected(ArchivedTransaction, doubt: Doubt?)
     }
+
+    /// Sets a transaction aside without asking the cluster.
+    private typealias Doubt = (reason: String, isInWrongMerge: Bool)
 
     private static let authorsMax = 1_000
 
@@ -60,6 +62,7 @@ package final class Replay {
     package private(set) var keyspaces: [KeyspaceID] = []
     /// The honest writes that may be in the wrong patient's record. `apply` sets their transactions aside.
     package let merges: MergeReview
+    private let returning: ReturningForgeries
     private var listed: ListedKeys?
     private let later: LaterTransactions
     private let exclusions: Exclusions
@@ -78,6 +81,7 @@ package final class Replay {
         (self.later, self.exclusions, self.workspace) = (later, exclusions, workspace)
         try exclusions.requireResolved()
         merges = MergeReview(scratch: workspace.scratch)
+        returning = ReturningForgeries(scratch: workspace.scratch)
         summary = Summary(
             after: later.start, until: until ?? later.start,
             gaps: later.gaps.filter { gap in until.map { gap.from < $0 } ?? true })
@@ -108,7 +112,10 @@ package final class Replay {
                 "keyspace \(keyspace) was deleted and created again; the writes to both are replayed into one"
             )
         }
-        try await merges.find(among: later.forEach, until: summary.until, isExcluded: isExcluded)
+        if reverts.isAnyReplayed { try await returning.find(among: later, isExcluded: isExcluded) }
+        try await merges.find(
+            among: later.forEach, until: summary.until, isExcluded: isExcluded,
+            addingEarlier: { try await merges.addEarlier(than: later, workspace) })
         try await plan()
     }
 
@@ -163,7 +170,8 @@ package final class Replay {
     package func describe(in report: ImpactReport) async throws {
         try await forEach { _, choice in
             if case .selected(let transaction, let doubt) = choice {
-                try report.add(transaction, note: doubt, isInWrongMerge: doubt != nil)
+                try report.add(
+                    transaction, note: doubt?.reason, isInWrongMerge: doubt?.isInWrongMerge == true)
             }
         }
         try report.add(merges)
@@ -186,7 +194,7 @@ package final class Replay {
                 switch choice {
                 case .selected(let transaction, nil): try await sender.add(transaction)
                 case .selected(let transaction, let doubt?):
-                    try sender.list(transaction, doubt, isInWrongMerge: true)
+                    try sender.list(transaction, doubt.reason, isInWrongMerge: doubt.isInWrongMerge)
                 case .excluded: sender.leaveOut(archived)
                 case .bookkeeping, .leased, .erased: return
                 }
@@ -217,7 +225,12 @@ package final class Replay {
     }
 
     private func forEach(_ body: (ArchivedTransaction, Choice) async throws -> Void) async throws {
-        let doubt: (UInt64) throws -> String? = try merges.reasons()
+        let merged: (UInt64) throws -> String? = try merges.reasons()
+        let isReturning: (UInt64) throws -> Bool = try returning.reader()
+        func doubt(_ index: UInt64) throws -> Doubt? {
+            if let reason = try merged(index) { return (reason, true) }
+            return try isReturning(index) ? (ReturningForgeries.reason, false) : nil
+        }
         var index: UInt64 = 0
         try await later.forEach { transaction in
             defer { index += 1 }
@@ -231,7 +244,7 @@ package final class Replay {
         exclusions.excludesFromReplay(transaction)
     }
 
-    private func choice(for transaction: ArchivedTransaction, doubt: String?) -> Choice {
+    private func choice(for transaction: ArchivedTransaction, doubt: Doubt?) -> Choice {
         guard !isExcluded(transaction) else { return .excluded }
         let keyspace = transaction.keyspace.whole
         guard keyspace != .system,

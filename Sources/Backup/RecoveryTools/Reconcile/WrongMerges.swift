@@ -22,6 +22,8 @@ final class WrongMerges {
     private var hasMerges: Bool = false
     /// Of the Patient whose versions are being taken.
     private var open: Merge?
+    /// The survivors of its excluded merges, which an earlier revert may have brought back.
+    private var forged: Set<String> = []
 
     init(after clean: UTCTime, scratch: String) {
         (self.clean, sorted) = (clean, ExternalSorter(scratch: scratch))
@@ -51,10 +53,15 @@ final class WrongMerges {
                 open = nil
             }
             if let survivor, open == nil {
+                if isExcluded {
+                    forged.insert(survivor)
+                } else if version.authorship.kind != .revert {
+                    forged.remove(survivor)
+                }
                 open = Merge(
                     survivor: survivor,
                     patients: names.union([survivor]).map { Self.sortKey($0, in: name.keyspace) },
-                    start: time, isExcluded: isExcluded)
+                    start: time, isExcluded: forged.contains(survivor))
             }
         }
         guard isLaterAndHonest else { return }
@@ -68,6 +75,7 @@ final class WrongMerges {
     }
 
     func finishRecord() throws {
+        forged = []
         if let merge = open.take(), merge.isExcluded { try add(merge, until: .max) }
     }
 

@@ -97,7 +97,9 @@ package struct Incident: Sendable {
             return isCovered ? nil : rest
         }
         warnings += Self.listed(missed).map { "not excluded, so it stays in force: \($0)" }
-        if !writes.isEmpty || !given.rules.isEmpty {
+        // The records that a reverted attack created can make another's deletions look like a queue's.
+        let hasRevert: Bool = evidence.authors.contains { $0.recovery == .revert }
+        if !writes.isEmpty || !given.rules.isEmpty || hasRevert {
             warnOfLesserAuthors(evidence.recent, besides: Set(missed.flatMap(\.suspects)))
         }
         warnOfMarks(evidence.authors)
