@@ -241,6 +241,9 @@ def test_a_base_is_moved_and_recovered(clusters, spinectl, folder):
         timeline = site.run("backup", "timeline", *identity, "--keyspace", BASE, "-o", "json").stdout
         assert "AllergyIntolerance" in timeline and "$at" not in timeline
         assert site.json("backup", "revert", *period, "--plan", site.json("backup", "revert", *period, "--dry-run")["plan"])["restored"] == 24
+        # No exclusion names the undone writes as forged, so their patients are marked.
+        assert "out of date" in str(expect(200, server.get(f"AllergyIntolerance?patient={NAMES[0]}")))
+        site.ok("backup", "holds", "clear", "--marks", "--all")
         assert_whole(server)
     backups.wait_archived(spinectl, site)
     with check("a drill and a restore beside the original have every resource"):

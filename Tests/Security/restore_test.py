@@ -234,7 +234,8 @@ def revert_resources(site):
             found = site.root.json("audit", "search", "--patient", patient, "--actor", "reverter", "--kind", "write", *site.at)
             return [key for entry in found for key in entry["keys"]]
 
-        wanted = {"ada": ["Observation/moved"], "bo": ["Observation/moved"], "cy": ["Observation/planted"]}
+        # No exclusion names the undone writes as forged, so each patient first gets a mark.
+        wanted = {patient: [f"Patient/{patient}", f"Observation/{name}"] for patient, name in (("ada", "moved"), ("bo", "moved"), ("cy", "planted"))}
         processes.wait_until("the audit entries", lambda: {patient: reverted(patient) for patient in wanted} == wanted, 30, 0.3)
     with check("the call of earlier releases reverts a resource, if it is at the expected revision"):
         assert fhir(source, "PUT", "Observation/direct", observation("direct", "di"))[0] == 201
