@@ -34,6 +34,9 @@ def violations(method, route, status, body):
     described = responses.get(str(status)) or (responses["4XX"] if 400 <= status < 500 else None)
     if described is None:
         return [] if status in (503, 504) else [f"status {status} is not described"]
+    # The published schemas have no place for a warning about the record.
+    if "entry" in body:
+        body = body | {"entry": [entry for entry in body["entry"] if entry.get("search") != {"mode": "outcome"}]}
     # A 201 has no schema, so its body must be a valid outcome.
     content = described.get("content") or responses["4XX"]["content"]
     return descriptions._violations(content["application/fhir+json"]["schema"], body)

@@ -413,7 +413,10 @@ def test_revert_and_restore(clusters, spinectl, folder, base):
     scr.permit(withdrawn, "No").ok(201)
     backups.wait_archived(spinectl, cluster)
 
-    def check_state(scr):
+    def check_state(scr, cluster):
+        # No exclusion names the undone writes as forged, so their patients are marked.
+        assert all("out of date" in response.ok().text for response in (scr.latest(known), scr.read(known, id_of(genuine))))
+        cluster.ok("backup", "holds", "clear", "--marks", "--all")
         assert scr.read(known, id_of(genuine)).ok().json["entry"] == genuine["entry"]
         assert scr.read(known, forged).ok().json["total"] == 0 and scr.latest_id(new) is None
         assert scr.latest_id(withdrawn) == before and label(scr.latest(withdrawn)) == "No"
@@ -427,14 +430,14 @@ def test_revert_and_restore(clusters, spinectl, folder, base):
     backups.wait_archived(spinectl, cluster)
     reverted = backups.now()
     with check("a revert undoes forged uploads and permissions, and keeps a later withdrawal"):
-        check_state(scr)
+        check_state(scr, cluster)
     with check("a restored cluster has the summaries, permissions and receipts"):
         backups.wait_archived(spinectl, cluster)
         target = clusters.serving(nodes=1, flags=["--scr-base", base])
         spinectl.ok("snapshot", "restore", repository, *identity, "--to-time", reverted, *backups.endpoints(target))
         restored = SCR(target.nodes[0])
         processes.wait_until("the base", lambda: restored.latest(known).status == 200, 60, 0.2)
-        check_state(restored)
+        check_state(restored, target)
 
 
 @pytest.mark.full

@@ -41,8 +41,8 @@ extension LocatorAPI {
     private var reads: [APIDescription.Operation] {
         let found = APIDescription.Response(
             200,
-            "The pointers under the patient's current and former NHS numbers, the latest first",
-            .bundle("searchset", of: Pointer.schema))
+            "The pointers under the patient's current and former NHS numbers, the latest first. Warnings follow as outcomes",
+            .bundle("searchset", of: .anyOf([Pointer.schema, .outcome])))
         let level: APIDescription.Errors = side == .producer ? [403: [.accessDeniedLevel]] : [:]
         let body = Schema.object(
             members: filters.map { ($0.name, $0.schema.described($0.text)) },

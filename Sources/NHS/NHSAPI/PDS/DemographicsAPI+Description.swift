@@ -98,7 +98,8 @@ extension DemographicsAPI {
     }
 
     private static var relating: Operation {
-        let people = Schema.bundle("searchset", of: PatientSchemas.relatedPerson)
+        let people = Schema.bundle(
+            "searchset", of: .anyOf([PatientSchemas.relatedPerson, .outcome]))
         return Operation(
             id: "readRelatedPeople", route: "GET /Patient/{id}/RelatedPerson",
             summary: "List a patient's related people", scopes: allModes, parameters: [number],

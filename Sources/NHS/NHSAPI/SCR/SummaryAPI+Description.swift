@@ -27,10 +27,12 @@ extension SummaryAPI {
                 + SummaryQuery.fixed.map { .query($0.name, "It has no effect", .code([$0.value])) },
             responses: [
                 .init(
-                    200, "A DocumentReference and a Patient, or no entries",
+                    200,
+                    "A DocumentReference and a Patient, or neither. Warnings follow as outcomes",
                     .bundle(
                         "searchset",
-                        of: .anyOf([.resource("DocumentReference"), .resource("Patient")])))
+                        of: .anyOf([.resource("DocumentReference"), .resource("Patient"), .outcome])
+                    ))
             ], errors: errors)
         let read = APIDescription.Operation(
             id: "get-scr", route: "GET /Bundle", summary: "Read the latest summary",
