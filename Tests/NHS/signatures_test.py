@@ -279,6 +279,8 @@ def test_revocation_and_a_restore(clusters, spinectl, folder, nodes, others):
                                             + [(serial + 1, day(0), "superseded") for serial in range(others)])
         service.publish(current)
         until("the new list", lambda: all(node.log_tail(5000).count("read EPS's revocation lists") > 1 for node in cluster.nodes))
+        # A member logs the read before it applies the list.
+        until("its revocations", lambda: service.has_metric(rf"\nspine_eps_revocations {len(reasons) + others}\b"))
         service.fails(repeat, "certificate is revoked", issue=2)
         service.fails(delegated, "authority is revoked")
         service.fails(service.order(retired, day(-1))[0], "certificate is revoked")
