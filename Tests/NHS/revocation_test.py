@@ -59,7 +59,10 @@ def replace(service, *lists):
 
 
 def stored(cluster, keyspace):
-    client = etcd.Client(cluster.nodes[0].endpoint, keyspace)
+    """`BASE.N` names a partition."""
+    name, _, partition = keyspace.partition(".")
+    client = etcd.Client(cluster.nodes[0].endpoint, name)
+    client.metadata += [("spine-partition", partition)] if partition else []
     found = {kv["key"]: kv["value"] for kv in client.all(b"$revoked/", b"$revoked0")}
     client.close()
     return found
@@ -215,7 +218,7 @@ def test_revocations_outlive_their_lists(clusters, spinectl, folder, nodes):
             service.publish(others + people(8))
             new, plan = clusters.serving(nodes=1), folder / "incident"
             planned = new.json("recover", "plan", plan, *archive, "--signer", signer, "--new-repository", folder / "next", "--to-time", before)
-            assert new.ok("recover", "run", plan, *archive[2:], "--plan", planned["planSha256"]).stdout.split()[-1] == "recovered"
+            assert new.ok("recover", "run", plan, *archive[2:], "--plan", planned["planSha256"]).split()[-1] == "recovered"
             service.use(new)
             service.fails(waiting, REVOKED)
             assert stored(new, "system") == kept
@@ -257,6 +260,9 @@ def test_an_upgrade_stores_them_and_a_client_cannot(clusters, folder):
         (key, value), = stored(cluster, "fhir").items()
         secured = clusters.serving(SecuredCluster, nodes=1, tls=False)
         secured.enable_access_control({}, limits=False, two_person=False)
+        for right in ("spine/restricted", "spine/override"):
+            secured.ctl("root").ok("role", "add", right, *secured.connection)
+            secured.ctl("root").ok("user", "grant-role", "root", right, *secured.connection)
         client = auth.connect(secured.nodes[0].endpoint, secured.login("root"), "fhir")
         client.put(key, value, PATIENCE)
         client.close()
