@@ -28,7 +28,7 @@ NATIONAL_ROWS = {
 # Those of `size_report.ROWS` that the page shows.
 SIZE_FIGURES = {"load.seconds", "prescriptions.state_bytes", "reads.rate", "mix.cpu_us", "mix.table_reads", "mix.peak_mib", "member.seconds",
                 "backup.seconds", "offline.seconds", "offline.spinectl_peak_mib", "offline.verification_seconds", "online.seconds",
-                "online.first_read_seconds", "first-load.seconds"}
+                "first-load.seconds"}
 
 
 def clients_of(count: int) -> str:
