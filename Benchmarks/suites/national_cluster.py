@@ -221,11 +221,15 @@ class NationalCluster(SecuredCluster):
         self.serve()
 
     def compare_with(self, source: "NationalCluster") -> int:
-        """Every key's value, revisions and version. Returns the number of keys."""
+        """Every key's value, revisions and version, but for the lists of exceptions, which a restored cluster sweeps at once.
+
+        Returns the number of keys.
+        """
         def connect(node: Node, keyspace: str | None) -> Any:
             return (self if node in self.nodes else source).client(node, keyspace)
 
         try:
-            return int(recovery.compare_keyspaces(source.nodes[0], self.nodes[0], connect, page=2000, keyspaces=(None, *self.BASES.values())))
+            return int(recovery.compare_keyspaces(source.nodes[0], self.nodes[0], connect, page=2000, keyspaces=(None, *self.BASES.values()),
+                                                  ignored=(b"$exceptions/",)))
         except Wrong as error:
             raise ClusterError(f"the restore differs from its source: {error}") from error

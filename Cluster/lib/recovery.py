@@ -25,8 +25,8 @@ def spinectl(program, *words):
 
 
 def compare_keyspaces(left, right, connect=lambda node, keyspace: etcd.Client(node.endpoint, keyspace), page=100,
-                      keyspaces=KEYSPACES):
-    """Every key of each keyspace: value, create and mod revision, version. Returns their number.
+                      keyspaces=KEYSPACES, ignored=()):
+    """Every key of each keyspace, unless it has a prefix in `ignored`: value, create and mod revision, version. Returns their number.
 
     The restored cluster (`right`) must resume above every revision that the source has issued.
     """
@@ -38,7 +38,7 @@ def compare_keyspaces(left, right, connect=lambda node, keyspace: etcd.Client(no
         if not revisions[0] < revisions[1] < 2 ** 53:
             raise Wrong(f"keyspace {name}: the source is at revision {revisions[0]}, but the restored "
                         f"cluster resumed at {revisions[1]}")
-        pages = [client.all(page=page) for client in (ours, theirs)]
+        pages = [(kv for kv in client.all(page=page) if not kv["key"].startswith(ignored)) for client in (ours, theirs)]
         while True:
             first, second = (next(keys, None) for keys in pages)
             if first != second:
