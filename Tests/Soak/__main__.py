@@ -88,6 +88,7 @@ def run_seed(arguments: argparse.Namespace, seed: int) -> bool:
         shutil.rmtree(folder)
         return True
     keep_histories(world)
+    (folder / "problems.txt").write_text("".join(f"{problem}\n" for problem in world.problems))
     length = f"--seconds {arguments.seconds} --megabytes {arguments.megabytes}" if arguments.megabytes else f"--steps {max(1, scenario.steps)}"
     print("\n        ".join([
         f"FAILED  seed {seed}", *list(dict.fromkeys(world.problems))[:PROBLEMS_SHOWN], f"logs and data: {folder}",
