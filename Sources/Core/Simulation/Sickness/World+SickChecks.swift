@@ -21,15 +21,14 @@ extension World {
             $0.last?.configuration
         }
         .filter { $0.index >= committed }.map(\.configuration)
-        return !configurations.isEmpty
-            && configurations.allSatisfy { configuration in
-                let voters = configuration.members.filter {
-                    configuration.voters.contains($0.replica)
-                }
-                let zones = Set(voters.map { node($0.node) }.filter(counts).map(\.zone))
-                return hasMajority(configuration, of: counts)
-                    && zones.count >= configuration.zoneRule.zonesNeeded
-            }
+        return !configurations.isEmpty && configurations.allSatisfy { canCommit($0, with: counts) }
+    }
+
+    private func canCommit(_ configuration: Configuration, with counts: (Node) -> Bool) -> Bool {
+        let voters = configuration.members.filter { configuration.voters.contains($0.replica) }
+        let zones = Set(voters.map { node($0.node) }.filter(counts).map(\.zone))
+        return hasMajority(configuration, of: counts)
+            && zones.count >= configuration.zoneRule.zonesNeeded
     }
 
     /// Carries out an order, which must not cost its group a healthy majority. The leader cannot know of a node that
@@ -50,7 +49,8 @@ extension World {
             return ailment.kind.storesEntries
                 ? reported[node.id] == nil : ailment.since >= plannedAt
         }
-        guard hasMajority(before, of: { $0.ailment == nil && reported[$0.id] == nil }),
+        // A majority in too few zones already needs a sick member, so another one is no loss.
+        guard canCommit(before, with: { $0.ailment == nil && reported[$0.id] == nil }),
             !hasMajority(seat.configuration, of: mayBeHealthy)
         else { return }
         failBesideSickMembers(seat.group, "loses its healthy majority by \(order.change)")
