@@ -100,21 +100,22 @@ def test_move_through_four_voters_is_found(simulator):
 
 
 # Every sixteenth seed from 12 has sick members.
-SICK = ("--worker", "--seed", "12", "--stride", "16")
+SICK = ("--worker", "--stride", "16", "--seed")
 
 
 def test_sick_members_hurt_only_themselves(simulator):
-    run = simulate(simulator, *SICK, "--seeds", "2")
+    run = simulate(simulator, *SICK, "12", "--seeds", "2")
     assert run.returncode == 0, told(run)
     assert "sickReplicaRebuilt" in run.stdout and "safeMembersStopped" in run.stdout, told(run)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("lie, sign", [
-    ("unconfirmedRemovals", "loses its healthy majority"), ("healingByHeartbeat", "can heal, but"),
-    ("safetyByHeartbeat", "is called safe without"), ("noIsolation", "is led by sick node")])
-def test_sabotage_beside_sick_members_is_found(simulator, lie, sign):
-    run = simulate(simulator, *SICK, "--seeds", "60", "--sabotage", lie)
+@pytest.mark.parametrize("lie, first, sign", [
+    ("unconfirmedRemovals", "12", "loses its healthy majority"), ("healingByHeartbeat", "12", "can heal, but"),
+    # Earlier seeds fail another check first.
+    ("safetyByHeartbeat", "12", "is called safe without"), ("noIsolation", "140", "is led by sick node")])
+def test_sabotage_beside_sick_members_is_found(simulator, lie, first, sign):
+    run = simulate(simulator, *SICK, first, "--seeds", "60", "--sabotage", lie)
     assert run.returncode == 1 and sign in run.stdout, told(run)
 
 
