@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 BUCKET = "documents"
 PAUSE_SECONDS = 8
+# The large document is several hundred times the size of other requests.
+TRANSFER_SECONDS = 5 * REQUEST_SECONDS
 
 
 class Documents:
@@ -28,7 +30,7 @@ class Documents:
         server.create_bucket(BUCKET, locks=False)
         world.insist("settings", "set", "document-bucket", server.url(BUCKET, "soak"))
         self.world, self.server, self.stops, self.restores = world, server, threading.Event(), itertools.count(1)
-        self.root = REST(world.deployment, world.root_connections)
+        self.root = REST(world.deployment, world.root_connections, TRANSFER_SECONDS)
         self.contents: dict[str, bytes] = {}
         self.client = in_background(self._run)
 

@@ -14,15 +14,15 @@ from .waiting import eventually
 class REST:
     """Threads may share it."""
 
-    def __init__(self, deployment: Deployment, connections: Connections) -> None:
-        self.deployment, self.connections, self.turns = deployment, connections, itertools.count()
+    def __init__(self, deployment: Deployment, connections: Connections, seconds: float = REQUEST_SECONDS) -> None:
+        self.deployment, self.connections, self.turns, self.seconds = deployment, connections, itertools.count(), seconds
 
     def request(self, method: str, url: str, statuses: tuple[int, ...] = (200,), body: object = None,
                 headers: dict[str, str] | None = None) -> Any:
         """Tries the members in turn, with one X-Request-ID. Returns the parsed body."""
         def attempt() -> Any:
             nodes = self.deployment.healthy
-            server = self.connections.base(nodes[next(self.turns) % len(nodes)], mount, REQUEST_SECONDS)
+            server = self.connections.base(nodes[next(self.turns) % len(nodes)], mount, self.seconds)
             try:
                 answer = server.request(method, path, body, sent)
             except OSError as error:
