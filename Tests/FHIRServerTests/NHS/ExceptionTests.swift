@@ -1,6 +1,7 @@
 import FHIRDatabase
 import FHIRSearch
 import FHIRServer
+import FHIRValidation
 import HTTPTypes
 import JSON
 import Logging
@@ -514,6 +515,26 @@ private final class Receiver: HookClient {
             try await bases.settleExceptions(admin)
             #expect(stores.map(\.executed) == before)
             #expect(try await eps.exceptionPage("Y99999").body["complete"] == true)
+        }
+    }
+
+    @Test(arguments: Array(ServiceLayout.allCases.prefix(2)), [false, true])
+    func aBacklogOfPatientsIsSkippedOnlyWithoutPrescriptions(
+        layout: ServiceLayout, hasPrescriptions: Bool
+    ) async throws {
+        try await withServices(layout) { admin, _, _ in
+            let eps = PrescriptionClient(admin: admin)
+            try await eps.register()
+            if hasPrescriptions {
+                try #require(try await eps.send("nominated", 1, at: "FA001").status == 200)
+            }
+            var keeper = ExceptionKeeper(records: admin.service, settings: admin.settings.database)
+            while try await keeper.step() == .proceed {}
+            let numbers = (9_100_000_000..<9_100_020_000).map { "\($0)" }.filter(NHSNumber.isValid)
+            for number in numbers.prefix(1_100) { try await admin.store("Patient/\(number)") }
+            var steps = 1
+            while try await keeper.step() == .proceed { steps += 1 }
+            #expect(steps == (hasPrescriptions ? 3 : 2))
         }
     }
 

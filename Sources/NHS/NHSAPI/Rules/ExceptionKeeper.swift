@@ -13,7 +13,8 @@ import Synchronization
 /// partition's leader (docs/decisions/0057-prescription-exceptions.md).
 ///
 /// Invariants:
-/// 1. A cursor passes a change only after `ExceptionWriter` has dealt with it, and all work is safe to repeat.
+/// 1. A cursor passes a change only after `ExceptionWriter` has dealt with it, or if the cluster had no prescriptions
+///    after that change. All work is safe to repeat.
 /// 2. It writes nothing in a cluster without prescriptions.
 /// 3. Until a restored cluster is released, it writes only exceptions: no cursor, no Task and no event.
 package struct ExceptionKeeper: Sendable {
@@ -51,6 +52,7 @@ package struct ExceptionKeeper: Sendable {
     /// In milliseconds: when the first Task beyond `KeeperProgress.aged` is old enough.
     private var ageAt: Int64?
     private var needsCount = true
+    private var hasMetPrescriptions: Bool = false
     private var countAt = ContinuousClock.now
 
     private var caller: ServiceCaller { store.serviceCaller }
@@ -114,8 +116,15 @@ package struct ExceptionKeeper: Sendable {
         }
         var next: KeeperProgress = reading.progress
         let changes: KeeperChanges = reading.changes
-        let isInUse: Bool = try await follow(reading, &next) || reading.stored != nil
+        var isInUse: Bool = try await follow(reading, &next) || reading.stored != nil
         next.position = changes.position
+        // After a bulk load, each Patient would cost a read of the disk. None of them matters while there are no
+        // prescriptions. Otherwise the request starts one sweep, which is harmless.
+        if !changes.isAtEnd, !isInUse, !hasMetPrescriptions {
+            isInUse = try await ExceptionRequest(.sweep).send(by: caller).contains(true)
+            if !isInUse { (next.position, needsCount) = (changes.end, true) }
+        }
+        hasMetPrescriptions = hasMetPrescriptions || isInUse
         // The sweep itself may have deleted the partition's last exception.
         if reading.basis == nil, next.sweep != nil { (next.sweep, next.hasSwept) = (nil, true) }
         progress = next

@@ -27,6 +27,8 @@ struct KeeperChanges: Sendable {
 
     /// The first change that was not examined.
     private(set) var position: VersionPosition
+    /// Of the log, at this read.
+    let end: VersionPosition
     private(set) var isAtEnd = false
     /// The present version of each changed Task; nil if it is deleted, or only a full review can judge the change.
     private(set) var tasks: [PrescriptionID: Record?] = [:]
@@ -39,7 +41,7 @@ struct KeeperChanges: Sendable {
 
     init(from start: VersionPosition, _ roles: Roles, _ reader: RecordReader) throws {
         position = start
-        let end = max(start, .first(of: reader.revision.next))
+        end = max(start, .first(of: reader.revision.next))
         let log = try reader.changeLog(in: start..<end, descending: false)
         for _ in 0..<Self.changesMax {
             guard let change = try log.next() else {
