@@ -4,9 +4,9 @@
 # Columns: the name, and other names after commas; what makes it wait for --full (root, a browser, another build, only long tests), or
 # `-`; the stage; the pytest file.
 # Stages `apart` and `online` run a few at a time, because tests mostly wait for their servers. Each `apart` area has
-# a network of its own; `online` ones download something. Stage `last` follows, because a busy machine starves its
-# backups. Stage `paired` also gets the newest release's server. Stage `alone` needs every core, and ends the run.
-# The longest areas come first, so that the lanes end together. Tests/lanes.py runs them.
+# a network of its own; `online` ones download something. Stage `last` follows with half as many at a time, because a
+# busy machine starves its backups. Stage `paired` also gets the newest release's server. Stage `alone` needs every
+# core, and ends the run. The longest areas come first, so that the lanes end together. Tests/lanes.py runs them.
 AREAS="
 lint                      -       lint
 unit                      -       unit
@@ -201,6 +201,9 @@ peers                     -       apart  Tests/Security/peers_test.py
 planted-bugs              build   alone  Tests/Simulation/planted_test.py
 simulator,seeds           -       alone  Tests/Simulation/simulate_test.py
 soak-model                -       apart  Tests/Soak/model_test.py
+soak-crashes,soak-long    long    last   Tests/Soak/crashes_test.py
+soak-faults,soak-long     long    last   Tests/Soak/lasting_faults_test.py
+soak-seeds,soak-long      long    last   Tests/Soak/fresh_seeds_test.py
 soak,soak-long            -       last   Tests/Soak/soak_test.py
 "
 

@@ -102,7 +102,7 @@ tools() {
         ! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
         ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
     fi
-    ! wanted s3 s3-faults differential-points drill kubernetes soak || install_minio
+    ! wanted s3 s3-faults differential-points drill kubernetes soak-long || install_minio
     ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}"
     ! wanted alert-rules monitoring alert-runbook || install_prometheus
     ! wanted requests || install_conda otel-tui otel-tui=0.7.1
@@ -140,7 +140,7 @@ if wanted unit; then
 fi
 
 stages "$LANES" apart online
-stages 1 last
+stages "$(((LANES + 1) / 2))" last
 # The other stages get no --released, because some of their tests expect an older release there.
 if wanted paired; then
     if build_released "$(newest_release)" spined; then PAIRED_BIN="$RELEASED_BIN" stages 1 paired; else tally 0 1 0; fi
