@@ -130,9 +130,8 @@ class Figures:
         return f"in transactions of {load.BATCH}, and counts those" if is_batched else "by a put of its own"
 
     def put_method(self, lines: list[Line]) -> str:
-        if marks := [line["is_in_cycle"] for line in lines if "is_in_cycle" in line]:
-            return f"{'cover' if all(marks) else 'do not cover'} a whole [compaction cycle]({PUT_METHOD}) of spined"
-        return f"continued until their mean CPU, with compactions, had settled: the [earlier method]({PUT_METHOD})"
+        marks = {line["is_in_cycle"] for line in lines if "is_in_cycle" in line}
+        return f"{'cover' if marks == {True} else 'do not cover'} a whole [compaction cycle]({PUT_METHOD}) of spined"
 
     def national(self) -> str:
         large, highest = self.large, self.large["highest"]

@@ -259,19 +259,19 @@ def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
 
 
 def test_the_page_says_how_its_puts_were_measured(lines):
-    """Rounds of a compaction cycle are weighted by their puts. Those of the earlier method keep their plain mean."""
+    """Rounds of a compaction cycle are weighted by their puts. Other rounds have a plain mean."""
     def cpu_and_methods():
         page = page_of(lines)
-        return rows(page, "key-value-targets")[0][1], page.count("had settled"), page.count("cover a whole [compaction cycle]")
+        return rows(page, "key-value-targets")[0][1], page.count("do not cover a whole"), page.count("cover a whole")
 
     change_case(lines, "put", 256, "spined", operations=300, server_cpu_us=200)
     first, = [line for line in lines if (line["case"], line.get("clients"), line.get("server")) == ("put", 256, "spined")]
     second = first | {"operations": 100, "server_cpu_us": 600}
     Run(lines).one("head-to-head", "finished")["lines"] += 1
     lines.insert(lines.index(first), second)
-    assert cpu_and_methods() == ("400 µs", 2, 0)
+    assert cpu_and_methods() == ("400 µs", 2, 2)
     first["is_in_cycle"] = second["is_in_cycle"] = True
-    assert cpu_and_methods() == ("300 µs", 1, 1)
+    assert cpu_and_methods() == ("300 µs", 1, 2)
     change(lines, "security", "put, on", is_in_cycle=True)
     assert cpu_and_methods() == ("300 µs", 0, 2)
 
