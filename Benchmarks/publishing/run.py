@@ -35,12 +35,14 @@ class Refusal(Exception):
 def draft_reasons(conditions: Line) -> list[str]:
     """Why figures that are measured under these conditions may not go into the repository's pages."""
     commit, etcd = conditions["commit"], conditions["etcd"]
+    # `bench size` starts no etcd, so it records whichever one is installed.
+    needs_etcd = not conditions.get("is_separate")
     return [reason for applies, reason in (
         (commit.endswith("-dirty"), f"the tree has uncommitted changes ({commit})"),
         (commit == "unknown", "the commit is unknown"),
         (conditions["is_quick"], "the run is --quick"),
         (conditions["is_debug"], "the programs are a debug build"),
-        (not etcd.startswith("etcd 3.5."), f"the targets are stated for etcd 3.5, but the run has {etcd}"),
+        (needs_etcd and not etcd.startswith("etcd 3.5."), f"the targets are stated for etcd 3.5, but the run has {etcd}"),
         (not conditions["has_synthea"], "the Synthea bundles are not in ../shared/fhir/synthea")) if applies]
 
 

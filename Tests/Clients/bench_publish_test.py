@@ -523,6 +523,12 @@ def test_a_separate_size_names_its_commit_and_its_gaps(repository, fake_suites, 
     assert page_of(read_lines(repository / pages.RESULTS)) == page
 
 
+def test_a_separate_size_needs_no_etcd(repository, fake_suites, lines, phases):
+    publish("--from", saved(repository, lines))
+    publish_size(fake_suites, {name: line | {"etcd": "etcd 3.4.23"} for name, line in phases.items()})
+    assert "commit def5678" in (repository / "docs/benchmarks.md").read_text()
+
+
 @pytest.mark.parametrize(("phase", "figures", "cause"), [
     ("mix", {"cores_used_by_others": 0.21}, "mix was disturbed"), ("online", {"programs": "other"}, "another build"),
     ("reads", {"commit": "abc1234"}, "mix commits"), ("postgresql", {"patients": 500}, "--quick"), ("mix", {"phase_seconds": None}, "damaged")])
