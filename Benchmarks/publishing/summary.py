@@ -35,8 +35,9 @@ def latency(run: Run) -> list[Row]:
 
 def recovery(run: Run) -> list[Row]:
     lost, offline = run.of("national", " patients")[-1]["zone_loss"], run.one("size", "offline")
-    first_read = run.one("size", "online").get("first_read_seconds")
-    early = f". An online restore serves reads after {estimates.duration(first_read)}" if first_read else ""
+    online, early = run.one("size", "online"), ""
+    if first_read := online.get("first_read_seconds"):
+        early = f". An online restore serves reads after {estimates.duration(first_read)}, and searches after {estimates.duration(online['seconds'])}"
     return [("national", "Time to recover from a lost zone", "the-national-workload",
              f"The slowest request takes **{number(lost['slowest_ms'] / 1000)} s**"),
             ("size", "Time to restore a backup", "ten-million-patients",

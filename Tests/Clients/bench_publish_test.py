@@ -523,6 +523,12 @@ def test_a_separate_size_names_its_commit_and_its_gaps(repository, fake_suites, 
     assert page_of(read_lines(repository / pages.RESULTS)) == page
 
 
+def test_the_headline_gives_both_times_of_an_online_restore(repository, lines):
+    change(lines, "size", "online", first_read_seconds=180, seconds=1440)
+    publish("--from", saved(repository, lines))
+    assert "serves reads after 3 minutes, and searches after 24 minutes" in (repository / "README.md").read_text()
+
+
 def test_a_separate_size_needs_no_etcd(repository, fake_suites, lines, phases):
     publish("--from", saved(repository, lines))
     publish_size(fake_suites, {name: line | {"etcd": "etcd 3.4.23"} for name, line in phases.items()})
