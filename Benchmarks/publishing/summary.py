@@ -51,7 +51,7 @@ def national_peak(run: Run) -> list[Row]:
     return [("size", "Cost of the national peak", "sizing",
              (f"**An estimate, not a measurement:** three members, each with **{nation.cores} cores, {nation.memory_gb:,} GB of memory and "
               f"{nation.disk_gb:,} GB of disk**, serve {NATIONAL_PEAK:,} requests a second for {estimates.PATIENTS:,} patients. "
-              f"A restore takes {estimates.duration(nation.offline_seconds)}{warning}"))]
+              f"An offline restore takes {estimates.duration(nation.offline_seconds)}{warning}"))]
 
 
 def text(run: Run, page: str = "", disturbed: Collection[str] = ()) -> str:
