@@ -2,14 +2,16 @@
 
 import csv
 import json
+from contextlib import suppress
 from datetime import datetime, timedelta
 
 import pytest
 from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery, wait_for_status, write
 from Harness.cluster import LONG_BASES
+from Harness.faults import Faults
 from Keyspaces.fhir_bases_test import at, expect, served
 from Keyspaces.fhir_rules_test import UNIQUE, numbered
-from lib import backups, summaries
+from lib import backups, processes, summaries
 from lib.spinectl import Spinectl
 from NHS import eps_client, people
 from NHS.clients import new_id
@@ -246,6 +248,42 @@ def test_a_restored_cluster_lacks_the_later_changes(site, clusters):
     assert [each["value"] for key in (b"k1", b"k2") for each in target.client().get(key)["kvs"]] == [b"good"] * 2
     assert target.json(*revert, "--plan", done["plan"])["unchanged"] == 7
     assert "this restore undoes 7 changes" in said
+
+
+def test_a_write_that_is_dated_before_the_end_of_the_archive_but_follows_it_is_reverted(clusters):
+    """The archiver's clock is as far ahead of the keyspace's leader as the cluster tolerates."""
+    cluster = clusters.new()
+    faults, identity = Faults(cluster), clusters.folder / "identity.txt"
+    archive = ["--repository", clusters.folder / "repository", "--identity", identity]
+    cluster.serve()
+    for name in ("one", "two"):
+        cluster.ok("keyspace", "create", name, "--replicas", 1)
+    cluster.ok("backup", "enable", *archive[:2], "--recipient", backups.make_identity(identity), "--archive-interval", "3s")
+    archiver = cluster.leader("system")
+    name = next(name for name in ("one", "two") if cluster.leader(name) is not archiver)
+    third = next(node for node in cluster.nodes if node not in (archiver, cluster.leader(name)))
+    cluster.ok("put", "--keyspace", name, "allergy", "latex")
+    backups.wait_archived(Spinectl(clusters.binaries), cluster)
+
+    def archived():
+        return cluster.json("backup", "status", at=archiver)["archived_through"]
+
+    start = backups.now()
+    with faults.skew(third, 0.49), faults.skew(archiver, 0.98):
+        # None comes if the archiver moves to another member. The revert must then be right all the same.
+        with suppress(TimeoutError):
+            processes.wait_until("a segment that ends in the future", lambda: backups.seconds_between(backups.now(), archived()) > 0, 10, pause=0.02)
+        cluster.ok("put", "--keyspace", name, "allergy", "none")
+        end = backups.now()
+    processes.wait_until("the end of the period", lambda: backups.seconds_between(end, archived()) > 0, 60)
+    revert = ["backup", "revert", *archive, "--from", start, "--to"]
+    done = cluster.run(*revert, end, code=0)
+    assert "done: 1 restored" in done.stdout and "may lack" not in done.stderr, done
+    assert "latex" in cluster.run("get", "--keyspace", name, "allergy", code=0).stdout
+
+    last = archived()
+    cluster.ok("backup", "disable")
+    assert "may lack the period's last writes (scheduled backups are disabled)" in cluster.run(*revert, last, "--dry-run", code=0).stderr
 
 
 @pytest.mark.full

@@ -52,6 +52,8 @@ package struct RevertOperation {
     package var holding = HoldPolicy()
     /// False for a plan's exclusions, which have been looked up in the archive already.
     package var resolvesExclusions = true
+    /// False if a reconciliation follows, which waits for the archive and lists what the revert has missed.
+    var awaitsLateWrites = true
     /// Only these writes of the period are undone; nil for all that `scope` selects.
     package var exclusions: Exclusions?
     /// Gets every record that is kept, amended or to be reviewed.
@@ -76,8 +78,7 @@ package struct RevertOperation {
         -> Result
     {
         let (identities, workspace) = (backups.identities, backups.workspace)
-        let chain = try await backups.chain(for: Chain.Period(from: period.lowerBound, to: nil))
-            .focused(on: scope.keyspace.map { [$0] })
+        let chain = try await chainWithLateWrites(from: backups, on: connection)
         var resolved = self
         if resolvesExclusions {
             resolved.holding.exclusions = try await holding.exclusions.resolved(

@@ -51,6 +51,7 @@ extension RecoveryPlan {
         let end: UTCTime = formatVersion == 1 ? to : until
         var revert = RevertOperation(undoing: min(from, end)...end, scope: scope)
         revert.resolvesExclusions = false
+        revert.awaitsLateWrites = !steps.contains(.reconcile)
         if formatVersion == 1 {
             revert.actors = actors
             if steps.contains(.replay) { revert.holding.exclusions = unheld }
