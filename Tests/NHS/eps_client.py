@@ -63,6 +63,14 @@ def orders(response, name="passedPrescriptions"):
     return [entry["resource"] for entry in bundle.get("entry", [])]
 
 
+def without_current_exceptions(response):
+    """A download warns of the pharmacy's exceptions as they are now, and that list follows the prescriptions with a delay."""
+    body = json.loads(response.text)
+    meta = body.pop("meta", {})
+    tags = [tag for tag in meta.pop("tag", []) if "this pharmacy holds have exceptions" not in tag.get("display", "")]
+    return response.status, body, meta, tags
+
+
 def outcome(response):
     """The HTTP status of a cancellation, and its R code."""
     if response.json["resourceType"] != "Bundle":
