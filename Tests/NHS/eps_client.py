@@ -63,12 +63,19 @@ def orders(response, name="passedPrescriptions"):
     return [entry["resource"] for entry in bundle.get("entry", [])]
 
 
-def without_current_exceptions(response):
-    """A download warns of the pharmacy's exceptions as they are now, and that list follows the prescriptions with a delay."""
-    body = json.loads(response.text)
-    meta = body.pop("meta", {})
-    tags = [tag for tag in meta.pop("tag", []) if "this pharmacy holds have exceptions" not in tag.get("display", "")]
-    return response.status, body, meta, tags
+def is_repetition(again, first):
+    """Byte for byte, unless only one of them warns of the pharmacy's exceptions: a download reports those as they are now."""
+    warning = "this pharmacy holds have exceptions"
+
+    def unwarned(response):
+        body = json.loads(response.text)
+        meta = body.pop("meta", {})
+        tags = [tag for tag in meta.pop("tag", []) if warning not in tag.get("display", "")]
+        return response.status, body, meta, tags
+
+    if (warning in again.text) == (warning in first.text):
+        return (again.status, again.text) == (first.status, first.text)
+    return unwarned(again) == unwarned(first)
 
 
 def outcome(response):

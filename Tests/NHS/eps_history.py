@@ -102,7 +102,7 @@ class Traffic:
         ended = time.monotonic()
         if response.status == 200 and chance.random() < 0.2:
             again = self._settled(chance, lambda eps: eps.send(message, request_id))
-            assert e.without_current_exceptions(again) == e.without_current_exceptions(response), f"a retry got {again}, not {response}"
+            assert e.is_repetition(again, response), f"a retry got {again}, not {response}"
         return response, (began, ended)
 
     def _step(self, kind, prescription, issue, code, message, chance):

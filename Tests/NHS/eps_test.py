@@ -299,7 +299,7 @@ def test_a_retry_gets_the_same_response_and_changes_nothing(eps, node):
     eps.ok(e.new(nominated=code).order())
     for message, request_id, response in sent:
         again = eps.send(message, request_id.upper())
-        assert e.without_current_exceptions(again) == e.without_current_exceptions(response)
+        assert e.is_repetition(again, response), (again, response)
     assert FHIR(node).versions(f"Task/eps-{p.id.replace('+', '.')}") == len(messages) - 1
     eps.send(p.claim(THEIRS), sent[-1][1]).error(400, "INVALID_VALUE", "X-Request-ID")
     eps.send(rx.nominated_release(THEIRS), sent[0][1]).error(400, "INVALID_VALUE", "X-Request-ID")

@@ -46,13 +46,10 @@ import Testing
             await cluster.stop("n1")
             try await cluster.start("n1")
             node = try #require(cluster.running["n1"]?.node)
-            // After a restart, a flush, a compaction or an overlapping commit can make a later read cold too.
-            for attempt in 0..<10 {
-                found = try await Self.read([1], mode, from: node)
-                #expect(found.value == values[0])
-                if attempt > 0, found.wasOnLoop { break }
-            }
-            #expect(found.wasOnLoop)
+            found = try await Self.read([1], mode, from: node)
+            #expect(found.value == values[0])
+            found = try await Self.read([1], mode, from: node)
+            #expect(found.value == values[0] && found.wasOnLoop)
             #expect(node.context.metrics.damageFound.value == 0)
             #expect(node.context.stores[.defaultKeyspace]?.trust == .trusted)
         }
