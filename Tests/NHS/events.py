@@ -44,13 +44,21 @@ class Subscriber:
         return [entry["id"] for entry in self.read("")["entry"]]
 
 
-def received(receiver, path=""):
-    """The accepted events, without repetitions. A repetition must equal the first delivery."""
+def unmarked(event):
+    return {name: value for name, value in event.items() if name not in ("marks", "warning")}
+
+
+def received(receiver, path="", marked=()):
+    """The accepted events, without repetitions. A repetition must equal the first delivery.
+
+    `marked` has the NHS numbers whose marks may change between deliveries. An event has the marks of the time of sending.
+    """
     events = {}
     for _, target, _, body, status in list(receiver.requests):
         if status == 200 and target == "/in" + path:
             event = json.loads(body)
-            assert events.setdefault(event["id"], event) == event, (event, events[event["id"]])
+            first = events.setdefault(event["id"], event)
+            assert first == event or (event["subject"] in marked and unmarked(first) == unmarked(event)), (event, first)
     return list(events.values())
 
 

@@ -162,6 +162,25 @@ def test_a_subscriber_that_is_behind_shows_and_can_move_its_endpoint(open_cluste
     processes.wait_until("no lag", lambda: metric(open_cluster, node, "subscription_lag_seconds") == 0, SECONDS)
 
 
+def test_a_repeated_event_has_the_marks_of_the_time_of_sending(node, fhir, receiver):
+    def attempts():
+        return [json.loads(body) for *_, body, _ in list(receiver.requests)]
+
+    Subscriber(node).subscribe(receiver.url)
+    receiver.status = 500
+    target, source = fhir.put(p.patient()), fhir.put(p.patient())
+    processes.wait_until("the first attempt", attempts, SECONDS)
+    pair = f"source-patient=Patient/{source}&target-patient=Patient/{target}"
+    assert fhir.request("POST", f"Patient/$merge?{pair}").status == 200
+    PDS(node).update(target, [p.add("/contact/-", p.contact())]).ok()
+    assert fhir.request("POST", f"Patient/$unmerge?{pair}").status == 200
+    receiver.status = 200
+    first, repeated = attempts()[0], catch_up(fhir, receiver)[0]
+    assert first["subject"] == target and "marks" not in first
+    assert "merge-review" in repeated["marks"].split(",") and "wrongly merged" in repeated["warning"]
+    assert events.unmarked(repeated) == first
+
+
 def test_a_filter_follows_the_practice_that_a_read_shows(open_cluster, node, receiver):
     fhir, old, new, last = FHIR(node), "A11111", "A22222", "A33333"
 

@@ -40,15 +40,15 @@ class PDSEvents:
             if turn and self.stops.wait(PAUSE_SECONDS):
                 return
 
-    def finish(self) -> Iterator[str]:
-        """Stops writing, waits for the last events, and yields the problems."""
+    def finish(self, unmerged: set[str]) -> Iterator[str]:
+        """Stops writing, waits for the last events, and yields the problems. The patients in `unmerged` have had marks."""
         def delivered(number: str) -> tuple[list[Any], list[Any]]:
             page, entries = f"Patient/{number}/_history?_count=1000", []
             while page:
                 history = self.rest.request("GET", f"/{PDS_BASE}/{page}")
                 entries += history["entry"]
                 page = next((link["url"].partition(f"/{PDS_BASE}/")[2] for link in history["link"] if link["relation"] == "next"), "")
-            wanted, found = events.expected(entries), events.of_patient(events.received(self.deployment.webhook), number)
+            wanted, found = events.expected(entries), events.of_patient(events.received(self.deployment.webhook, marked=unmerged), number)
             require(wanted[-1] in found, f"{len(found)} of {len(wanted)} have arrived")
             return wanted, found
 

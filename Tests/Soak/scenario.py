@@ -134,7 +134,7 @@ class Scenario:
         concurrently(world.lives.finish, world.housekeeping.finish, world.quota.finish, *(workload.stop_clients for workload in workloads))
         if world.documents:
             world.documents.finish()
-        world.problems += world.pds_events.finish()
+        world.problems += world.pds_events.finish(world.lives.numbers)
         world.problems += world.summary_records.finish()
         world.problems += world.prescriptions.finish() if world.prescriptions else []
         world.exceptions.finish(world.prescriptions.traffic.ordered if world.prescriptions else [])
