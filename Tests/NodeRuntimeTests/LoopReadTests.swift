@@ -3,6 +3,8 @@ import NIOPosix
 import Primitives
 import RecordModel
 import RecordStore
+import RocksDBEngine
+import StorageEngine
 import StoreAPI
 import Testing
 
@@ -46,6 +48,9 @@ import Testing
             await cluster.stop("n1")
             try await cluster.start("n1")
             node = try #require(cluster.running["n1"]?.node)
+            // A compaction can follow a restart. Between the two reads, it would make the block cold again.
+            await node.caughtUp()
+            try node.storage.engine.compactRange(KeySpan(lower: [0x00], upper: [0xFF]))
             found = try await Self.read([1], mode, from: node)
             #expect(found.value == values[0])
             found = try await Self.read([1], mode, from: node)
