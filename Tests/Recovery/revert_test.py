@@ -281,9 +281,13 @@ def test_a_write_that_is_dated_before_the_end_of_the_archive_but_follows_it_is_r
     assert "done: 1 restored" in done.stdout and "may lack" not in done.stderr, done
     assert "latex" in cluster.run("get", "--keyspace", name, "allergy", code=0).stdout
 
+    processes.wait_until("ten seconds after the period", lambda: backups.seconds_between(end, archived()) > 10, 60)
     last = archived()
     cluster.ok("backup", "disable")
-    assert "may lack the period's last writes (scheduled backups are disabled)" in cluster.run(*revert, last, "--dry-run", code=0).stderr
+    spinectl, impact = Spinectl(clusters.binaries), ["backup", "impact", *archive, "--from", start, "--to"]
+    assert "may lack the period's last writes" in spinectl.ok(*impact, last).stderr
+    assert "may lack" not in spinectl.ok(*impact, end).stderr
+    assert "may lack the period's last writes (backups are disabled)" in cluster.run(*revert, last, "--dry-run", code=0).stderr
 
 
 @pytest.mark.full

@@ -179,12 +179,8 @@ struct RecoveryTarget {
     /// - Returns: the reason if it will not get them.
     func awaitArchive() async throws -> String? {
         try await ask { client in
-            var status = try await client.changeBackups(MethodPath.Backup.status)
-            // Members other than the archiver know its progress only to within a second.
-            let goal = status.nowUs + 1_000_000
             var (healthy, noted) = (ContinuousClock.now, ContinuousClock.now)
-            while status.hasSettings, !status.paused {
-                if status.lastPointUs > 0, status.archivedThroughUs >= goal { return nil }
+            return try await client.awaitArchive(unless: { status in
                 if status.alarm.isEmpty { healthy = .now }
                 guard .now - healthy < Self.alarmPatience else { return CSV.escaped(status.alarm) }
                 if .now - noted > .seconds(10) {
@@ -193,10 +189,8 @@ struct RecoveryTarget {
                         "waiting for \(status.lastPointUs > 0 ? "the archive" : "the first recovery point") in \(CSV.escaped(status.settings.repository))"
                     )
                 }
-                try await Task.sleep(for: .milliseconds(250))
-                status = try await client.changeBackups(MethodPath.Backup.status)
-            }
-            return status.paused ? "backups are paused" : "backups are disabled"
+                return nil
+            })
         }
     }
 }

@@ -19,6 +19,14 @@ package final class Workspace: Sendable {
     package func warn(_ text: String) { say("warning: \(text)") }
     package func note(_ text: String) { say(text) }
 
+    /// A workspace that prints each line only once, for work that is repeated.
+    func withoutRepeats() -> Workspace {
+        let said = Mutex<Set<String>>([])
+        return Workspace(scratch: scratch) { [say] line in
+            if said.withLock({ $0.insert(line).inserted }) { say(line) }
+        }
+    }
+
     /// Prints at most one line every two seconds, and none for work that takes less.
     func progress(
         _ activity: @autoclosure () -> String, _ done: some BinaryInteger,

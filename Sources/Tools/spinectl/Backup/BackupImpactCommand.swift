@@ -101,7 +101,11 @@ struct BackupImpactCommand: AsyncParsableCommand {
             in: chain, identities: backups.identities, workspace: backups.workspace)
         var undoing = ImpactOperation.Undoing.restore(
             target.target, point: target.point, excluding: excluded)
-        if let from, let to { undoing = .revert(from...to, only: nil) }
+        if let from, let to {
+            undoing = .revert(from...to, only: nil)
+            LateWrites(through: to, in: chain.focused(on: scope.keyspace.map { [$0] }))?
+                .warn(backups.workspace)
+        }
         return try await ImpactOperation(undoing, scope: scope).run(
             in: chain, identities: backups.identities, workspace: backups.workspace)
     }
