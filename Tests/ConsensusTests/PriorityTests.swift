@@ -78,6 +78,48 @@ import Testing
         #expect(cluster.checker.violations == [])
     }
 
+    /// Replica 1 leads, and replica 2 is preferred.
+    private func idleCluster() -> Cluster {
+        let cluster = cluster(
+            [0, 9, 0], settings: RaftSettings(electionTimeoutTicks: 10, hibernationTicks: 10))
+        cluster.elect(1)
+        return cluster
+    }
+
+    @Test func anIdleGroupReturnsSoonAfterAnEarlierHandover() {
+        let cluster = idleCluster()
+        cluster.tickAll(times: 200)
+        #expect(cluster.leaders == [2] && cluster.raft(1).isHibernating)
+        cluster.event(2) { $0.transferRequested(to: ReplicaID(1)).1 }
+        cluster.tickAll(times: 5)
+        #expect(cluster.leaders == [1])
+        cluster.tickAll(times: 200)
+        #expect(cluster.leaders == [2] && cluster.raft(2).isHibernating)
+        #expect(cluster.checker.violations == [])
+    }
+
+    @Test func anIdleGroupTriesAFailedHandoverAgain() {
+        let cluster = idleCluster()
+        for _ in 0..<50 {
+            for id in cluster.ids { cluster.tick(id) }
+            cluster.settle { $0.kind == .timeoutNow }
+        }
+        #expect(cluster.leaders == [1] && !cluster.sent { $0 == .timeoutNow }.isEmpty)
+        cluster.tickAll(times: 200)
+        #expect(cluster.leaders == [2] && cluster.raft(2).isHibernating)
+        #expect(cluster.checker.violations == [])
+    }
+
+    @Test func anIdleGroupDoesNotStayAwakeForASickPreferredVoter() {
+        let cluster = idleCluster()
+        cluster.event(1) { raft in
+            raft.sickNodes = raft.configuration.members.filter { $0.priority > 0 }.map(\.node)
+            return raft.woken(.request)
+        }
+        cluster.tickAll(times: 20)
+        #expect(cluster.leaders == [1] && cluster.raft(1).isHibernating)
+    }
+
     @Test func aPreferredVoterThatIsBehindOrUnwellIsNotAsked() {
         let cluster = cluster([0, 9, 5])
         cluster.elect(1)

@@ -169,7 +169,7 @@ def test_a_cut_outlasts_a_restart_and_overrides_the_preferred_zone(clusters: Clu
     with check("the link is used again"):
         eventually("direct links", lambda: all(site.links(node, "direct") == 2 for node in site.nodes))
     with check("leaders return to the preferred zone"):
-        # A group whose preferred voter is late for one quorum check sleeps again, until its next request.
+        # A group whose preferred voter is silent for an election timeout sleeps again, until its next request.
         def has_returned() -> bool:
             site.ctl("keyspace", "list")
             site.wait_served()

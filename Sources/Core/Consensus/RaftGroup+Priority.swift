@@ -27,10 +27,11 @@ extension RaftGroup {
         return rank * total / levels.count + Int(chance % UInt64(slot))
     }
 
-    /// Ticks for which a leader must be awake to find a preferred voter stable: a group that sleeps sooner each time
-    /// would stay where it is for good.
+    /// Ticks for which a leader must be awake to find a preferred voter stable, and to outlast the pause after an
+    /// earlier attempt. Ticks stop while a group sleeps, so one that slept sooner would stay where it is.
     var ticksUntilHandover: Int {
-        (Self.stableChecksBeforeHandover + 1) * settings.electionTimeoutTicks
+        (Self.timeoutsBetweenHandovers + Self.stableChecksBeforeHandover + 1)
+            * settings.electionTimeoutTicks
     }
 
     /// Whether there is a voter that lives and that this leader would hand over to.
@@ -41,7 +42,7 @@ extension RaftGroup {
         return led.progress.contains { progress in
             guard let member = configuration.member(progress.replica) else { return false }
             return member.priority > own && isLive(progress) && isEligible(progress.replica)
-                && !isDetoured(progress.replica)
+                && !isDetoured(progress.replica) && !isAvoided(progress.replica)
         }
     }
 
