@@ -114,9 +114,13 @@ OF_BODIES = {_encode_body: 4, _damage_body: 6}
 
 
 def vary(request: Request, chance: random.Random) -> None:
+    is_terminology = request.target.endswith("?mode=terminology")
     weights = VARIATIONS | (OF_BODIES if request.body else {})
     for variation in chance.choices(list(weights), list(weights.values()), k=chance.choice((1, 1, 2, 3))):
         variation(request, chance)
+    # With any other mode the response is the CapabilityStatement, which names the release and so must differ.
+    if is_terminology and not re.search("[?&]mode=terminology(&|$)", request.target):
+        request.target = request.target.partition("?")[0] + "?mode=terminology"
     # 0.4.0 refuses a bad escape, but overlooks it if the target is a whole URL.
     if re.search("%(?![0-9A-Fa-f]{2})", request.target):
         request.target = re.sub(r"^http://[^/]*", "", request.target)
