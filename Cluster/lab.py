@@ -110,8 +110,8 @@ def run_trials(options: argparse.Namespace) -> int:
         count = sum(sum(figures.outcomes.values()) for figures in result.apis.values())
         print(f"{'FAILED' if result.problems else 'ok':8}{fault.name} ({store}), {time.monotonic() - began:.0f} s, "
               f"{count:,} operations checked: {result.evidence}")
-        for problem in result.problems[:5]:
-            print("        " + problem.replace("\n", "\n        "))
+        for line in result.problems[:5] + result.refusals:
+            print("        " + line.replace("\n", "\n        "))
         summary = {"seed": options.seed, "fault_seconds": options.seconds, "rate": options.rate,
                    "window_seconds": options.window, "timeout_seconds": options.timeout, "versions": versions,
                    "trials": [asdict(result) for result in results]}

@@ -5,8 +5,9 @@ import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
+from .commands import LabError
 from .operations import Operation
 
 # The cluster has this long to work around a lasting fault.
@@ -15,12 +16,14 @@ RATIO_TARGET = 2
 POLL_SECONDS = 1
 # Fewer requests do not show that a member has stopped serving.
 REQUESTS_MIN = 4
+BASELINE_ATTEMPTS = 5
 
 
 @dataclass
 class Window:
     polls: list[tuple[float, set[str]]]  # when each round of polls began, and the zones whose member was ready
     ended: float
+    refusals: dict[str, str] = field(default_factory=dict)  # by zone, the last reason why its member was not ready
 
     def admitted(self, operations: Sequence[Operation], zone: str) -> list[Operation]:
         def was_ready(moment: float) -> bool:
@@ -41,15 +44,32 @@ class Latency:
     failed: int
 
 
-def observe(checks: Mapping[str, Callable[[], bool]], seconds: float) -> Window:
-    """`checks` has the readiness check of each zone's member."""
+def observe(checks: Mapping[str, Callable[[], str | None]], seconds: float) -> Window:
+    """`checks` has the readiness check of each zone's member, which returns the reason if the member is not ready."""
     polls, end = [], time.monotonic() + seconds
+    refusals: dict[str, str] = {}
     with ThreadPoolExecutor(len(checks)) as pool:
         while (began := time.monotonic()) < end:
             verdicts = {zone: pool.submit(check) for zone, check in checks.items()}
-            polls.append((began, {zone for zone, verdict in verdicts.items() if verdict.result()}))
+            refused = {zone: reason for zone, verdict in verdicts.items() if (reason := verdict.result())}
+            polls.append((began, set(checks) - set(refused)))
+            refusals |= refused
             time.sleep(max(0, began + POLL_SECONDS - time.monotonic()))
-    return Window(polls, time.monotonic())
+    return Window(polls, time.monotonic(), refusals)
+
+
+def baseline(measure: Callable[[], Window]) -> Window:
+    """The first window in which every member is ready throughout. A member without one could get no ratio under the fault.
+
+    Its `refusals` are those of the windows before it.
+    """
+    refusals: dict[str, str] = {}
+    for _ in range(BASELINE_ATTEMPTS):
+        window = measure()
+        if not window.refusals:
+            return replace(window, refusals=refusals)
+        refusals |= window.refusals
+    raise LabError(f"members were not ready before the fault, in each of {BASELINE_ATTEMPTS} attempts: {refusals}")
 
 
 def p99_ms(operations: Sequence[Operation], timeout_seconds: float) -> float:

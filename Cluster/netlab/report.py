@@ -28,6 +28,7 @@ class Result:
     recovered_during_fault: bool = True
     apis: dict[str, Figures] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)  # of the readiness checks
 
 
 def longest_gap_ms(writes: Sequence[Operation], began: float, ended: float) -> int:

@@ -107,20 +107,26 @@ class Store(ABC):
         self.start(member)
         self.wait_healthy()
 
-    def get(self, member: Member, path: str) -> str:
-        """The body of a 200 response on the client port, or an empty string."""
+    def fetch(self, member: Member, path: str) -> tuple[int | None, str]:
+        """The status and body of a response on the client port, or None and the error."""
         connection = http.client.HTTPSConnection(
             member.zone.address, CLIENT_PORT, timeout=3, context=tls_context(self.certificates))
         with closing(connection):
             try:
                 connection.request("GET", path)
                 response = connection.getresponse()
-                return response.read().decode() if response.status == 200 else ""
-            except (OSError, http.client.HTTPException):
-                return ""
+                return response.status, response.read().decode()
+            except (OSError, http.client.HTTPException) as error:
+                return None, repr(error)
 
-    def is_ready(self, member: Member) -> bool:
-        return bool(self.get(member, self.readiness_path))
+    def get(self, member: Member, path: str) -> str:
+        """The body of a 200 response, or an empty string."""
+        status, body = self.fetch(member, path)
+        return body if status == 200 else ""
+
+    def why_not_ready(self, member: Member) -> str | None:
+        status, body = self.fetch(member, self.readiness_path)
+        return None if status == 200 else f"{status or 'no response'}: {' '.join(body.split())}"
 
     def wait_healthy(self) -> None:
         def is_healthy(member: Member) -> bool:

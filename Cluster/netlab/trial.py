@@ -55,7 +55,7 @@ class Trial:
     faulty: readiness.Window | None = None
 
     def observe(self) -> readiness.Window:
-        checks = {member.zone.name: partial(self.store.is_ready, member) for member in self.store.members}
+        checks = {member.zone.name: partial(self.store.why_not_ready, member) for member in self.store.members}
         return readiness.observe(checks, self.settings.window_seconds)
 
     def hold(self) -> None:
@@ -132,7 +132,7 @@ def _set_up(fault: Fault, store_name: str, settings: Settings, folder: Path, sta
     if fault.is_lasting:
         # A new cluster's first requests are slow, and would flatter the ratio.
         time.sleep(readiness.SETTLING_SECONDS)
-        trial.healthy = trial.observe()
+        trial.healthy = readiness.baseline(trial.observe)
     return trial
 
 
@@ -161,6 +161,9 @@ def _exercise(fault: Fault, trial: Trial, result: Result) -> None:
         result.apis[api] = figures(operations, began, healed, ended)
         if trial.healthy and trial.faulty:
             result.apis[api].ready_members = readiness.latencies(operations, trial.healthy, trial.faulty, trial.settings.timeout_seconds)
+    for period, window in (("before", trial.healthy), ("during", trial.faulty)):
+        if window:
+            result.refusals += [f"{zone} was not ready {period} the fault: {reason}" for zone, reason in window.refusals.items()]
     if trial.faulty and isinstance(store, Spine):
         result.problems += readiness.problems(load.operations, trial.faulty)
 

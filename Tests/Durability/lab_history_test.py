@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 from Harness.checks import check
 from netlab import readiness, report, verify
+from netlab.commands import LabError
 from netlab.operations import Change, Operation
 
 SEEDS = 40
@@ -124,6 +125,14 @@ def test_latency_counts_only_while_a_member_is_ready():
     operations += [request("z1", 15, 9), request("z1", 31, 9), request("z2", 21, 0.001, error="503"), request("z2", 26, 9), request("z3", 21, 9)]
     assert readiness.latencies(operations, healthy, faulty, timeout_seconds=1) == {
         "z1": readiness.Latency(10, 30, 3, requests=200, failed=0), "z2": readiness.Latency(10, 1000, 100, requests=1, failed=1)}
+
+
+def test_the_baseline_is_measured_again_until_every_member_is_ready():
+    reasons = iter(["503: slow", None])
+    window = readiness.baseline(lambda: readiness.observe({"z1": lambda: None, "z2": lambda: next(reasons)}, 0.5))
+    assert ([ready for _, ready in window.polls], window.refusals) == ([{"z1", "z2"}], {"z2": "503: slow"})
+    with pytest.raises(LabError, match="not ready before the fault.*z2.*503: slow"):
+        readiness.baseline(lambda: readiness.Window([(0, {"z1"})], 10, {"z2": "503: slow"}))
 
 
 @pytest.mark.parametrize("ready, complaints", [
