@@ -67,6 +67,50 @@ import Testing
         #expect(plan.time == last.covered && plan.keyspaces.map(\.name) == ["default"])
     }
 
+    /// The status reports the archive as complete through the last segment, so that time must be restorable.
+    @Test(arguments: [1, 3], [false, true])
+    func idleSegmentsDuringAPointsUploadContinueIt(segments: Int, followsGap: Bool) async throws {
+        let archive = try Archive()
+        if followsGap { try await archive.extend(points: 1) }
+        try archive.shard.change([put("allergy", [1])])
+        archive.position = try archive.shard.store.makeReader().restorePoint.revision
+        let point = try await archive.cutPoint()
+        for _ in 0..<segments {
+            archive.shard.now = archive.shard.now.adding(seconds: 1)
+            try await archive.segment()
+        }
+        let (archived, expected) = (archive.shard.now, try archive.shard.records())
+        let stored = try await archive.append(point)
+        #expect(stored.archiveFrom == stored.sequence)
+
+        let chain = try await archive.chain()
+        #expect(chain.restorable.last?.upperBound == archived)
+        for target in [.latest, .time(archived)] as [RestoreTarget] {
+            #expect(try await RestorePlan(target, in: chain, identities: []).time == archived)
+            #expect(try await load(try await archive.source(target)).records() == expected)
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aSegmentOfAnotherClusterOrBeforeALostOneDoesNotContinueAPoint(isLost: Bool) async throws {
+        let archive = try Archive()
+        let point = try await archive.cutPoint()
+        archive.shard.now = archive.shard.now.adding(seconds: 1)
+        let key = archive.key
+        if !isLost { archive.key = try SigningKey(seed: Bytes(repeating: 3, count: 32)) }
+        try await archive.segment()
+        try await archive.segment()
+        archive.key = key
+        try await archive.append(point)
+        if isLost { archive.bucket.destroy(ChainManifest.key(2)) }
+
+        let chain = try await archive.chain()
+        #expect(chain.spans.map(\.end) == [point.covered])
+        await #expect { _ = try await RestorePlan(.latest, in: chain, identities: []) } throws: {
+            ($0 as? BackupProblem)?.kind == .unreachable
+        }
+    }
+
     @Test func twoWritersTakeTurns() async throws {
         let archive = try await archive()
         var late = ChainWriter(store: archive.bucket)

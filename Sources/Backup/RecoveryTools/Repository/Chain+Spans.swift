@@ -21,36 +21,55 @@ extension Chain {
 
     /// One for each point that can be restored, oldest first.
     package var spans: [Span] {
-        entries.filter {
+        var spans: [Span] = entries.filter {
             $0.kind == .point && $0.sequence >= firstRestorable
                 && ($0.base == nil || base(of: $0) != nil)
-        }.map {
-            point in
-            var reach = Reach(point)
-            var span = Span(
-                point: point, following: 0..<0, end: max(point.covered, point.lastWrite),
-                lastCut: point.covered, revisions: reach.revisions, start: start(of: point))
-            guard let from = point.archiveFrom,
-                let first = entries.firstIndex(where: { $0.sequence >= from })
-            else { return span }
-            // A cluster that is created again with the same flags has the same ID, but another key.
-            var signer = point.origin == .scheduled ? point.signer : nil
-            for index in first..<entries.count {
-                let entry = entries[index]
-                if entry.followsBreak, !entry.bridgesBreak, entry.sequence > from { break }
-                guard entry.kind == .segment else { continue }
-                guard entry.cluster == point.cluster,
-                    trust.isSameCluster(entry.signer, signer ?? entry.signer),
-                    reach.advance(over: entry)
-                else { break }
-                span.end = max(span.end, entry.complete)
-                span.lastCut = max(span.lastCut, entry.covered)
-                signer = entry.signer
-                span.following = first..<index + 1
-            }
-            span.revisions = reach.revisions
-            return span
+        }.map { span(of: $0, from: $0.archiveFrom) }
+        if let index = idleSegmentBeforeLastPoint, let point = spans.last?.point,
+            point.sequence == entries.last?.sequence,
+            !spans.contains(where: { $0.following.contains(index) })
+        {
+            spans[spans.count - 1] = span(of: point, from: entries[index].sequence)
         }
+        return spans
+    }
+
+    /// The index of a segment that was cut during the upload of the point that ends the chain, and has no later
+    /// changes. The point's `archiveFrom` leaves it out, but until the next segment it has the archive's latest time.
+    private var idleSegmentBeforeLastPoint: Int? {
+        guard entries.count > 1, let point = entries.last, point.archiveFrom == point.sequence,
+            !point.followsBreak
+        else { return nil }
+        let index: Int = entries.count - 2
+        return entries[index].kind == .segment && entries[index].covered > point.covered
+            ? index : nil
+    }
+
+    /// - Parameter from: the first manifest that may continue the point; nil for none.
+    private func span(of point: Entry, from: UInt64?) -> Span {
+        var reach = Reach(point)
+        var span = Span(
+            point: point, following: 0..<0, end: max(point.covered, point.lastWrite),
+            lastCut: point.covered, revisions: reach.revisions, start: start(of: point))
+        guard let from, let first = entries.firstIndex(where: { $0.sequence >= from })
+        else { return span }
+        // A cluster that is created again with the same flags has the same ID, but another key.
+        var signer = point.origin == .scheduled ? point.signer : nil
+        for index in first..<entries.count {
+            let entry = entries[index]
+            if entry.followsBreak, !entry.bridgesBreak, entry.sequence > from { break }
+            guard entry.kind == .segment else { continue }
+            guard entry.cluster == point.cluster,
+                trust.isSameCluster(entry.signer, signer ?? entry.signer),
+                reach.advance(over: entry)
+            else { break }
+            span.end = max(span.end, entry.complete)
+            span.lastCut = max(span.lastCut, entry.covered)
+            signer = entry.signer
+            span.following = first..<index + 1
+        }
+        span.revisions = reach.revisions
+        return span
     }
 
     /// A deletion leaves no write in the point, and may have happened just before its cut.
