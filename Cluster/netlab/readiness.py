@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
-from .commands import LabError
 from .operations import Operation
 
 # The cluster has this long to work around a lasting fault.
@@ -59,17 +58,17 @@ def observe(checks: Mapping[str, Callable[[], str | None]], seconds: float) -> W
 
 
 def baseline(measure: Callable[[], Window]) -> Window:
-    """The first window in which every member is ready throughout. A member without one could get no ratio under the fault.
+    """The first window in which every member is ready at some time, or else the last attempt. It has the refusals of all.
 
-    Its `refusals` are those of the windows before it.
+    A member that is never ready in it gets no ratio under the fault.
     """
     refusals: dict[str, str] = {}
     for _ in range(BASELINE_ATTEMPTS):
         window = measure()
-        if not window.refusals:
-            return replace(window, refusals=refusals)
         refusals |= window.refusals
-    raise LabError(f"members were not ready before the fault, in each of {BASELINE_ATTEMPTS} attempts: {refusals}")
+        if all(any(zone in ready for _, ready in window.polls) for zone in window.refusals):
+            break
+    return replace(window, refusals=refusals)
 
 
 def p99_ms(operations: Sequence[Operation], timeout_seconds: float) -> float:

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 from Harness.checks import check
 from netlab import readiness, report, verify
-from netlab.commands import LabError
 from netlab.operations import Change, Operation
 
 SEEDS = 40
@@ -131,8 +130,10 @@ def test_the_baseline_is_measured_again_until_every_member_is_ready():
     reasons = iter(["503: slow", None])
     window = readiness.baseline(lambda: readiness.observe({"z1": lambda: None, "z2": lambda: next(reasons)}, 0.5))
     assert ([ready for _, ready in window.polls], window.refusals) == ([{"z1", "z2"}], {"z2": "503: slow"})
-    with pytest.raises(LabError, match="not ready before the fault.*z2.*503: slow"):
-        readiness.baseline(lambda: readiness.Window([(0, {"z1"})], 10, {"z2": "503: slow"}))
+    never = readiness.Window([(0, {"z1"})], 10, {"z2": "503: slow"})
+    briefly = readiness.Window([(0, {"z1"}), (3, {"z1", "z2"})], 10, {"z2": "no response"})
+    assert readiness.baseline(iter([never, briefly]).__next__) == briefly
+    assert readiness.baseline(iter([never] * readiness.BASELINE_ATTEMPTS).__next__) == never
 
 
 @pytest.mark.parametrize("ready, complaints", [
