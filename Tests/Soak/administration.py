@@ -116,9 +116,8 @@ def drain(world: World, chance: Random) -> None:
     name = chance.choice([member for member in held if held[member]])
     world.log(f"  draining {name}, which holds {', '.join(held[name])}")
     world.insist("member", "drain", name)
-    # The fault may have taken the only member to which the replicas can move, for any length of time.
-    world.is_calm.wait()
     eventually(f"the moves from {name}", lambda: require(not (left := holdings()[name]), f"it still holds {left}"), pause=POLL_SECONDS)
+    world.is_calm.wait()
     world.insist("member", "drain", name, "--undo")
 
 
