@@ -15,7 +15,7 @@ from Harness.checks import check
 from lib import etcd, fhir, processes
 from lib.backups import endpoints, wait_archived
 from lib.cluster import http_get
-from Recovery.support import client, content, manifests, moment, records, values
+from Recovery.support import client, complete, content, manifests, moment, records, values
 
 
 def metric(node, name):
@@ -96,13 +96,13 @@ def targets(site, source, repository):
     for name, damage in (("missing", Path.unlink), ("truncated", lambda pack: os.truncate(pack, 10))):
         with check(f"a {name} pack ends the period that list and verify call restorable"):
             copy = site.copy(repository)
-            before, lost = next((content(first), content(second)) for first, second in itertools.pairwise(manifests(copy))
+            before, lost = next((first, content(second)) for first, second in itertools.pairwise(manifests(copy))
                                 if content(second)["covered"] > middle and any(part["packs"] for part in content(second)["keyspaces"]))
             pack = next(part["packs"][0]["sha256"] for part in lost["keyspaces"] if part["packs"])
             damage(copy / "packs" / f"{pack}.age")
             listing = site.ctl.json("backup", "list", "--repository", copy)
             [period] = listing["restorable"]
-            assert period["to"] == before["covered"] and [pack in problem for problem in listing["problems"]] == [True], listing
+            assert period["to"] == complete(before) and [pack in problem for problem in listing["problems"]] == [True], listing
             start = "start" if period["from"].startswith("1970") else period["from"]
             assert re.findall(r"restorable from (\S+) to (\S+)", site.ctl.fails("snapshot", "verify", copy)) == [(start, period["to"])]
             site.ctl.ok("snapshot", "restore", *site.identity, "--data-dir", site.path("data"), copy, "--to-time", period["to"])

@@ -11,7 +11,7 @@ from Harness.checks import check
 from lib import processes
 from lib.backups import now, wait_archived
 from lib.cluster import http_get
-from Recovery.support import client, content, manifests, moment, values
+from Recovery.support import client, complete, content, covered_by_group, manifests, moment, values
 
 
 def uploaded(node):
@@ -30,6 +30,13 @@ def fill(cluster, keyspace, count):
     for number in range(count):
         connection.call("Put", {"key": b"%d" % number, "value": os.urandom(10_000)}, 30)
     connection.close()
+
+
+def wait_archived_except(repository, lost):
+    """Waits until exactly the groups in `lost` are behind the present moment."""
+    end = moment()
+    processes.wait_until(f"the archive of all groups but {sorted(lost)}", lambda: lost == {
+        name for name, covered in covered_by_group(manifests(repository)[-1]).items() if covered <= end}, PATIENCE, 0.3)
 
 
 def test_a_stalled_keyspace_delays_only_itself(site):
@@ -58,7 +65,10 @@ def test_a_stalled_keyspace_delays_only_itself(site):
     start = moment()
     cluster.ok("put", "a", "bad", at=voter)
     end = moment()
-    processes.wait_until("a segment", lambda: content(manifests(repository)[-1])["covered"] > end, PATIENCE, 0.3)
+    wait_archived_except(repository, {"notes"})
+    with check("the restorable period ends where the stalled keyspace stands"):
+        [period] = site.ctl.json("backup", "list", "--repository", repository)["restorable"]
+        assert period["to"] == complete(manifests(repository)[-1]) < stalled
     with check("--latest has the other keyspaces' later writes, and names the one that is behind"):
         restore = ["snapshot", "restore", repository, *site.identity, "--data-dir"]
         assert "keyspace notes is archived only through" in site.ctl.ok(*restore, site.path("data"), "--latest").stderr
@@ -94,8 +104,7 @@ def test_a_keyspace_with_a_lost_shard_returns_with_the_later_writes_of_the_other
     cluster.kill([storage])
     processes.wait_until("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"), PATIENCE, 0.3)
     cluster.ok("put", "--keyspace", "notes", kept, "after", at=voter)
-    end = moment()
-    processes.wait_until("a segment", lambda: content(manifests(repository)[-1])["covered"] > end, PATIENCE, 0.3)
+    wait_archived_except(repository, {shard["name"] for shard in shards if shard["replicas"][0]["name"] == storage.name})
     restore = ["snapshot", "restore", repository, *site.identity, "--keyspace", "notes", "--as"]
     result = cluster.run(*restore, "copy", "--latest", at=voter)
     assert result.returncode == 0, result
@@ -138,8 +147,7 @@ def test_a_base_with_a_lost_partition_returns_with_the_later_writes_of_the_other
     cluster.kill([victim])
     eventually("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"))
     assert all(put(key, "After") for key in keys - lost)
-    end = moment()
-    eventually("a segment", lambda: content(manifests(repository)[-1])["covered"] > end)
+    wait_archived_except(repository, {shard["name"] for shard in shards if shard["replicas"][0]["name"] == victim.name})
     cluster.ok("snapshot", "restore", repository, *site.identity, "--keyspace", "fhir-parts", "--as", "fhir-copy", "--latest", at=voter)
     assert (eventually("the base", lambda: found("before")), found("after")) == (lost, keys - lost)
 

@@ -10,7 +10,7 @@ from lib import processes
 from lib.backups import seconds_between, wait_archived
 from lib.spinectl import Spinectl
 from lib.timing import timing
-from Recovery.support import BUCKET, client, content, manifests, moment, values
+from Recovery.support import BUCKET, client, complete, content, manifests, moment, values
 
 
 def enable(site, cluster, *words):
@@ -147,10 +147,14 @@ def test_an_idle_cluster_writes_little(site):
         earlier, later = (content(path)["covered"] for path in manifests(repository)[-2:])
         return seconds_between(earlier, later)
 
+    def idle_segment():
+        last = pause() > 11 and manifests(repository)[-1]
+        return last and complete(last) == content(last)["covered"] and last
+
     with check("segments become rare, and each still proves that nothing changed"):
-        processes.wait_until("a pause", lambda: pause() > 11, 2 * PATIENCE, 0.5)
-        assert manifests(repository)[-1].stat().st_size <= 4_000
-        with site.restored(repository, "--to-time", content(manifests(repository)[-1])["covered"]) as restored:
+        segment = processes.wait_until("a pause", idle_segment, 2 * PATIENCE, 0.5)
+        assert segment.stat().st_size <= 4_000
+        with site.restored(repository, "--to-time", content(segment)["covered"]) as restored:
             assert values(restored) == {}
     with check("a write does not wait for the next idle segment"):
         count = len(manifests(repository))

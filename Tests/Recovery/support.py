@@ -1,7 +1,9 @@
 """What the recovery tests share."""
 
+import base64
 import json
 import shutil
+import subprocess
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -69,6 +71,21 @@ def manifests(repository):
 
 def content(manifest):
     return json.loads(manifest.read_text())["content"]
+
+
+def covered_by_group(manifest):
+    """A group whose upload misses a segment states an earlier time than its manifest, also when it is only slow."""
+    stated = content(manifest)
+    groups = {group["name"]: group for group in stated["keyspaces"]}
+    if "unchanged" in stated:
+        table = json.loads(subprocess.check_output(["zstd", "-d"], input=base64.b64decode(stated["unchanged"]["zstd"])))
+        groups |= zip(table["names"], (table["templates"][number - 1] for number in table["order"] if number), strict=True)
+    return {name: group.get("covered", stated["covered"]) for name, group in groups.items()}
+
+
+def complete(manifest):
+    """The time through which all groups are archived."""
+    return min(covered_by_group(manifest).values())
 
 
 def moment():
