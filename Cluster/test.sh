@@ -14,6 +14,8 @@ CONFIGURATION="${SPINE_CONFIGURATION:-quick}"
 SCRIPT_LIMIT=2400
 # Areas at a time.
 LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
+# These unit tests keep every core busy, with --full for minutes, so they run apart from the rest of their target.
+ATTACK_TESTS='^RecoveryTests\.AttackTests/'
 
 . Cluster/install.sh
 . Cluster/build.sh
@@ -76,7 +78,7 @@ unit_group() {
     shift 2
     # All at once, a client or a node waits for a thread longer than its own time limits.
     [ -z "$pattern" ] || unit_tests "$title" env SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH="$((3 * $(nproc)))" \
-        "$@" "$TESTED"/*.xctest --testing-library swift-testing --filter "^($pattern)\\."
+        "$@" "$TESTED"/*.xctest --testing-library swift-testing --filter "^($pattern)\\." --skip "$ATTACK_TESTS"
 }
 
 # These have no timeouts, so they use the processor time that is left while other tests wait for their servers.
@@ -137,6 +139,8 @@ if wanted unit; then
     talking="$(grep -rlE '^(@testable )?import (NIO|SpineFHIR|SpineTesting)' Tests/*Tests | cut -d / -f 2 | sort -u)"
     unit_group "formats, logs and stores" "$(basename -a Tests/*Tests | grep -vxF "$talking" | grep -vxE "$CONSENSUS_TESTS")"
     unit_group "clients and nodes" "$talking"
+    [[ ! RecoveryTests =~ ^($unit_targets)$ ]] ||
+        unit_tests "generated attacks" "$TESTED"/*.xctest --testing-library swift-testing --filter "$ATTACK_TESTS"
 fi
 
 stages "$LANES" apart online

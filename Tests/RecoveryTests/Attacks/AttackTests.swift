@@ -21,16 +21,7 @@ import Testing
         if let first = Self.chosen.min(), let last = Self.chosen.max() {
             seeds = Array(first...last)
         }
-        var tally = AttackTally()
-        for seed in seeds {
-            do {
-                let own: AttackTally = try await AttackRun.run(AttackScript(seed: seed)).tally
-                if !Self.chosen.isEmpty { print("seed \(seed): \(own)") }
-                tally.add(own)
-            } catch {
-                Issue.record("\(error)")
-            }
-        }
+        let tally: AttackTally = await Self.tally(of: seeds)
         guard Self.chosen.isEmpty else {
             return print("in all: \(tally)")
         }
@@ -52,6 +43,34 @@ import Testing
         #expect(
             tally["suspect excluded"] > 4
                 * (tally["suspect in a warning"] + tally["no default plan"]))
+    }
+
+    /// Runs one seed at a time on each core.
+    private static func tally(of seeds: [UInt64]) async -> AttackTally {
+        await withTaskGroup(of: AttackTally.self) { group in
+            var tally = AttackTally()
+            for (index, seed) in seeds.enumerated() {
+                if index >= ProcessInfo.processInfo.activeProcessorCount,
+                    let own = await group.next()
+                {
+                    tally.add(own)
+                }
+                group.addTask { await Self.tally(ofSeed: seed) }
+            }
+            for await own in group { tally.add(own) }
+            return tally
+        }
+    }
+
+    private static func tally(ofSeed seed: UInt64) async -> AttackTally {
+        do {
+            let tally: AttackTally = try await AttackRun.run(AttackScript(seed: seed)).tally
+            if !chosen.isEmpty { print("seed \(seed): \(tally)") }
+            return tally
+        } catch {
+            Issue.record("\(error)")
+            return AttackTally()
+        }
     }
 
     /// Each run also fails if the reconciliation misses any record that the bug has left wrong.
