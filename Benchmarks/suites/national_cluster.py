@@ -133,6 +133,8 @@ class NationalCluster(SecuredCluster):
         return leader
 
     def audit_entries(self) -> int:
+        """Counts once the entries of the requests so far are in the log. A member queues them for a quarter of a second."""
+        processes.wait_until("the queued audit entries", lambda: not any(self.metrics("spine_audit_queued_bytes")), 60)
         return int(self.root.json("audit", "status")["entries"])
 
     def verify_protections(self, requests: int, audit_entries: int, read_number: str) -> dict[str, str]:
