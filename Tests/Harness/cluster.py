@@ -27,6 +27,7 @@ def log(node):
 
 class Cluster(LocalCluster):
     """Options are those of `LocalCluster`. With `secure`, clients show the certificate of `user`.
+    Members of this build get `--sandbox`, unless `sandbox` is false, because most tests send unsigned orders.
 
     These take effect at a member's next start, by its name:
     programs: another server, such as a release's.
@@ -34,10 +35,10 @@ class Cluster(LocalCluster):
     changed: flag -> the value that replaces the usual one.
     """
 
-    def __init__(self, folder, binaries, nodes=3, user="client", **options):
+    def __init__(self, folder, binaries, nodes=3, user="client", sandbox=True, **options):
         options.setdefault("base_port", free_base_port(max(nodes, MEMBERS_MAX)))
         super().__init__(folder, binaries / "spined", nodes=nodes, **options)
-        self.binaries, self.user = binaries, user
+        self.binaries, self.user, self.sandbox = binaries, user, sandbox
         self.founders, self.made = list(self.nodes), nodes
         self.programs, self.extra, self.changed = {}, defaultdict(list), defaultdict(dict)
         self.printed, self.ids, self.clients = {}, {}, {}
@@ -54,6 +55,8 @@ class Cluster(LocalCluster):
         for flag, value in self.changed[node.name].items():
             words[words.index(flag) + 1] = value
         words[words.index(self.server)] = self.programs.get(node.name, self.server)
+        if self.sandbox and node.name not in self.programs:
+            words.append("--sandbox")
         return [*words, *self.extra[node.name]]
 
     def serve(self, only=None):

@@ -17,8 +17,10 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
     package static let four = ClusterLevel(4)
     /// Adds the marks of a recovery, and the holds that keep unmerged patients apart.
     package static let five = ClusterLevel(5)
+    /// Adds the messages, commands and rows that release 0.5.0 cannot read.
+    package static let six = ClusterLevel(6)
     /// The highest level that this program supports.
-    package static let latest = five
+    package static let latest = six
 
     /// The semantics level of a log entry whose command needs this cluster level.
     package var semantics: SemanticsLevel { SemanticsLevel(rawValue) }

@@ -26,6 +26,8 @@ package struct DatabaseSettings: Sendable {
     /// Holds request bodies and unread responses. Shared with the other servers of the process.
     package var memory = MemoryBudget()
     package var validation = ValidationMode.strict
+    /// Set by `--sandbox`: the data is invented, so the clinical rules warn instead of refusing.
+    package var isSandbox = false
     package var zone = LocalZone.utc
     /// Reject dangling local references, and the deletion of a resource that is referred to.
     package var checksReferences = false

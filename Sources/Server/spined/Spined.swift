@@ -142,6 +142,7 @@ struct Spined: AsyncParsableCommand {
     var shutdownDelay = "0s"
     @OptionGroup var log: LogOptions
     @OptionGroup var telemetry: TelemetryOptions
+    @OptionGroup var safety: SafetyOptions
     @OptionGroup var accessOptions: AccessOptions
     @OptionGroup var console: ConsoleOptions
     @OptionGroup var origins: OriginOptions
@@ -322,6 +323,7 @@ struct Spined: AsyncParsableCommand {
             }
         }
         var fhirSettings = fhirOptions.settings
+        fhirSettings.database.isSandbox = safety.sandbox
         update(follower.used)(&fhirSettings)
         fhirSettings.memory = node.configuration.processLimits.memory
         fhirSettings.monitor = monitor
