@@ -7,7 +7,7 @@ from Harness.cluster import log
 from lib import auth, processes
 from lib.cluster import port_in_use
 
-TOP = 5
+TOP = 6
 EARLY = "opening the client ports before the cluster exists"
 
 

@@ -22,7 +22,7 @@ from lib.failover import KeyWriter, PatientWriter
 
 RELEASE = RELEASES[os.environ.get("SPINE_RELEASE", "0.1.0")]
 # NEW is `ClusterLevel.latest` of this build.
-OLD, NEW = RELEASE.level, 5
+OLD, NEW = RELEASE.level, 6
 NEWEST_LOWER = [release for release in RELEASES.values() if release.level < NEW][-1]
 RESTRICTED = f"/{BASE}/Patient/r"
 needs_lower_level = pytest.mark.skipif(OLD == NEW, reason=f"release {RELEASE.version} has this build's cluster level")

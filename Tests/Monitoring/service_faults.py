@@ -188,7 +188,7 @@ def quota_and_upgrade(on_call):
 
         on_call.follow("SpineQuotaFilling", "(?s)BYTES.*KEEPS", meanwhile=fill)
         processes.wait_until("NOSPACE", lambda: fill() or on_call.prometheus.alerts("SpineNoSpace"), PATIENCE, pause=0.3)
-        on_call.follow("SpineUpgradeUnfinished", "cluster level 5", repair=lambda: restart(quota))
+        on_call.follow("SpineUpgradeUnfinished", "cluster level 6", repair=lambda: restart(quota))
         # The alarm keeps the new index from being written.
         on_call.follow("SpineFHIRIndexNotReady", r'"searchable",\s*"valueBoolean":\s*false')
         on_call.follow("SpineNoSpace", "NOSPACE", repair=lambda: restart([]))

@@ -155,7 +155,7 @@ def test_refusals_and_due_dates_cover_orders_from_before_the_upgrade(clusters):
     for message in (order(old), *(order(each, "CD2") for each in (drug, held, mixed)), held.release(A),
                     repeat.order(), repeat.release(A), repeat.dispense(A)):
         assert eps.send(message).status == 200
-    cluster.changed[node.name]["--max-cluster-level"] = "5"
+    cluster.changed[node.name]["--max-cluster-level"] = "6"
     cluster.restart(node)
     cluster.ok("upgrade", "finalize")
     e.ready(cluster).ok("settings", "set", "eps-refuse", RULES)

@@ -492,7 +492,7 @@ def test_a_cluster_below_level_5_refuses_and_then_finds_earlier_exceptions(clust
     for response in (town.eps.send(held.free(town.ours, force=True)), town.eps.acknowledge(held.id, "stranded", town.practice)):
         assert response.status >= 400 and "level 5" in response.text, response
     town.eps.send(held.cancel())
-    cluster.changed[town.node.name]["--max-cluster-level"] = "5"
+    cluster.changed[town.node.name]["--max-cluster-level"] = "6"
     cluster.restart(town.node)
     cluster.ok("upgrade", "finalize")
     town.expect(town.practice, (stranded, "nomination-removed"), (held, "cancelled-while-held"))

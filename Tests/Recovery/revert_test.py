@@ -19,7 +19,7 @@ from NHS.scr_client import SCR
 
 
 class Site:
-    def __init__(self, clusters, base, level=5):
+    def __init__(self, clusters, base, level=6):
         self.base, self.honest, self.intruder = base, Receiver(), Receiver()
         flags = ["--eps-base", base, "--scr-base", base, "--fhir-subscription-hosts", f"{self.honest.address},{self.intruder.address}"]
         self.cluster = eps_client.ready(clusters.serving(nodes=1, flags=[*flags, "--max-cluster-level", str(level)]).use_base(base))
