@@ -216,6 +216,14 @@ let package = Package(
             ],
             swiftSettings: strict),
 
+        // Collects the facts for Diagnosis, in `spinectl doctor` and in the console.
+        .target(
+            name: "Surveys",
+            dependencies: [
+                "Diagnosis", "MultiRaft", "OutgoingHTTP", "RecordModel", "WireProtocol", protobuf,
+            ],
+            swiftSettings: strict),
+
         // The store protocol, and the APIs that see nothing of the node but that protocol.
         .target(
             name: "StoreAPI",
@@ -293,7 +301,7 @@ let package = Package(
             [
                 "AccessControl", "AccessModel", "AdminAPI", "BackupRepository", "BearerTokens",
                 "CConsoleAssets", "Consensus", "FHIRAPI", "FHIRDatabase", "FHIRServer", "JSON",
-                "MultiRaft",
+                "MultiRaft", "Diagnosis", "Surveys",
                 "Primitives", "RPC", "RecordModel", "Routing", "WireProtocol", nioCore, protobuf,
             ]),
 
@@ -390,7 +398,7 @@ let package = Package(
             name: "OperatorTools",
             dependencies: [
                 "Cryptography", "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity",
-                "WireProtocol", "MultiRaft",
+                "WireProtocol", "MultiRaft", "Surveys",
                 "Primitives", "RecordModel", "Threading", "Transfers",
                 "YAMLReading", "OutgoingHTTP", log, nioCore, nioPosix, protobuf,
             ],
@@ -430,7 +438,7 @@ let package = Package(
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
                 "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP", "FHIRValidation",
-                "ProductVersion", "NHSRecords", "FHIRDatabase", "JSON",
+                "ProductVersion", "NHSRecords", "FHIRDatabase", "JSON", "Surveys",
             ],
             swiftSettings: strict),
 
@@ -492,7 +500,7 @@ let package = Package(
             ["OperatorTools", "TransportSecurity", nioCore, nioPosix, log]),
         test(
             "OperatorToolsTests",
-            ["Diagnosis", "MultiRaft", "OperatorTools", "Primitives", "WireProtocol"]),
+            ["Diagnosis", "MultiRaft", "OperatorTools", "Primitives", "Surveys", "WireProtocol"]),
         test("CommandLineTests", ["spinectl", "spined", "NodeRuntime", arguments]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),
@@ -612,7 +620,7 @@ let folders: [String: Set<String>] = [
     ],
     "Client": ["SpineClient", "SpineFHIR", "SpineSigning", "SpineTesting"],
     "Tools": [
-        "Diagnosis", "FHIRTools", "OperatorTools", "Programs", "simulate", "spinectl",
+        "Diagnosis", "FHIRTools", "OperatorTools", "Programs", "Surveys", "simulate", "spinectl",
     ],
 ]
 for target in package.targets where target.path == nil && !target.isTest {

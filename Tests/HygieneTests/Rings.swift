@@ -65,8 +65,8 @@ enum Rings {
         "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading", "Cryptography",
         "YAMLReading", "OutgoingHTTP", "Telemetry", "Coordination", "TimeZones",
     ]
-    /// The store protocol: above the edge, below the node and the APIs.
-    static let store: Set<String> = ["StoreAPI"]
+    /// The store protocol and doctor's survey: above the edge, below the node and the APIs.
+    static let store: Set<String> = ["StoreAPI", "Surveys"]
     /// The APIs, each with the targets outside the edge and the store protocol that it may import.
     static let apis: [String: Set<String>] = [
         "Routing": [], "EtcdAPI": ["Routing"], "RecordsAPI": ["Routing"],
