@@ -85,6 +85,8 @@ def bring_up(options):
     elif cluster.secure:
         tls = cluster.certificates
         print(f"TLS: --cacert {tls}/ca.pem --cert {tls}/client.pem --key {tls}/client-key.pem")
+    if cluster.sandbox:
+        print("This is a sandbox for invented data: the clinical rules only warn, and orders need no signature. `up --secure` enforces them.")
     if options.sample:
         sample = Sample(cluster)
         print(f"\n{'Loaded' if is_new else 'Loaded earlier:'} {sample.summary()}")
@@ -120,7 +122,7 @@ def create(options):
         cluster = SecuredCluster(options.dir, options.bin, nodes=nodes, base_port=port, owned=False)
     else:
         cluster = LocalCluster(options.dir, options.bin / "spined", nodes, port, owned=False,
-                               secure=options.tls)
+                               secure=options.tls, sandbox=True)
     cluster.folder.mkdir(parents=True, exist_ok=True)
     (cluster.folder / "token").write_text(cluster.token + "\n")
     return cluster
@@ -142,7 +144,7 @@ def reopen(folder, server):
                                  token=token, owned=False)
     else:
         cluster = LocalCluster(folder, server, len(rows), first.port, token, owned=False,
-                               secure=first.scheme == "https")
+                               secure=first.scheme == "https", sandbox=True)
     for node in cluster.nodes:
         try:
             node.pid = int((node.folder / "pid").read_text())

@@ -83,10 +83,11 @@ class LocalCluster:
     data_root: per node, where its data goes when not in its folder (a mounted file system).
     secure: TLS on every port, mutual, with certificates of authorities in `folder`/tls: one for clients
         and servers, and one for members among each other.
+    sandbox: `--sandbox`, so that orders need no signature and the clinical rules only warn.
     """
 
     def __init__(self, folder, server, nodes=3, base_port=None, token=None, owned=True,
-                 wrap=lambda node: [], data_root=lambda node: node.folder, flags=(), secure=False):
+                 wrap=lambda node: [], data_root=lambda node: node.folder, flags=(), secure=False, sandbox=False):
         self.folder = Path(folder).resolve()
         self.server = Path(server)
         self.is_etcd = self.server.name == "etcd"
@@ -95,6 +96,7 @@ class LocalCluster:
         self.wrap = wrap
         self.flags = list(flags)
         self.secure = secure
+        self.sandbox = sandbox
         self.certificates = self.folder / "tls"
         base_port = base_port or free_base_port(nodes)
         self.nodes = []
@@ -121,6 +123,8 @@ class LocalCluster:
             words += ["--zone", node.zone, "--listen-fhir-urls", f"{node.scheme}://{HOST}:{node.fhir_port}"]
         if self.secure:
             words += self.security(node)
+        if self.sandbox:
+            words.append("--sandbox")
         return [*self.wrap(node), *words, *self.flags]
 
     def security(self, node):

@@ -10,6 +10,7 @@ import grpc
 import pytest
 from lib import etcd, fhir, records, reindexing
 from lib.cluster import LocalCluster, Node, free_base_port
+from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
 from Harness.calls import eventually
@@ -37,8 +38,8 @@ class Cluster(LocalCluster):
 
     def __init__(self, folder, binaries, nodes=3, user="client", sandbox=True, **options):
         options.setdefault("base_port", free_base_port(max(nodes, MEMBERS_MAX)))
-        super().__init__(folder, binaries / "spined", nodes=nodes, **options)
-        self.binaries, self.user, self.sandbox = binaries, user, sandbox
+        super().__init__(folder, binaries / "spined", nodes=nodes, sandbox=sandbox, **options)
+        self.binaries, self.user = binaries, user
         self.founders, self.made = list(self.nodes), nodes
         self.programs, self.extra, self.changed = {}, defaultdict(list), defaultdict(dict)
         self.printed, self.ids, self.clients = {}, {}, {}
@@ -48,15 +49,16 @@ class Cluster(LocalCluster):
             # No other flag says who the member is.
             words = [*self.wrap(node), self.server, "--data-dir", node.data, "--listen-client-urls", node.client,
                      "--listen-peer-urls", node.peer, "--listen-fhir-urls", node.fhir.rpartition("/")[0],
-                     *self.printed[node.name], *(self.security(node) if self.secure else []), *self.flags]
+                     *self.printed[node.name], *(self.security(node) if self.secure else []),
+                     *(["--sandbox"] if self.sandbox else []), *self.flags]
         else:
             words = super().command(node)
             words[words.index("--initial-cluster") + 1] = ",".join(f"{n.name}={n.peer}" for n in self.founders)
         for flag, value in self.changed[node.name].items():
             words[words.index(flag) + 1] = value
         words[words.index(self.server)] = self.programs.get(node.name, self.server)
-        if self.sandbox and node.name not in self.programs:
-            words.append("--sandbox")
+        if self.sandbox and node.name in self.programs:
+            words.remove("--sandbox")
         return [*words, *self.extra[node.name]]
 
     def serve(self, only=None):
@@ -181,7 +183,12 @@ class Clusters:
         self.folder, self.binaries, self.made = folder, binaries, []
 
     def new(self, kind=Cluster, **options):
-        """Not started. `kind` is any class that takes a folder and the binaries, such as `SecuredCluster`."""
+        """Not started. `kind` is any class that takes a folder and the binaries, such as `SecuredCluster`.
+
+        That one is a sandbox too, unless `sandbox` is false.
+        """
+        if kind is SecuredCluster:
+            options.setdefault("sandbox", True)
         folder = self.folder / f"cluster-{len(self.made) + 1}"
         folder.mkdir()
         self.made.append(kind(folder, self.binaries, **options))
