@@ -426,7 +426,7 @@ let package = Package(
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
                 "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", nioHTTP1,
-                "Cryptography", "TimeZones", "NHSRecords", "ObjectStorage",
+                "Cryptography", "TimeZones", "NHSRecords", "ObjectStorage", "SpineClient",
             ],
             swiftSettings: strict),
         .executableTarget(

@@ -5,6 +5,7 @@ import FHIRDatabase
 import FHIRServer
 import NIOCore
 import Primitives
+import RPC
 import RecordModel
 import StoreAPI
 import Telemetry
@@ -29,9 +30,20 @@ package struct AccessGatekeeper: FHIRGatekeeper {
 
     private var open: FHIRAdmission { FHIRAdmission(actor: nil, grant: .unrestricted) }
 
+    private func admitWithoutToken(_ request: FHIRAdmissionRequest) -> Result<
+        FHIRAdmission, FHIRDenial
+    > {
+        access.needsAuthentication(isRemote: request.isProxied || request.peer?.isLocal == false)
+            ? .failure(
+                FHIRDenial(
+                    .forbidden,
+                    "Authentication is off, so this base is served only to a member's own host. Run spinectl auth enable there"
+                )) : .success(open)
+    }
+
     package func admitAtOnce(_ request: FHIRAdmissionRequest) -> Result<FHIRAdmission, FHIRDenial>?
     {
-        guard access.isEnabled else { return .success(open) }
+        guard access.identifiesFHIRCallers else { return admitWithoutToken(request) }
         guard let standing = access.leasedStanding else { return nil }
         let token: String? = request.bearerToken
         guard let token, Self.isJWT(token) else {
@@ -43,7 +55,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     }
 
     package func admit(_ request: FHIRAdmissionRequest) async -> Result<FHIRAdmission, FHIRDenial> {
-        guard access.isEnabled else { return .success(open) }
+        guard access.identifiesFHIRCallers else { return admitWithoutToken(request) }
         let token = request.bearerToken
         var verified: Result<VerifiedToken, BearerError>?
         if let token, Self.isJWT(token) {
@@ -63,7 +75,9 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         }
         if case .success(let claims) = verified { Self.trace(claims) }
         do {
-            guard let standing = try await access.standing() else { return .success(open) }
+            guard let standing = try await access.standing() else {
+                return admitWithoutToken(request)
+            }
             return admit(request, token: token, verified: verified, under: standing)
         } catch {
             return .failure(FHIRDenial(error))
@@ -126,7 +140,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
             auditDetail: detail, ticket: admitted)
         admission.isClusterUser = claims == nil
-        admission.policy = admitted.enforcesRecordPolicy ? .enforced : .counting
+        admission.policy = standing.enforcesRecordPolicy ? .enforced : .counting
         return .success(admission)
     }
 

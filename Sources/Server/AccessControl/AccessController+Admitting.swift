@@ -36,10 +36,17 @@ extension AccessController {
                 {
                     throw .permissionDenied(.duty(duty))
                 }
+            } else if entry.requirement == .fhir || needsAuthentication(isRemote: context.isRemote)
+            {
+                // Only an issuer's tokens are valid now: there is no key for the cluster's own.
+                if case .token = credentials { throw .invalidToken }
+                throw .noCredentials
             }
             return .success(
                 Admission(
                     principal, entry: entry, snapshot: snapshot, isStream: isStream,
+                    needsAuthentication: isStream
+                        && needsAuthentication(isRemote: context.isRemote),
                     reservation: reservation, controller: self))
         } catch {
             var denied = AuditEntry(.denied, actor: principal?.name, operation: entry.name, context)

@@ -6,7 +6,11 @@ extension AccessController {
     package struct Standing: Sendable {
         let snapshot: PolicySnapshot
 
-        package var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }
+        /// While authentication is off, the callers are an issuer's.
+        package var enforcesRecordPolicy: Bool {
+            snapshot.isEnabled
+                ? snapshot.enforcesRecordPolicy : snapshot.policy.recordPolicy != false
+        }
 
         /// nil if there is no such user, or the user is locked.
         package func privileges(of user: String) -> Privileges? {
@@ -20,19 +24,19 @@ extension AccessController {
         }
     }
 
-    /// nil if authentication is off, or if only `standing` can tell.
+    /// nil if FHIR needs no token, or if only `standing` can tell.
     package var leasedStanding: Standing? {
         let (snapshot, isLeased) = cache.current()
-        return isLeased && snapshot.isEnabled ? Standing(snapshot: snapshot) : nil
+        return isLeased && (snapshot.isEnabled || hasIssuer) ? Standing(snapshot: snapshot) : nil
     }
 
-    /// - Returns: nil while authentication is off.
+    /// - Returns: nil while FHIR needs no token.
     package func standing() async throws(AccessDenial) -> Standing? {
         var (snapshot, isLeased) = cache.current()
         if !isLeased, case .success(let confirmed) = await cache.confirm() {
             (snapshot, isLeased) = (confirmed, true)
         }
         guard isLeased else { throw .policyUnconfirmed }
-        return snapshot.isEnabled ? Standing(snapshot: snapshot) : nil
+        return snapshot.isEnabled || hasIssuer ? Standing(snapshot: snapshot) : nil
     }
 }

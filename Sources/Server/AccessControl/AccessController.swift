@@ -16,6 +16,9 @@ package final class AccessController: Sendable {
     /// Longer than an election.
     private static let unconfirmedStreamsMax: Duration = .seconds(10)
 
+    package let network: OriginPolicy.Network
+    /// An identity provider is configured, so FHIR needs its tokens even while authentication is off.
+    package let hasIssuer: Bool
     package let audit: AuditWriter
     package let auditReplicas: AuditReplicas
     /// Without access control.
@@ -42,8 +45,10 @@ package final class AccessController: Sendable {
     ///   - connections: to each member's server for forwarded calls.
     package init(
         store: any Store, tokenIdleSeconds: UInt64, summaryPrefix: String,
+        network: OriginPolicy.Network = .closed, hasIssuer: Bool = false,
         connections: @escaping @Sendable (NodeID) -> RPCClient? = { _ in nil }, logger: Logger
     ) throws(CryptoError) {
+        (self.network, self.hasIssuer) = (network, hasIssuer)
         self.store = store
         self.logger = logger
         summaryKeys = KeySet([.prefix(Bytes(summaryPrefix.utf8))])
@@ -55,6 +60,12 @@ package final class AccessController: Sendable {
     }
 
     package var isEnabled: Bool { cache.isEnabled }
+    /// Whether FHIR requests need a token.
+    package var identifiesFHIRCallers: Bool { hasIssuer || isEnabled }
+    package var authentication: OriginPolicy.Authentication {
+        if isEnabled { return .on }
+        return cache.wasConfirmed && store.status(of: .system)?.leader != nil ? .off : .unknown
+    }
     /// Authentication is off, as a quorum has confirmed, or as this member had applied before it lost the quorum.
     var isKnownOpen: Bool {
         !isEnabled
@@ -63,6 +74,12 @@ package final class AccessController: Sendable {
     /// As this member has applied it.
     package var policy: Policy { cache.snapshot.policy }
     var nowSeconds: UInt64 { store.clockMicroseconds / 1_000_000 }
+
+    /// Whether a caller must not be served while authentication is off. The listener that it reached has checked
+    /// this (`OriginPolicy`), but `auth disable` may have been applied since, or here before there.
+    package func needsAuthentication(isRemote: @autoclosure () -> Bool) -> Bool {
+        network == .closed && isRemote()
+    }
 
     // MARK: Start and stop
 
@@ -104,7 +121,8 @@ package final class AccessController: Sendable {
             let isOpen = wasConfirmed && !cache.isEnabled
             if isOpen, !hasWarned {
                 logger.warning(
-                    "authentication is off: any client that can connect may read and change every record (spinectl auth enable)"
+                    "authentication is off: any client that is served may read and change every record (spinectl auth enable)",
+                    metadata: ["other-hosts": "\(network)"]
                 )
             }
             hasWarned = isOpen
@@ -151,9 +169,9 @@ package final class AccessController: Sendable {
 
     /// Ends a stream, or those of its watchers, that the policy no longer allows.
     func review(_ admission: Admission, under snapshot: PolicySnapshot) {
-        guard snapshot.isEnabled else { return }
+        guard snapshot.isEnabled || admission.needsAuthentication else { return }
         let stream = admission.stream.withLock(\.self)
-        guard let before = admission.principal,
+        guard snapshot.isEnabled, let before = admission.principal,
             let privileges = snapshot.principal(named: before.name, generation: before.generation)?
                 .privileges
         else {

@@ -25,6 +25,8 @@ package final class Admission: RPCCallObserver, RevertAuthority {
     let snapshot: PolicySnapshot
     /// Each operation of a stream is checked against the policy of that moment, and counts as a request.
     let isStream: Bool
+    /// A stream of another host, which ends when authentication is disabled.
+    let needsAuthentication: Bool
     let stream = Mutex(Stream())
     /// A scan has queued an entry for the keys that it returns.
     let auditsScans = Atomic(false)
@@ -36,12 +38,14 @@ package final class Admission: RPCCallObserver, RevertAuthority {
 
     init(
         _ principal: Principal?, entry: EntryPoint, snapshot: PolicySnapshot, isStream: Bool,
-        reservation: Tenants.Reservation?, controller: AccessController
+        needsAuthentication: Bool = false, reservation: Tenants.Reservation?,
+        controller: AccessController
     ) {
         self.principal = principal
         self.entry = entry
         self.snapshot = snapshot
         self.isStream = isStream
+        self.needsAuthentication = needsAuthentication
         self.reservation = reservation
         self.controller = controller
     }
@@ -53,7 +57,7 @@ package final class Admission: RPCCallObserver, RevertAuthority {
         snapshot.policy.auditedWrites.contains(keyspace)
     }
 
-    package var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }
+    var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }
 
     package var mayMarkRevert: Bool { principal?.privileges.duties.contains(.recover) ?? true }
 

@@ -47,7 +47,9 @@ private struct GuardedMethod: Sendable {
         case .unary(let handle):
             return .unary { message, call, reply in
                 // `SecuredStore` refuses such a call if authentication is enabled before it gets there.
-                guard controller.isEnabled else { return handle(message, call, reply) }
+                guard
+                    controller.isEnabled || controller.needsAuthentication(isRemote: call.isRemote)
+                else { return handle(message, call, reply) }
                 admit(message, call, isStream: false) { result in
                     switch result {
                     case .success: handle(message, call, reply)

@@ -147,8 +147,8 @@ extension SecuredStore {
 
     // MARK: What the public HTTP routes also show, or what follows a checked read
 
-    package func normalized(peerURLs: [String]) -> [String]? {
-        store.normalized(peerURLs: peerURLs)
+    package func normalized(peerURLs: [String]) throws(EtcdError) -> [String] {
+        try store.normalized(peerURLs: peerURLs)
     }
     package func health(_ context: RequestContext) -> MemberHealth { store.health(context) }
     package func clocks(_ context: RequestContext) -> [QuorumClock.Report] { store.clocks(context) }

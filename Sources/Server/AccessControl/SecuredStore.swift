@@ -30,6 +30,12 @@ package final class SecuredStore: Store {
 
     func authority(_ context: RequestContext) throws(AccessDenial) -> Authority {
         guard controller.isEnabled else {
+            // An issuer's token names the author of the request's writes.
+            if controller.hasIssuer, let admission = context.ticket as? Admission,
+                admission.entry.requirement == .fhir, let principal = admission.principal
+            {
+                return .method(actor: principal.name)
+            }
             return controller.cache.wasConfirmed ? .open : .unconfirmed
         }
         guard let admission = context.ticket as? Admission, let principal = admission.principal

@@ -102,13 +102,15 @@ package struct MembersService: StoreService {
             case (true, 0): return .replace(old, by: .inPlace(newID))
             case (true, let learner): return .replace(old, by: .learner(NodeID(learner)))
             case (false, 0):
-                return .replace(old, by: .new(newID, addresses: try addresses(replace.peerUrls)))
+                return .replace(
+                    old,
+                    by: .new(newID, addresses: try store.normalized(peerURLs: replace.peerUrls)))
             default: throw .malformed("a replacement takes peer URLs or a learner, not both")
             }
         case .addStandby(let standby):
-            return .addStandby(newID, addresses: try addresses(standby.peerUrls))
+            return .addStandby(newID, addresses: try store.normalized(peerURLs: standby.peerUrls))
         case .addStorage(let storage):
-            return .addStorage(newID, addresses: try addresses(storage.peerUrls))
+            return .addStorage(newID, addresses: try store.normalized(peerURLs: storage.peerUrls))
         case .autopilot(let autopilot):
             let (seconds, range) = (autopilot.deadAfterSeconds, Self.deadAfterSeconds)
             guard seconds == 0 || range.contains(seconds) else {
@@ -119,11 +121,6 @@ package struct MembersService: StoreService {
             return .autopilot(deadAfterSeconds: seconds == 0 ? nil : seconds)
         case nil: throw .malformed("the request names no change that this release supports")
         }
-    }
-
-    private func addresses(_ urls: [String]) throws(EtcdError) -> [String] {
-        guard let addresses = store.normalized(peerURLs: urls) else { throw .memberURLsInvalid }
-        return addresses
     }
 
     private func respond(

@@ -56,7 +56,7 @@ extension EtcdService {
         _ wire: Etcdserverpb_MemberAddRequest, _ call: ServiceCall
     ) throws(EtcdError) {
         let id = NodeID(.random(in: 1 ... .max))
-        let addresses = try addresses(wire.peerUrls)
+        let addresses = try store.normalized(peerURLs: wire.peerUrls)
         change(.add(id, addresses: addresses, asLearner: wire.isLearner), call) {
             var response = Etcdserverpb_MemberAddResponse()
             (response.header, response.members) = ($0, $1)
@@ -68,16 +68,13 @@ extension EtcdService {
     private func memberUpdate(
         _ wire: Etcdserverpb_MemberUpdateRequest, _ call: ServiceCall
     ) throws(EtcdError) {
-        change(.update(NodeID(wire.id), addresses: try addresses(wire.peerUrls)), call) {
+        change(
+            .update(NodeID(wire.id), addresses: try store.normalized(peerURLs: wire.peerUrls)), call
+        ) {
             var response = Etcdserverpb_MemberUpdateResponse()
             (response.header, response.members) = ($0, $1)
             return response
         }
-    }
-
-    private func addresses(_ urls: [String]) throws(EtcdError) -> [String] {
-        guard let addresses = store.normalized(peerURLs: urls) else { throw .memberURLsInvalid }
-        return addresses
     }
 
     /// - Parameter answer: of the header and the members that there are now.

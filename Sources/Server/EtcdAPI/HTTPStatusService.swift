@@ -12,6 +12,8 @@ import StoreAPI
 package struct HTTPStatusService: Sendable {
     let store: any Store
     let gateway: JSONGateway?
+    /// nil for a listener that the operator has opened for metrics.
+    let origins: OriginPolicy?
     let servesClients: @Sendable () -> Bool
     let isShuttingDown: @Sendable () -> Bool
     let catchUp = ReplicaCatchUp()
@@ -19,12 +21,13 @@ package struct HTTPStatusService: Sendable {
     /// - Parameter servesClients: whether the clients' ports are open: a member is not ready before.
     /// - Parameter isShuttingDown: whether they are about to close.
     package init(
-        store: any Store, gateway: JSONGateway? = nil,
+        store: any Store, gateway: JSONGateway? = nil, origins: OriginPolicy? = nil,
         servesClients: @escaping @Sendable () -> Bool = { true },
         isShuttingDown: @escaping @Sendable () -> Bool = { false }
     ) {
         self.store = store
         self.gateway = gateway
+        self.origins = origins
         self.servesClients = servesClients
         self.isShuttingDown = isShuttingDown
     }
@@ -43,8 +46,14 @@ package struct HTTPStatusService: Sendable {
             if let probe = Probe(path: request.path) {
                 return answer(probe, request.query, context, respond)
             }
+            if request.path == "/health" { return health(request.query, context, respond) }
+            if let objection = origins?.objection(to: OriginPolicy.Request(request)) {
+                return respond(
+                    HTTP1Response(
+                        status: objection.httpStatus, contentType: "text/plain",
+                        objection.message + "\n"))
+            }
             switch request.path {
-            case "/health": health(request.query, context, respond)
             case "/version":
                 let version = EtcdService.version
                 respond(

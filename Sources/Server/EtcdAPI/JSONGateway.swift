@@ -39,7 +39,7 @@ package struct JSONGateway: Sendable {
             usesCertificate: request.certificateName != nil
                 && request.header("authorization") == nil)
         {
-            respond(Self.refusal(RPCStatus(.permissionDenied, "spine: \(objection)")))
+            respond(Self.refusal(RPCStatus(objection)))
             return true
         }
         let path = request.path.drop { $0 != "3" }.drop { $0 != "/" }

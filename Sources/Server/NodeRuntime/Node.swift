@@ -311,6 +311,11 @@ package final class Node: Sendable {
         await level.awaitFirstLevel(isRestored: isRestored) { membership.keeper.mayWait }
     }
 
+    /// False for a member that has joined a running cluster.
+    package var isFounder: Bool { context.origin.isFounder }
+    /// False after `stopWaiting`.
+    package var mayWait: Bool { membership.keeper.mayWait }
+
     /// Makes `caughtUp` return, because the process is about to end.
     package func stopWaiting() {
         activator.giveUp()

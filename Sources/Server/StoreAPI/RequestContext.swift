@@ -37,6 +37,7 @@ package struct RequestContext: Sendable {
     }
 
     package var caller: Caller { origin.caller }
+    package var isRemote: Bool { origin.isRemote }
     package var deadline: NIODeadline? { origin.deadline }
     /// The client has cancelled or disconnected, or its deadline has passed. Readable from any thread.
     package var isCancelled: Bool { origin.isCancelled }
@@ -120,6 +121,8 @@ package struct Caller: Hashable, Sendable {
 /// creating a context allocates nothing.
 package protocol RequestOrigin: AnyObject, Sendable {
     var caller: Caller { get }
+    /// The client is not on the host of the member that it has reached.
+    var isRemote: Bool { get }
     var deadline: NIODeadline? { get }
     var isCancelled: Bool { get }
     var requestID: String? { get }
@@ -136,6 +139,7 @@ package protocol RequestOrigin: AnyObject, Sendable {
 }
 
 extension RequestOrigin {
+    package var isRemote: Bool { false }
     package var shard: UInt32? { nil }
     package var isRevert: Bool { false }
     package var loop: (any EventLoop)? { nil }
@@ -147,13 +151,15 @@ package final class HTTPRequestOrigin: RequestOrigin {
     package let ticket: (any AnyObject & Sendable)?
     package let trace: RequestTrace?
     package let loop: (any EventLoop)?
+    package let isRemote: Bool
     private let peer: SocketAddress?
     private let cancelled = Atomic(false)
 
     package init(
         peer: SocketAddress?, requestID: String?, ticket: (any AnyObject & Sendable)? = nil,
-        trace: RequestTrace? = nil, loop: (any EventLoop)? = nil
+        trace: RequestTrace? = nil, loop: (any EventLoop)? = nil, isRemote: Bool = false
     ) {
+        self.isRemote = isRemote
         self.loop = loop
         self.trace = trace
         self.ticket = ticket

@@ -2,6 +2,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
+import WireProtocol
 
 /// The part of `Store` that concerns the cluster and this member instead of records.
 package protocol StoreAdministration: Sendable {
@@ -11,8 +12,8 @@ package protocol StoreAdministration: Sendable {
     func members(
         linearizable: Bool, ofKeyspace: Bool, _ context: RequestContext
     ) async -> Result<[MemberRecord], NodeError>
-    /// Peer URLs in the form and order that `MembershipRequest` takes; nil if there is none or one is invalid.
-    func normalized(peerURLs: [String]) -> [String]?
+    /// Peer URLs in the form and order that `MembershipRequest` takes. It throws if there is none, or one is invalid or unsafe.
+    func normalized(peerURLs: [String]) throws(EtcdError) -> [String]
     func change(
         _ request: MembershipRequest, _ context: RequestContext
     ) async -> Result<Void, MembershipFailure>

@@ -48,6 +48,10 @@ package struct ConsoleService: Sendable {
         guard request.method == "GET" || request.method == "HEAD" else {
             return .failure(405, "the console is read-only").adding("allow", "GET, HEAD")
         }
+        let (origins, sender) = (settings.fhir.origins, OriginPolicy.Request(request))
+        if let objection = origins.objection(to: sender) {
+            return .failure(objection.httpStatus, objection.message)
+        }
         // Relative, so that it also works below a proxy's prefix.
         if request.path == "/console" {
             return HTTP1Response(status: 308, headers: [("location", "console/")])
@@ -56,10 +60,18 @@ package struct ConsoleService: Sendable {
             return Asset.named(String(request.path.dropFirst(Self.mount.count)))?.response
                 ?? .failure(404, "the console has no such file")
         }
-        if let objection = settings.fhir.origins.consoleObjection(to: OriginPolicy.Request(request))
-        {
-            return .failure(403, objection)
+        func refusal() -> HTTP1Response? {
+            origins.consoleObjection(to: sender).map { .failure($0.httpStatus, $0.message) }
         }
+        if let refusal = refusal() { return refusal }
+        let response: HTTP1Response = await data(for: request, settings, fhir)
+        // Authentication may have been disabled before the credentials were examined.
+        return refusal() ?? response
+    }
+
+    private func data(for request: HTTP1Request, _ settings: ConsoleSettings, _ fhir: FHIRReader)
+        async -> HTTP1Response
+    {
         switch request.path.dropFirst(Self.api.count) {
         case "cluster":
             return await admitted(request, like: MethodPath.Zones.get, "cluster", cluster)

@@ -116,6 +116,7 @@ struct ClientListeners {
         // A request of the largest size in base64, and what is around it.
         settings.http1BodyBytesMax = node.configuration.requestBytesMax * 3 / 2 + (2 << 20)
         settings.monitor = monitor.map { CallMonitor($0, store: direct, startsTraces: true) }
+        settings.refusal = { origins.objection(to: $0).map(RPCStatus.init) }
         var innerSettings = LocalClient.serverSettings
         innerSettings.monitor = settings.monitor
         innerSettings.memory = settings.memory
@@ -149,7 +150,7 @@ struct ClientListeners {
             gates: store.gates, group: eventLoops, logger: logger)
         node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(
-            store: direct, gateway: JSONGateway(client: local, origins: origins),
+            store: direct, gateway: JSONGateway(client: local, origins: origins), origins: origins,
             servesClients: { !readiness.isStarting }, isShuttingDown: { readiness.isShuttingDown })
         let sources = ConsoleSources(
             keyspaces: keyspaces, shards: shards, capacity: capacity, traffic: traffic,

@@ -7,25 +7,30 @@ import RPC
 struct OriginOptions: ParsableArguments {
     @Option(
         help:
-            "Comma-separated host names under which browsers may use the console, the JSON gateway and FHIR while authentication is off, beside localhost, IP addresses and the hosts of --advertise-client-urls and --fhir-base-url.",
+            "Comma-separated host names under which HTTP is served while authentication is off, beside localhost, IP addresses and the hosts of the listen URLs, --advertise-client-urls and --fhir-base-url.",
         transform: Self.hostNames)
     var consoleHosts: [String]?
     @Option(
-        help:
-            "Like --console-hosts, but every HTTP client must then use one of the member's names while authentication is off. Empty or * checks browsers only.",
+        help: "etcd's name for --console-hosts. With *, only browsers must use a known name.",
         transform: { (text: String) -> [String] in
-            try text.isEmpty || text == "*" ? [] : Self.hostNames(text)
+            try text.isEmpty || text == "*" ? [text] : Self.hostNames(text)
         })
     var hostWhitelist: [String]?
 
-    func policy(_ node: Node, access: AccessController, fhirBaseURL: String?) -> OriginPolicy {
-        var hosts = node.configuration.advertiseClientURLs.map(\.host)
-        hosts += (consoleHosts ?? []) + (hostWhitelist ?? [])
+    func policy(_ node: Node, access: AccessController, fhirURLs: [HostPort], fhirBaseURL: String?)
+        -> OriginPolicy
+    {
+        let urls: [HostPort] =
+            node.configuration.advertiseClientURLs + node.configuration.listenClientURLs + fhirURLs
+        var hosts: [String] = urls.map(\.host) + (consoleHosts ?? []) + (hostWhitelist ?? [])
         if let authority = fhirBaseURL?.split(separator: "/").dropFirst().first {
             hosts.append(String(authority.prefix { $0 != ":" }))
         }
-        return OriginPolicy(hosts: hosts, checksAllClients: hostWhitelist?.isEmpty == false) {
-            access.isEnabled
+        return OriginPolicy(
+            hosts: hosts, checksPrograms: hostWhitelist != ["*"], network: access.network,
+            hasIssuer: access.hasIssuer
+        ) {
+            access.authentication
         }
     }
 

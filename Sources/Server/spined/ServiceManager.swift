@@ -43,18 +43,22 @@ final class ServiceManager: Sendable {
     ///
     /// - Parameter isJoining: the member catches up with a running cluster. Otherwise it can only
     ///   be waiting for the other founders of a new or restored cluster, which may be started after it.
-    func catchingUp(isJoining: Bool, _ wait: () async -> Void) async {
+    func catchingUp<Value>(isJoining: Bool, _ wait: () async throws -> Value) async rethrows
+        -> Value
+    {
         guard !isJoining else {
             starting("Catching up with the cluster")
-            return await wait()
+            return try await wait()
         }
         let notice = Task {
             try await Task.sleep(for: Self.interval)
             ready("Waiting for a majority of the members before serving clients")
         }
-        await wait()
+        defer { notice.cancel() }
+        let value: Value = try await wait()
         notice.cancel()
         _ = await notice.result
+        return value
     }
 
     func ready(_ status: String) {

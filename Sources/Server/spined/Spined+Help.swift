@@ -14,7 +14,8 @@ extension Spined {
         OptionSection(
             "Peer TLS", "peer-cert-* peer-key-file peer-trusted-ca-file peer-client-* peer-crl-file"
         ),
-        OptionSection("Access", "auth-token-ttl disable-console console-hosts host-whitelist"),
+        OptionSection(
+            "Access", "insecure auth-token-ttl disable-console console-hosts host-whitelist"),
         OptionSection("Encryption", "encryption-*"),
         OptionSection(
             "FHIR token",

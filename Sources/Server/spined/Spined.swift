@@ -201,8 +201,9 @@ struct Spined: AsyncParsableCommand {
         // A shorter one is taken as the shortest, as in etcd.
         configuration.watchProgressInterval = max(
             interval, NodeConfiguration.watchProgressIntervalMin)
+        configuration.isInsecure = safety.insecure
         configuration.peerSecurity = try peerSecurity.flags(sharing: clientSecurity).peers(
-            for: configuration.listenPeerURLs, flag: "--listen-peer-urls", logger: logger)
+            of: configuration, logger: logger)
         try check("--log-bytes-kept", logBytesKept, in: NodeConfiguration.logBytesKeptRange)
         configuration.logBytesKept = logBytesKept
         let readiness = try Readiness(shutdownDelay: shutdownDelay)
@@ -299,8 +300,23 @@ struct Spined: AsyncParsableCommand {
         let status = try await StatusListeners.start(
             node: node, store: store, urls: metricsURLs, security: clientPort,
             readiness: readiness, eventLoops: eventLoops, logger: logger)
-        await manager.catchingUp(isJoining: isJoining) { await node.caughtUp() }
-        let access = try await accessOptions.start(node: node, store: store, logger: logger)
+        func finish() async throws -> Bool {
+            await status.stop()
+            await node.stop()
+            exporting.cancel()
+            await exporting.value
+            await exporter?.flush()
+            try await peerLoops.shutdownGracefully()
+            try await eventLoops.shutdownGracefully()
+            return await stop.value == 0 && RejoinMark.exists(in: directory)
+        }
+        let started: AccessController? = try await manager.catchingUp(isJoining: isJoining) {
+            await node.caughtUp()
+            return try await accessOptions.start(
+                node: node, store: store, verifiesClients: !clientSecurity.trustedCaFile.isEmpty,
+                hasIssuer: verifier != nil, logger: logger)
+        }
+        guard let access = started else { return try await finish() }
         let follower = await SettingsFollower(
             store: store, flags: fhirOptions.flags(isEncrypted: configuration.encryption != nil),
             logger: logger, check: FHIROptions.check
@@ -319,7 +335,7 @@ struct Spined: AsyncParsableCommand {
             return fhirOptions.update(
                 to: used, signatures: revocations.signatures, documents: documents
             ) {
-                origins.policy(node, access: access, fhirBaseURL: $0)
+                origins.policy(node, access: access, fhirURLs: fhirURLs, fhirBaseURL: $0)
             }
         }
         var fhirSettings = fhirOptions.settings
@@ -361,14 +377,7 @@ struct Spined: AsyncParsableCommand {
         await fhir.stop()
         await clients.stop()
         await access.stop()
-        await status.stop()
-        await node.stop()
-        exporting.cancel()
-        await exporting.value
-        await exporter?.flush()
-        try await peerLoops.shutdownGracefully()
-        try await eventLoops.shutdownGracefully()
-        return signal == 0 && RejoinMark.exists(in: directory)
+        return try await finish()
     }
 
     private static func listeners(_ urls: String, flag: String) throws -> [HostPort] {

@@ -74,6 +74,8 @@ package struct FHIRAdmissionRequest: Sendable {
     package var statedRole, statedOrganisation: String?
     /// The console cannot write, so nobody administers patients there.
     package var isConsole = false
+    /// A proxy says that the request comes from another host.
+    package var isProxied: Bool = false
 
     package init(
         authorization: String?, peer: SocketAddress?, requestID: String, method: String,

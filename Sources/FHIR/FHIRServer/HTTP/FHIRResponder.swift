@@ -197,6 +197,7 @@ struct FHIRResponder: Sendable {
         asked.emergencyReason = head.fields[.emergencyReason]
         asked.statedRole = head.fields[.sessionRole]
         asked.statedOrganisation = head.fields[.endUserOrganisation]
+        asked.isProxied = head.isProxied
         asked.isConsole = head.fields.contains(.console)
         return asked
     }

@@ -1,5 +1,6 @@
 import Glibc
 import NIOCore
+import RPC
 
 /// The networks whose `X-Forwarded-For` names the client.
 package struct TrustedProxies: Sendable {
@@ -33,7 +34,9 @@ package struct TrustedProxies: Sendable {
         ).reversed() {
             guard let number = Self.number(client),
                 networks.contains(where: { ($0.address ^ number) >> $0.hostBits == 0 }),
-                let next = Self.address(hop.filter { !$0.isWhitespace })
+                let next = Self.address(hop.filter { !$0.isWhitespace }),
+                // Another host's loopback address must not pass for this host's.
+                client.isLocal || !next.isLocal
             else { break }
             client = next
         }

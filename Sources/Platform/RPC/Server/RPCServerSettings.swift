@@ -92,6 +92,8 @@ package struct RPCServerSettings: Sendable {
     /// metadata that names the original caller.
     package var isInProcess = false
     package var monitor: (any RPCCallMonitor)?
+    /// Refuses a call, other than a health check, as soon as its headers have come. It must not block.
+    package var refusal: (@Sendable (RPCCallContext) -> RPCStatus?)?
 
     package init() {}
 }

@@ -36,6 +36,11 @@ extension ServerConnection {
             streamID: streamID, method: method, outbox: outbox,
             requestBytesMax: settings.requestBytesMax)
         call.trace = settings.monitor?.began(call)
+        if let status = settings.refusal?(call), call.path != HealthService.checkPath {
+            report(call, status)
+            return write(
+                headers: AnswerHeaders.trailersOnly(status), on: streamID, endsStream: true)
+        }
         if let gate, !gate.isOpen() {
             report(call, gate.status)
             return write(headers: gate.refusal, on: streamID, endsStream: true)

@@ -1,4 +1,5 @@
 import NIOCore
+import RPC
 
 /// Listen URLs, which may name Unix sockets.
 extension HostPort {
@@ -29,6 +30,15 @@ extension HostPort {
         guard !urls.isEmpty else { throw ConfigurationError("\(flag): needs at least one URL") }
         return urls
     }
+
+    /// Whether only this host can reach it. A name other than `localhost` may resolve to anything.
+    package var isLocal: Bool {
+        host.lowercased() == "localhost"
+            || (try? SocketAddress(ipAddress: host, port: 0))?.isLocal == true
+    }
+
+    /// Whether another host could pose as the member with this peer URL.
+    var isUnprotected: Bool { !isSecure && !isLocal }
 
     /// The addresses to bind for these URLs, each once.
     ///

@@ -94,6 +94,8 @@ package struct NodeConfiguration: Sendable {
     package var zone: String
     /// TLS between the members; nil when their URLs are clear text.
     package var peerSecurity: PeerSecurity?
+    /// `--insecure`: peers on other hosts need no certificates.
+    package var isInsecure: Bool = false
     /// Encryption at rest; nil: the data directory is in clear text.
     package var encryption: EncryptionSettings?
     package var heartbeatInterval: Duration

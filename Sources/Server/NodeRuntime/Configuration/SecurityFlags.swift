@@ -8,6 +8,17 @@ package struct PeerSecurity: Sendable {
     package var client: ClientSecurity
 }
 
+extension NodeConfiguration {
+    /// Why these must not be peer URLs; nil if they may.
+    func objection(toPeers urls: [HostPort]) -> String? {
+        guard !isInsecure, let url = urls.first(where: \.isUnprotected) else { return nil }
+        return
+            "\(url) is not on loopback, so members must authenticate each other: use https:// peer URLs with "
+            + "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file (spinectl cert create makes the files), "
+            + "or start every member with --insecure"
+    }
+}
+
 /// etcd's TLS flags for one kind of listener: `--cert-file`, `--key-file`, `--trusted-ca-file` and
 /// `--client-cert-auth`, or the same with `--peer-`.
 package struct SecurityFlags: Sendable {
@@ -146,15 +157,27 @@ package struct SecurityFlags: Sendable {
     }
 
     /// - Returns: nil when members speak clear text.
+    /// - Throws: also if a peer would not be authenticated, unless `configuration.isInsecure`.
     package func peers(
-        for urls: [HostPort], flag: String, logger: Logger
+        of configuration: NodeConfiguration, logger: Logger
     ) throws(ConfigurationError) -> PeerSecurity? {
         let policy = try policy()
-        guard let files = try certificate(for: urls, flag: flag) else { return nil }
-        if clients == .anybody {
-            logger.warning(
-                "peer certificates are not checked, so anyone who reaches the peer port can act as a member; require them",
-                metadata: ["flags": "\(prefix)trusted-ca-file \(prefix)client-cert-auth"])
+        let files = try certificate(for: configuration.listenPeerURLs, flag: "--listen-peer-urls")
+        for (flag, urls) in [
+            ("--listen-peer-urls", configuration.listenPeerURLs),
+            ("--initial-advertise-peer-urls", configuration.initialAdvertisePeerURLs),
+            ("--initial-cluster", configuration.initialCluster.flatMap(\.peerURLs)),
+        ] {
+            if let reason = configuration.objection(toPeers: urls) {
+                throw ConfigurationError("\(flag): \(reason)")
+            }
+        }
+        guard let files else { return nil }
+        // The system's CAs issue certificates to anyone.
+        guard !trustedAuthorityFile.isEmpty || configuration.isInsecure else {
+            throw ConfigurationError(
+                "--peer-cert-file needs --peer-trusted-ca-file, or anybody who reaches the peer port "
+                    + "could act as a member; to accept that, give --insecure")
         }
         return try Self.checked {
             () throws(TransportSecurityError) in

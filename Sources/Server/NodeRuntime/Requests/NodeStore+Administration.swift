@@ -16,9 +16,11 @@ extension NodeStore {
         return ofKeyspace ? await node.membership.seated(members, in: context.keyspace) : members
     }
 
-    package func normalized(peerURLs: [String]) -> [String]? {
-        let urls = try? HostPort.list(peerURLs.joined(separator: ","), flag: "peer URLs")
-        return urls?.sorted().map(\.description)
+    package func normalized(peerURLs: [String]) throws(EtcdError) -> [String] {
+        guard let urls = try? HostPort.list(peerURLs.joined(separator: ","), flag: "peer URLs")
+        else { throw .memberURLsInvalid }
+        if let reason = node.configuration.objection(toPeers: urls) { throw .precondition(reason) }
+        return urls.sorted().map(\.description)
     }
 
     package func change(

@@ -9,7 +9,10 @@ extension PeerTransport {
         self.init(
             own: own, cluster: context.origin.cluster,
             peers: own.roster.current.membership.members.compactMap(Peer.init),
-            security: context.configuration.peerSecurity, group: eventLoops, logger: context.logger,
+            security: context.configuration.peerSecurity,
+            objection: { [configuration = context.configuration] in
+                configuration.objection(toPeers: $0)
+            }, group: eventLoops, logger: context.logger,
             metrics: context.metrics, silence: context.configuration.electionTimeout * 3
         ) { batch, from in
             // A node that stops says nothing: its peers elect another leader, and what is in no log

@@ -90,6 +90,8 @@ final class PeerTransport: Sendable {
     private let own: Own
     private let cluster: ClusterID
     private let security: PeerSecurity?
+    /// Why a peer with these URLs must not be dialled. A member with other flags may have added it.
+    private let objection: @Sendable ([HostPort]) -> String?
     private let group: any EventLoopGroup
     private let logger: Logger
     private let receive: @Sendable (NodeMessages, NodeID) -> Bool
@@ -112,6 +114,7 @@ final class PeerTransport: Sendable {
     ///   - receiveIntegrity: the same for what replicas compare.
     init(
         own: Own, cluster: ClusterID, peers: [Peer], security: PeerSecurity? = nil,
+        objection: @escaping @Sendable ([HostPort]) -> String? = { _ in nil },
         group: any EventLoopGroup, logger: Logger, metrics: NodeMetrics, silence: Duration,
         receive: @escaping @Sendable (NodeMessages, NodeID) -> Bool,
         receiveLeases: @escaping @Sendable (LeaseTraffic, NodeID) -> Void,
@@ -121,6 +124,7 @@ final class PeerTransport: Sendable {
         self.own = own
         self.cluster = cluster
         self.security = security
+        self.objection = objection
         self.group = group
         self.logger = logger
         self.metrics = metrics
@@ -144,6 +148,11 @@ final class PeerTransport: Sendable {
                 closed.append(links)
             }
             for peer in peers where peer.id != own.id && state.links[peer.id] == nil {
+                if let reason = objection(peer.addresses) {
+                    logger.error(
+                        "a peer is not dialled: \(reason)", metadata: ["peer": "\(peer.id)"])
+                    continue
+                }
                 let links = makeLinks(peer)
                 state.links[peer.id] = links
                 if state.isDialling { opened.append(links) }

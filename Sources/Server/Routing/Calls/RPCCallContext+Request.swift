@@ -11,6 +11,12 @@ extension RPCCallContext: RequestOrigin {
             ? Caller(address: metadata.value(for: RPCMetadata.callerName)) : Caller(peer: peer)
     }
 
+    package var isRemote: Bool {
+        isInProcess
+            ? metadata.value(for: RPCMetadata.remoteName) != nil
+            : peer?.isLocal != true || metadata.isProxied
+    }
+
     package var requestID: String? { metadata.value(for: RPCMetadata.requestIDName) }
 
     package var ticket: (any AnyObject & Sendable)? { observer }
@@ -75,6 +81,15 @@ extension Credentials {
     }
 }
 
+extension RPCStatus {
+    package init(_ objection: OriginPolicy.Objection) {
+        self =
+            objection.isTemporary
+            ? RPCStatus(.unavailable, "\(EtcdError.notAppliedText) \(objection.message)")
+            : RPCStatus(.permissionDenied, "spine: \(objection.message)")
+    }
+}
+
 extension HTTP1Request {
     package var credentials: Credentials {
         header("authorization").map(Credentials.init(header:)) ?? certificateName.map(
@@ -82,7 +97,9 @@ extension HTTP1Request {
     }
 
     package var origin: HTTPRequestOrigin {
-        HTTPRequestOrigin(peer: peer, requestID: header(RPCMetadata.requestIDName))
+        HTTPRequestOrigin(
+            peer: peer, requestID: header(RPCMetadata.requestIDName),
+            isRemote: peer?.isLocal != true || isProxied)
     }
 }
 
@@ -90,7 +107,8 @@ extension RPCMetadata {
     fileprivate static let requestIDName = "x-request-id"
     fileprivate static let revertName = "spine-revert"
     fileprivate static let tokenName = "token"
-    /// These three are ignored unless the call comes from within the process.
+    /// These four are ignored unless the call comes from within the process.
+    fileprivate static let remoteName = "spine-remote"
     fileprivate static let callerName = "spine-caller"
     fileprivate static let identityName = "spine-identity"
     fileprivate static let certificateName = "spine-certificate-bin"
@@ -121,6 +139,7 @@ extension RPCMetadata {
         case .forwarded(let identity): add(Self.identityName, identity)
         }
         if let keyspace { add("spine-keyspace", keyspace) }
+        if origin.isRemote { add(Self.remoteName, "true") }
         if origin.isRevert { add(Self.revertName, "true") }
         if let address = origin.caller.address { addIfSendable(Self.callerName, address) }
         if let id = origin.requestID, id.utf8.count <= Self.forwardedBytesMax {
