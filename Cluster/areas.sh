@@ -198,6 +198,7 @@ signers                   -       apart  Tests/Security/signers_test.py
 roles                     -       apart  Tests/Security/matrix_test.py
 patient-record            -       apart  Tests/Security/patient_record_test.py
 peers                     -       apart  Tests/Security/peers_test.py
+network                   -       apart  Tests/Security/network_test.py
 planted-bugs              build   alone  Tests/Simulation/planted_test.py
 simulator,seeds           -       alone  Tests/Simulation/simulate_test.py
 soak-model                -       apart  Tests/Soak/model_test.py

@@ -36,7 +36,7 @@ def library(module_folder):
 
 @pytest.fixture(scope="module")
 def cluster(module_clusters, library):
-    cluster = module_clusters.new(wrap=lambda _: with_resolver(library, 1200))
+    cluster = module_clusters.new(flags=["--insecure"], wrap=lambda _: with_resolver(library, 1200))
     for node in cluster.nodes:
         use_names(cluster, node)
     with check("a cluster forms with 1.2 s per lookup"):

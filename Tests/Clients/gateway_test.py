@@ -192,7 +192,7 @@ def test_unread_answers_take_bounded_memory(cluster):
             {"key": b64("large"), "value": b64("x" * (1 << 20))}))[0] == 200
         before = resident_bytes(cluster.nodes[0]) / (1 << 20)
         body = json.dumps({"key": b64("large")})
-        request = (f"POST /v3/kv/range HTTP/1.1\r\nhost: x\r\ncontent-length: {len(body)}"
+        request = (f"POST /v3/kv/range HTTP/1.1\r\nhost: localhost\r\ncontent-length: {len(body)}"
                    f"\r\n\r\n{body}").encode()
         with socket.create_connection((HOST, cluster.nodes[0].client_port), 20) as greedy:
             greedy.sendall(request * 600)

@@ -48,7 +48,7 @@ def request(port, method, path, body=None):
 
 
 def head(path, length, extra="", version="1.1"):
-    return (f"POST {path} HTTP/{version}\r\nHost: x\r\nContent-Type: application/json\r\n"
+    return (f"POST {path} HTTP/{version}\r\nHost: localhost\r\nContent-Type: application/json\r\n"
             f"Content-Length: {length}\r\n{extra}\r\n").encode()
 
 
@@ -295,7 +295,7 @@ def test_unread_responses_are_bounded(node, client):
             connection.settimeout(SECONDS)
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             connection.connect((HOST, node.fhir_port))
-            connection.sendall(b"GET /fhir/Patient/big HTTP/1.1\r\nHost: x\r\n\r\n")
+            connection.sendall(b"GET /fhir/Patient/big HTTP/1.1\r\nHost: localhost\r\n\r\n")
             assert read_status(connection) in (200, 503)
             if count <= 6:
                 time.sleep(0.5)
@@ -331,7 +331,7 @@ def test_listeners_pause_without_descriptors(node):
         timing("CPU in one second without free descriptors, s", used, "<", 0.3)
         assert "failed to accept" in node.log_tail(50)
         for connection, path in zip(waiting, ("/version", "/fhir/metadata")):
-            connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+            connection.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
             assert read_status(connection) == 200
 
 

@@ -15,7 +15,7 @@ from lib.cluster import HOST, free_base_port
 
 V12, V13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 BOM = b"\xef\xbb\xbf"
-REQUEST = b"GET /version HTTP/1.1\r\nHost: test\r\n\r\n"
+REQUEST = b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
 def context_for(tls, client, version=V13, ciphers="DEFAULT"):

@@ -66,7 +66,7 @@ class Certificates:
         with socket.create_connection((HOST, port), 60) as connection:
             try:
                 with context.wrap_socket(connection, server_hostname=HOST) as secure:
-                    secure.sendall(b"GET /version HTTP/1.1\r\nHost: test\r\n\r\n")
+                    secure.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
                     return secure.recv(64).startswith(b"HTTP/1.1 ")
             except (ssl.SSLError, ConnectionError):
                 return False

@@ -141,11 +141,11 @@ def test_browser_gets_the_apis_only_under_own_names(node):
     assert b"--console-hosts" in request(node.fhir_port, "/fhir/metadata", headers=BROWSER | {"host": "rebound.example"}).body
 
 
-def test_other_clients_may_use_any_name(node):
-    """other clients may use any host name"""
+def test_other_clients_need_a_known_name_too(node):
     served = api_statuses(node, "localhost", {})
     for agent in ("curl/8.5.0", "node", "Mozilla/5.0 (Windows NT 10.0; en-GB) WindowsPowerShell/5.1"):
-        assert api_statuses(node, "spine.default.svc", {"user-agent": agent, "sec-fetch-mode": "cors"}) == served, agent
+        for host, statuses in (("spine.default.svc", [403] * 4), ("spine.example", served)):
+            assert api_statuses(node, host, {"user-agent": agent, "sec-fetch-mode": "cors"}) == statuses, agent
 
 
 def test_other_origin_cannot_write(node):

@@ -88,7 +88,7 @@ def start(clusters, base, *flags):
 
 @pytest.fixture(scope="module", params=LONG_BASES)
 def server(module_clusters, request):
-    return start(module_clusters, request.param)
+    return start(module_clusters, request.param, "--host-whitelist", "*")
 
 
 @pytest.fixture(scope="module", params=LONG_BASES)
@@ -298,7 +298,7 @@ def test_links_follow_the_forwarding_headers(server):
             ("https://spine.example", {"x_forwarded_proto": "https", "x_forwarded_host": "spine.example, inner"}),
             ("https://a.example", {"x_forwarded_proto": "https", "x_forwarded_port": "443", "host": "a.example:1"}),
             ("http://a.example:81/r4", {"host": "a.example", "x_forwarded_port": "81", "x_forwarded_prefix": "/r4/"}),
-            ("https://[::1]:8443", {"forwarded": 'for=a;Proto=https;host="[::1]:8443", host=b',
+            ("https://[::1]:8443", {"forwarded": 'for=127.0.0.1;Proto=https;host="[::1]:8443", host=b',
                                     "x_forwarded_host": "c"})):
         bundle = server.get("Patient?_id=p", **headers).json()
         assert bundle["entry"][0]["fullUrl"] == f"{base}/{server.base}/Patient/p", bundle["entry"][0]["fullUrl"]

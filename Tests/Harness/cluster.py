@@ -70,13 +70,13 @@ class Cluster(LocalCluster):
         """`metadata` needs no partition, and `$reindex` needs all."""
         return super().serves(node) and (node.base != PARTITIONED or bool(reindexing.progress(fhir.Server(node.fhir))))
 
-    def use_base(self, base):
+    def use_base(self, base, token=None):
         """Makes `node.fhir` name one of `BASES`."""
         if base == PARTITIONED:
             self.ok("keyspace", "create", base, "--partitions", 4, "--replicas", 1 if len(self.nodes) < 3 else 3)
             for node in self.nodes:
                 node.base = base
-                reindexing.wait_complete(fhir.Server(node.fhir), 60)
+                reindexing.wait_complete(fhir.Server(node.fhir, token=token), 60)
         return self
 
     def restart(self, node):

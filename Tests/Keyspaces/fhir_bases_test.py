@@ -107,7 +107,7 @@ def set_up(sites, spinectl, folder, flags=()):
 @pytest.fixture(scope="module")
 def shared(module_sites, spinectl, module_folder):
     """The cluster and its storage member. Tests leave its patients as they are."""
-    return set_up(module_sites, spinectl, module_folder, ["--eps-base", EPS, "--pds-base", ERS])
+    return set_up(module_sites, spinectl, module_folder, ["--eps-base", EPS, "--pds-base", ERS, "--console-hosts", "spine.example"])
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from Keyspaces.support import split, wait_placed
 from lib import auth, fhir, otlp, processes
 from lib.certificates import Authority
 from lib.cluster import HOST, free_base_port
-from Security.fhir_access_test import CLAIM_FLAGS, jwk, token
+from Security.fhir_access_test import AUDIENCE, CLAIM_FLAGS, jwk, token
 
 # In keys, ids, queries and bodies. It must reach no log and no span.
 SECRET = "9990000018"
@@ -93,7 +93,7 @@ class Site:
         self.places = {name: split(cluster, name) for name in ("plain", "fhir-one")}
         for node in cluster.nodes:
             for base in ("fhir-one", "fhir-parts"):
-                eventually(base, lambda node=node, base=base: self.fhir(node, base).get("Patient?name=x").status == 200)
+                eventually(base, lambda node=node, base=base: self.fhir(node, base, aud=f"{AUDIENCE}/{base}").get("Patient?name=x").status == 200)
         self.users = auth.Users(cluster, cluster.binaries)
         self.root = self.users.token("root")
 

@@ -26,7 +26,7 @@ MALE = [p.replace("/gender", "male")]
 class Site:
     def __init__(self, cluster):
         self.cluster, self.token = cluster, functools.cache(self._new_token)
-        harness.wait_indexed(cluster)
+        harness.wait_indexed(cluster, cluster.fhir_token())
         self.node, self.ctl = cluster.nodes[0], Spinectl(cluster.binaries)
         for role in EVERYTHING.split():
             self.ctl.ok("role", "add", role, *cluster.connection)

@@ -275,7 +275,7 @@ def test_no_route_stores_criteria_that_the_last_release_cannot_read(clusters, re
 def test_rights_ownership_and_audit(clusters, receiver):
     cluster = clusters.serving(SecuredCluster, tls=False, nodes=1, flags=allowing(receiver))
     node = cluster.nodes[0]
-    harness.wait_indexed(cluster)
+    harness.wait_indexed(cluster, cluster.fhir_token())
     Spinectl(cluster.binaries).ok("role", "add", SUBSCRIBER, *cluster.connection)
     cluster.enable_access_control({"registry": [SUBSCRIBER]}, limits=False, two_person=False)
 

@@ -467,7 +467,7 @@ def test_a_restore_and_a_revert_keep_a_free_and_an_early_cancellation_safe(site)
 def test_a_revert_says_that_an_intruders_acknowledgement_stays(site):
     cluster = site.clusters.serving(SecuredCluster, nodes=1, tls=False, flags=["--eps-base", PARTITIONED])
     site.ctl.ok("keyspace", "create", PARTITIONED, "--partitions", 2, "--replicas", 1, *cluster.connection)
-    e.ready(cluster)
+    e.ready(cluster, cluster.fhir_token("spine/eps.tracker", base=PARTITIONED))
     site.ctl.ok("backup", "enable", "--repository", site.path("repository"), "--recipient", site.recipient, "--archive-interval", "1s", *cluster.connection)
     wait_archived(site.ctl, cluster, PATIENCE)
     cluster.enable_access_control({}, limits=False, two_person=False)

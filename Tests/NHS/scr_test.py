@@ -296,7 +296,8 @@ def test_it_needs_level_3_and_its_base(clusters, flags, cause):
 
 
 def test_access_and_audit(clusters):
-    cluster = wait_ready(clusters.serving(SecuredCluster, tls=False, nodes=1))
+    cluster = clusters.serving(SecuredCluster, tls=False, nodes=1)
+    harness.wait_indexed(cluster, cluster.fhir_token())
     node, number = cluster.nodes[0], p.number()
     Spinectl(cluster.binaries).ok("role", "add", WRITER, *cluster.connection)
     cluster.enable_access_control({"surgery": [WRITER]}, limits=False, two_person=False)

@@ -71,7 +71,7 @@ def test_replacements(clusters):
         refuses(cluster, "member", "replace", first.name, saying="the member is running")
         refuses(cluster, "member", "replace", first.name, "--with", second.name, saying="only a standby or learner")
         refuses(cluster, "member", "replace", first.name, "--peer-urls", second.peer, "--name", "x", saying="already exists")
-        refuses(cluster, "member", "replace", first.name, "--peer-urls", "http://h:1", "--name", "n2", saying="has this name")
+        refuses(cluster, "member", "replace", first.name, "--peer-urls", "http://localhost:1", "--name", "n2", saying="has this name")
         refuses(cluster, "member", "replace", first.name, "--peer-urls", "http://h:1", saying="needs --name", code=64)
         refuses(cluster, "member", "replace", first.name, "--peer-urls", ",", "--name", "x", saying="names no URL", code=64)
     with check("a member that lost its disk is replaced in place, with the printed flags"):

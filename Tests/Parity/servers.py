@@ -79,7 +79,7 @@ class Site:
         self.logins: dict[str, str] = {}
         keys = clusters.folder / "jwks.json"
         keys.write_text(json.dumps({"keys": [jwk("p256")]}))
-        flags = [*configuration.flags, *CLAIM_FLAGS, "--fhir-jwks", keys, "--auth-token-ttl=43200",
+        flags = [*configuration.flags, *([*CLAIM_FLAGS, "--fhir-jwks", keys] if configuration.is_secured else []), "--auth-token-ttl=43200",
                  *(f"--{service}-base={configuration.base(service)}" for service in callers.SERVICE_BASES)]
         source, self.old, self.new = (clusters.new(Server, nodes=1, secure=configuration.is_secured, flags=flags) for _ in range(3))
         source.programs["n1"] = self.old.programs["n1"] = released / "spined"
@@ -87,6 +87,9 @@ class Site:
         source.extra["n1"] = ["--fhir-validation=off"]
         # Above the release's level, an undone merge would leave marks in the records and in every later response.
         self.new.extra["n1"] = ["--max-cluster-level=4"]
+        if not configuration.is_secured:
+            # The requests vary Host and X-Forwarded-For.
+            self.new.extra["n1"] += ["--insecure", "--host-whitelist=*"]
         source.serve()
         for base in configuration.bases[1:]:
             self._create_base(source, base)

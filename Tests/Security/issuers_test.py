@@ -49,7 +49,7 @@ def site(module_clusters, module_folder):
     (module_folder / "issuers.yaml").write_text("\ufeff" + text.replace("\n", "\r\n"))
     made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "rsa", "--fhir-trusted-proxies", HOST,
                                           "--fhir-issuers-file", module_folder / "issuers.yaml", "--nrl-base", "fhir-nrl"])
-    made.use_base(PARTITIONED)
+    made.use_base(PARTITIONED, issued("entra", roles=["system.all.all"]))
     for base in ("fhir-one", "fhir-closed", "fhir-nrl"):
         made.ok("keyspace", "create", base, "--replicas", 1)
     made.users = auth.Users(made, made.binaries)
