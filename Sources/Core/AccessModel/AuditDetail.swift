@@ -16,6 +16,8 @@ package struct AuditDetail: Hashable, Sendable {
         case emergency
         /// Of the archived write that the actor has replayed.
         case author
+        /// The stated reason for overriding a comparison of people.
+        case reason
 
         /// In the stored form. Comparing or hashing fields themselves would use their names.
         fileprivate var position: UInt8 {
@@ -31,6 +33,7 @@ package struct AuditDetail: Hashable, Sendable {
             case .overrides: 8
             case .emergency: 9
             case .author: 10
+            case .reason: 11
             }
         }
     }

@@ -75,8 +75,9 @@ package struct AuditSubject: Sendable {
             || entry.uses.values.contains {
                 !$0.patients.isEmpty && $0.patients.isDisjoint(with: own)
             }
-        if detail[.emergency] != nil, !isSole, isShared {
-            detail[.emergency] = "withheld, because the request also concerned other patients"
+        for field in [AuditDetail.Field.emergency, .reason]
+        where detail[field] != nil && !isSole && isShared {
+            detail[field] = "withheld, because the request also concerned other patients"
         }
         let user: [Substring] = detail[.fhirUser]?.split(separator: "/").suffix(2) ?? []
         let caller: String? =

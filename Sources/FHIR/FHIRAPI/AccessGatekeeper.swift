@@ -221,6 +221,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         )
         if let destination = event.destination { entry.address = destination }
         var detail = admission.auditDetail
+        detail[.reason] = event.overrideReason
         (detail.omission, detail[.emergency]) = (event.omission, event.emergencyReason)
         detail[.overrides] = event.overrides.isEmpty ? nil : event.overrides.joined(separator: ",")
         (entry.detail, entry.uses) = (detail.text, event.uses)

@@ -39,6 +39,8 @@ package struct DatabaseSettings: Sendable {
     package var directoryBase: String?
     /// Shared by all bases of a process.
     package let rules: any ServiceRules
+    /// What the background work of `rules` needs of the cluster's settings. Only they read it.
+    package var serviceSettings: (any Sendable)?
     /// nil without a document bucket.
     package var documents: DocumentSettings?
     package var retention = ServiceRetention()

@@ -174,6 +174,7 @@ package struct FHIRAuditEvent: Equatable, Sendable {
     package var omission: String?
     /// The rules of the record policy that the caller's rights have overridden, sorted.
     package var overrides: [String] = []
+    package var overrideReason: String?
     package var emergencyReason: String?
 
     package init(

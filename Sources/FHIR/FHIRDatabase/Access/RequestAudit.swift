@@ -19,6 +19,7 @@ package final class RequestAudit: Sendable {
         var seen: [Bytes] = []
         var clues = PatientClues()
         var overrides: Set<RecordPolicy.Rule> = []
+        var overrideReason: String?
         /// Why another member may have missed patients.
         var omission: String?
 
@@ -74,6 +75,7 @@ package final class RequestAudit: Sendable {
             for (key, use) in other.resources { resources[key, default: use].formUnion(use) }
             seen += other.seen
             overrides.formUnion(other.overrides)
+            overrideReason = overrideReason ?? other.overrideReason
             omission = omission ?? other.omission
             clues.formUnion(other.clues)
         }
@@ -221,6 +223,11 @@ package final class RequestAudit: Sendable {
             $0.read.overrides.insert(.restriction)
             $0.written.overrides.insert(.restriction)
         }
+    }
+
+    /// For a write whose sender has confirmed who a person is, although the details differ.
+    package func noteMismatchOverride(reason: String) {
+        state.withLock { $0.written.overrideReason = reason }
     }
 
     func noteWritten(_ key: Bytes, _ content: @autoclosure () -> Filing?, _ use: RecordUse) {
@@ -375,6 +382,10 @@ package final class RequestAudit: Sendable {
         (event.destination, event.emergencyReason) = (destination, emergencyReason)
         if !subjects.overrides.isEmpty {
             event.overrides = subjects.overrides.map(\.rawValue).sorted()
+        }
+        if let reason = subjects.overrideReason {
+            event.overrides.append("patient-mismatch")
+            event.overrideReason = reason
         }
         var failure: FHIRDenial?
         var owners = clues.owners

@@ -26,6 +26,7 @@ package struct ServiceCaller: Sendable {
     fileprivate init(_ db: Database) { self.db = db.acting(for: .unrestricted) }
 
     package var rules: any ServiceRules { db.services.rules }
+    package var serviceSettings: (any Sendable)? { db.settings.serviceSettings }
     package var uncollectedSeconds: Int64 { db.settings.uncollectedSeconds }
     package var urgentUncollectedSeconds: Int64 { db.settings.urgentUncollectedSeconds }
 
