@@ -18,7 +18,8 @@ package struct HoldingPharmacy: Sendable {
     /// The pharmacy that a cancellation concerns; nil if there is none, or the caller may not know it.
     ///
     /// A pharmacy may not read its exceptions in time, so the prescriber must contact one that can still supply the item.
-    /// Only such a pharmacy of a restricted patient is named. Another practice gets only its code.
+    /// Only such a pharmacy of a restricted patient is named, and only to the practice that ordered the item. That
+    /// practice learns of another's cancellation from its own list.
     ///
     /// - Parameter time: in milliseconds.
     package init?(
@@ -31,13 +32,12 @@ package struct HoldingPharmacy: Sendable {
         guard concerned != nil || !suppliers.isEmpty else { return nil }
         // The cancellation has been recorded, so a failed read only leaves out details.
         let patient: ResolvedPatient = (try? await store.patient(prescription.patient)) ?? .unknown
-        guard store.discloseLocation(of: patient, from: task, isNeeded: !suppliers.isEmpty) else {
-            return nil
-        }
         let isOwn: Bool =
             OrganisationCode(cancellation.organisation) == prescription.steps[0].sender
+        guard store.discloseLocation(of: patient, from: task, isNeeded: isOwn && !suppliers.isEmpty)
+        else { return nil }
         var details: StoredMessage?
-        if let concerned, isOwn || store.mayLocate(patient) {
+        if let concerned {
             details = try? await store.read { try StoredMessage(of: concerned, in: $0) }
         }
         holder = concerned
