@@ -23,11 +23,20 @@ import Testing
         return message
             + "{'\(patient)/birthDate':'2019-05-06','\(patient)/name':[{'family':'Smith','given':['Tom']}]}"
     }
-    private let asBoy = ",'birthDate':'2019-05-06'"
+    private let asBoy = ",'birthDate':'2019-05-06','name':[{'family':'Smith','given':['Tom']}]"
 
-    /// Each record is `DATE Family/Given[,Family/Given] [birth order]`, with `-` for a missing date.
+    /// Each record is `DATE Family/Given[,Family/Given] [birth order or gender]`, with `-` for a missing date.
     @Test(arguments: [
-        ("1950-03-04 Jones/Sam", "1950-03-04 Smith/Ann", CrossCheck.verified),
+        ("1950-03-04 Jones/Sam", "1950-03-04 Smith/Ann", CrossCheck.mismatch),
+        ("1950-03-04 Jones/Ann", "1950-03-04 Smith/Ann", .verified),
+        ("1950-03-04 Smith/Nancy female", "1950-03-04 Smith/Ann female", .verified),
+        ("1950-03-04 Smith/Tom male", "1950-03-04 Smith/Ann female", .mismatch),
+        ("1950-03-04 Smith/Tom unknown", "1950-03-04 Smith/Ann female", .verified),
+        ("1950-03-04 Smith/Sam male", "1950-03-04 Smith/Sam female", .verified),
+        ("1950-03-04 Jones/Sam male", "1950-03-04 Smith/Sam female", .mismatch),
+        ("1980-03-04 Smith/Sam male", "1950-03-04 Smith/Sam female", .mismatch),
+        ("1980-03-04 Smith/Adam", "1950-03-04 Smith/Andrew", .mismatch),
+        ("1950-03-04 Smith/Tom male", "1950-03-04 Smith/Ann female;- Smith/Tom male", .verified),
         ("2019-05-06 Smith/Ann", "1950-03-04 Smith/Ann", .mismatch),
         ("1950-04-03 Smith/Ann", "1950-03-04 Smith/Ann", .mismatch),
         ("1951-03-04 SMITHE/a", "1950-03-04 Smith/Ann", .verified),
@@ -46,7 +55,7 @@ import Testing
         ("1950-03-04 Jones/Sam", "- Smith/Ann", .mismatch),
         ("2024-03-05 Smith/Ann", "2024-03-04 Smith/Baby", .verified),
         ("2024-03-05 Smith/", "2024-03-04 Smith/Ann 2", .verified),
-        ("1960-07-08 Jones/Sam", "1950-03-04 Smith/Ann;1960-07-08 Smith/Ann", .verified),
+        ("1960-07-08 Jones/Ann", "1950-03-04 Smith/Ann;1960-07-08 Smith/Ann", .verified),
         ("2019-05-06 Smith/Tim", "2019-05-06 Smith/Tom 2", .possibleTwin),
         ("2019-05-06 Smith/Alex", "2019-05-06 Smith/Alexandra 2", .verified),
         ("2019-05-06 Smith/Tim", "2019-05-06 Smith/Tom 8", .verified),
@@ -58,9 +67,12 @@ import Testing
                 let parts = $0.split(separator: "/", omittingEmptySubsequences: false)
                 return #"{"family":"\#(parts[0])","given":["\#(parts[1])"]}"#
             }
+            let rest: String? = words.dropFirst(2).first.map {
+                Int($0) == nil ? #","gender":"\#($0)""# : #","multipleBirthInteger":\#($0)"#
+            }
             return #"{"resourceType":"Patient","id":"p","name":[\#(names.joined(separator: ","))]"#
                 + (words[0] == "-" ? "" : #","birthDate":"\#(words[0])""#)
-                + (words.count > 2 ? #","multipleBirthInteger":\#(words[2])}"# : "}")
+                + (rest ?? "") + "}"
         }
         let message = try JSONParser.parse(Array(patient(sent[...]).utf8))
         for form in [Resource.Form.tree, .index] {
@@ -81,7 +93,7 @@ import Testing
         _ layout: ServiceLayout, refusing: Bool = false,
         _ test: @Sendable (PrescriptionClient, TestGatekeeper, TestBases) async throws -> Void
     ) async throws {
-        var facades = NHSFacades()
+        var facades = NHSFacades(isSandbox: true)
         let base = TestBases(layout).name
         (facades.epsBase, facades.scrBase, facades.nrlBase) = (base, base, base)
         facades.eps.refused = refusing ? [EPSRule.patientMismatch.rawValue] : []

@@ -6,16 +6,18 @@ import Primitives
 ///
 /// The rule is the NHS's (GP Connect, "Register a patient"): the date of birth is the same; or two of
 /// its three parts are, with the first three characters of the family name and the first of the given name.
+/// That passes anybody with the same birthday, so at most one of date, family name, given name and gender may differ too.
 package enum CrossCheck: Sendable {
     case verified
     case mismatch
     /// Verified, but the registry records a birth order and no such given name. The published rule cannot tell twins apart.
     case possibleTwin
 
-    /// The parts of a registered Patient that the check reads. The names stay text, since an equal date needs none.
+    /// The parts of a registered Patient that the check reads.
     package struct Details: Hashable, Sendable {
         package let birthDate: String?
-        /// The JSON of `Patient.name`; empty if there is none.
+        /// The JSON of `Patient.name`, followed by an element that has only the `gender`; empty if there is neither.
+        /// In this form, a member of release 0.5.0 can send and receive it.
         package let names: Bytes
         package let hasBirthOrder: Bool
 
@@ -34,12 +36,18 @@ package enum CrossCheck: Sendable {
             if case .number(let order)? = members["multipleBirthInteger"] {
                 isSibling = (1...7).contains(Int(order) ?? 0)
             }
+            var list: Bytes = names ?? members["name"]?.serialized() ?? []
+            if let gender = CrossCheck.gender(members["gender"]) {
+                let start: Bytes = list.count > 2 ? list.dropLast() + ",".utf8 : Bytes("[".utf8)
+                list = start + #"{"gender":"\#(gender)"}]"#.utf8
+            }
             self.init(
-                birthDate: members["birthDate"]?.string,
-                names: names ?? members["name"]?.serialized() ?? [], hasBirthOrder: isSibling)
+                birthDate: members["birthDate"]?.string, names: list, hasBirthOrder: isSibling)
         }
 
-        private static let scalars = ["birthDate", "multipleBirthBoolean", "multipleBirthInteger"]
+        private static let scalars = [
+            "birthDate", "gender", "multipleBirthBoolean", "multipleBirthInteger",
+        ]
     }
 
     /// A field that either side lacks is not compared.
@@ -47,12 +55,9 @@ package enum CrossCheck: Sendable {
     /// - Parameter records: all of the person's merged records. Any of their dates and names may match.
     package init(_ sent: JSONValue, _ records: [Details]) {
         let born: String? = sent["birthDate"]?.string
-        if let born, let first = records.first, !first.hasBirthOrder, first.birthDate == born {
-            self = .verified
-            return
-        }
         let ours: [Name] = Name.all(in: sent["name"])
-        let theirs: [Name] = records.flatMap { Name.all(in: try? JSONParser.parse($0.names)) }
+        let lists: [JSONValue?] = records.map { try? JSONParser.parse($0.names) }
+        let theirs: [Name] = lists.flatMap(Name.all)
         func anyNames(_ agree: (Name, Name) -> Bool) -> Bool {
             ours.isEmpty || theirs.isEmpty
                 || ours.contains { own in theirs.contains { agree(own, $0) } }
@@ -65,13 +70,25 @@ package enum CrossCheck: Sendable {
         // A partial date that agrees is no exact match, so it needs the name too.
         let isExact: Bool = dates.contains { $0.equal == 3 }
         let isNear: Bool = dates.isEmpty || dates.contains { $0.equal == 2 || $0.different == 0 }
-        guard isExact || isNear && anyNames({ $0.starts(like: $1) }) else {
+        let genders: [String] = lists.compactMap { Self.gender($0?.array?.last?["gender"]) }
+        let isSameGender: Bool =
+            genders.isEmpty || Self.gender(sent["gender"]).map(genders.contains) != false
+        let isSameDate: Bool = dates.isEmpty || dates.contains { $0.different == 0 }
+        let others: Int = [isSameDate, isSameGender].count { !$0 }
+        guard isExact || isNear && anyNames({ $0.starts(like: $1) }), others < 2,
+            anyNames({ others + $0.differences(from: $1) < 2 })
+        else {
             self = .mismatch
             return
         }
         let isOther: Bool =
             records.contains { $0.hasBirthOrder } && !anyNames { $0.sharesGivenName(with: $1) }
         self = isOther ? .possibleTwin : .verified
+    }
+
+    /// `other` and `unknown` contradict nothing.
+    private static func gender(_ value: JSONValue?) -> String? {
+        value?.string.flatMap { $0 == "male" || $0 == "female" ? $0 : nil }
     }
 
     private static func parts(of date: String) -> [Substring] {
@@ -109,11 +126,19 @@ package enum CrossCheck: Sendable {
         }
 
         func starts(like other: Name) -> Bool {
-            let starts = Set(family.map { $0.prefix(3) })
-            return
-                (family.isEmpty || other.family.isEmpty
-                || other.family.contains { starts.contains($0.prefix(3)) })
+            sharesFamilyName(with: other)
                 && (given.isEmpty || other.given.isEmpty || given[0].first == other.given[0].first)
+        }
+
+        /// How many of the family name and the given name differ.
+        func differences(from other: Name) -> Int {
+            [sharesFamilyName(with: other), sharesGivenName(with: other)].count { !$0 }
+        }
+
+        private func sharesFamilyName(with other: Name) -> Bool {
+            family.isEmpty || other.family.isEmpty
+                || family.contains { own in other.family.contains { $0.prefix(3) == own.prefix(3) }
+                }
         }
 
         /// One name's first word must be in the other, whole or shortened. Twins may share a middle name.
