@@ -543,7 +543,7 @@ let package = Package(
                 "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", "NHSRecords", "RPC", "Transfers", httpTypes, httpClient, nioHTTP1,
                 "AccessModel",
-                "NHSAPI", "TimeZones", nioCore,
+                "NHSAPI", "NHSStore", "Cryptography", "TimeZones", nioCore,
                 nioPosix,
                 log,
             ], exclude: ["NHS/Rules", "Lives/Script"], swiftSettings: strict),

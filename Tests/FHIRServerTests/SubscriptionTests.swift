@@ -485,7 +485,7 @@ private struct PatientTopic: TopicProvider {
     @Test func aMergedRecordsRestrictionHoldsInEvents() async throws {
         try await withIndexedFHIR({
             $0.validation = .off
-            $0.facades = NHSFacades().all()
+            $0.facades = NHSFacades(isSandbox: true).all()
             $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
         }) { fhir in
             let (old, new) = ("9990000018", "9990000026")

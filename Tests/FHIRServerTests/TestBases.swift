@@ -78,7 +78,7 @@ func withServices(
 ) async throws {
     let (gatekeeper, bases) = (TestGatekeeper(), TestBases(layout))
     gatekeeper.state.withLock { $0.policy = .enforced }
-    var (settings, facades) = (FHIRServerSettings(), NHSFacades())
+    var (settings, facades) = (FHIRServerSettings(), NHSFacades(isSandbox: true))
     (facades.epsBase, facades.scrBase, facades.nrlBase) = (bases.name, bases.name, bases.name)
     settings.facades = facades.all()
     settings.gatekeeper = gatekeeper

@@ -1,4 +1,6 @@
+import FHIRServer
 import NHSRecords
+import NHSStore
 
 /// What a facade implements, from which its OpenAPI 3.0 document is made.
 struct APIDescription {
@@ -32,6 +34,10 @@ struct APIDescription {
             "X-Request-ID", "Unique to the request. Keep it when you retry", .uuid, isRequired: true
         )
         static let correlationID = header("X-Correlation-ID", "Returned in the response")
+        static let confirmation = header(
+            PatientDoubt.header,
+            "The reason, in up to 200 bytes, why the patient is right although PDS has other details. It is audited"
+        )
     }
 
     struct Response {

@@ -3,6 +3,7 @@ import FHIRDatabase
 import FHIRServer
 import JSON
 import NHSRecords
+import NHSStore
 
 extension FacadeRequest {
     /// `X-Request-ID` in lower case.
@@ -23,6 +24,18 @@ extension FacadeRequest {
             for at in 0..<count { bytes[at] |= 0x20 }
             return count
         }
+    }
+
+    /// The reason for which the caller confirms the patient, whatever PDS says; nil if the caller does not.
+    func confirmation() throws(ServiceError) -> String? {
+        guard let reason = header(PatientDoubt.header) else { return nil }
+        guard reason.utf8.count <= 200, reason.count(where: \.isLetter) >= 2 else {
+            throw ServiceError(
+                .invalidValue,
+                "The header \(PatientDoubt.header) must state the reason, in 2 letters to 200 bytes"
+            )
+        }
+        return reason
     }
 
     func requireNoQuery(_ code: ServiceError.Code) throws(ServiceError) {

@@ -9,11 +9,14 @@ package struct NHSFacades {
     package var epsBase: String = FHIRBase.builtInName
     package var scrBase: String = FHIRBase.builtInName
     package var odsBase: String = FHIRBase.builtInName
-    package var eps = EPSSettings()
+    package var eps: EPSSettings
     /// Whether the SCR refuses an upload whose patient does not match PDS.
-    package var scrRefusesMismatch = false
+    package var scrRefusesMismatch: Bool
 
-    package init() {}
+    /// - Parameter isSandbox: the data is invented, so the clinical rules start as warnings.
+    package init(isSandbox: Bool = false) {
+        (eps, scrRefusesMismatch) = (EPSSettings(isSandbox: isSandbox), !isSandbox)
+    }
 
     /// Create them once for a process: they hold the lock that orders its allocations of NHS numbers.
     package func all() -> [any FHIRFacade] {

@@ -41,7 +41,8 @@ package struct ArchivedChange {
         else {
             throw ServiceError(.invalidValue, "It is not a prescription")
         }
-        if let step = new.steps.dropFirst(expected?.steps.count ?? 0).first {
+        let known: Int = expected?.steps.count ?? 0
+        if let step = new.steps.dropFirst(known).first {
             let received = try Self.received(step, of: new, zone, bundle)
             if expected == nil, case .order(let order) = received.message.content {
                 expected = Prescription(order, id: new.id, received)
@@ -51,6 +52,11 @@ package struct ArchivedChange {
             } else {
                 try expected?.apply(received)
                 expected?.withhold(step.items.indices.filter { step.items[$0] == .expired })
+            }
+            // The archive does not show the settings or PDS at the time. Only a confirmation allows more, so it needs a review.
+            for index in new.steps.indices.dropFirst(max(1, known))
+            where new.steps[index].cause != nil && index < expected?.steps.count ?? 0 {
+                expected?.steps[index].reason = new.steps[index].reason
             }
         } else if expected?.followsNomination == true {
             expected?.nominated = new.nominated

@@ -38,8 +38,10 @@ package struct ClusterSettings: Hashable, Sendable {
             switch self {
             case .pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase: KeyspaceID.fhir.name
             case .timeZone: "UTC"
-            case .baseURL, .epsRefuse, .epsAuthorities, .epsRevocationLists, .epsSignaturesFrom: ""
-            case .epsReinstated, .scrRefuse, .documentBucket, .documentFolder: ""
+            case .epsRefuse: "all"
+            case .scrRefuse: "patient-mismatch"
+            case .baseURL, .epsAuthorities, .epsRevocationLists, .epsSignaturesFrom: ""
+            case .epsReinstated, .documentBucket, .documentFolder: ""
             case .documentThreshold: "256KiB"
             case .documentSizeMax: "4GiB"
             case .documentTotalMax: "\(ClusterSettings.backedUpDocumentBytesMax >> 40)TiB"
@@ -70,8 +72,6 @@ package struct ClusterSettings: Hashable, Sendable {
         }
         /// Whether its value is a list of certificates.
         package var holdsCertificates: Bool { self == .epsAuthorities }
-        /// The setting that records when this one first had a value.
-        package var firstSetAt: Name? { self == .epsAuthorities ? .epsSignaturesFrom : nil }
         package var bytesMax: Int { holdsCertificates ? 32 << 10 : ClusterSettings.bytesMax }
 
         /// A value as logs, metrics and tables show it.
@@ -87,6 +87,9 @@ package struct ClusterSettings: Hashable, Sendable {
             case (.receiptRetention, ..<1): "is under a day, and a later retry is applied again"
             case (.epsRetention, ..<30):
                 "is under 30 days, and a removed prescription cannot be tracked or corrected"
+            case (.epsRefuse, _)
+            where value.contains("over-supply") || value.contains("foreign-cancellation"):
+                "cannot refuse over-supply or foreign-cancellation: a supply and a cancellation are always recorded"
             case (.epsUncollected, 29...):
                 "is over 28 days, so a patient can go without a medicine for a month before the prescriber is notified"
             case (.documentTotalMax, _)

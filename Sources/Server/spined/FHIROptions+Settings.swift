@@ -10,6 +10,7 @@ import Primitives
 import RPC
 import RecordModel
 import StoreAPI
+import Threading
 
 /// The flags that the cluster also stores (docs/reference/settings.md).
 extension FHIROptions {
@@ -96,18 +97,19 @@ extension FHIROptions {
 
     /// - Parameter used: has passed `check`.
     func update(
-        to used: ClusterSettings, signatures: SignatureState, documents: DocumentSettings?,
+        to used: ClusterSettings, isSandbox: Bool, signatures: SignatureState,
+        documents: DocumentSettings?,
         origins: (_ baseURL: String?) -> OriginPolicy
     )
         -> SettingsUpdates.Update
     {
-        var services = NHSFacades()
+        var services = NHSFacades(isSandbox: isSandbox)
         (services.pdsBase, services.nrlBase) = (used[.pdsBase], used[.nrlBase])
         (services.epsBase, services.scrBase) = (used[.epsBase], used[.scrBase])
-        (services.odsBase, services.eps) = (used[.odsBase], EPSSettings(used))
+        (services.odsBase, services.eps) = (used[.odsBase], EPSSettings(used, isSandbox: isSandbox))
         services.eps.recoveryHours = Int(epsRecoveryWindow)
         services.eps.signatures = signatures
-        services.scrRefusesMismatch = !used[.scrRefuse].isEmpty
+        if let stored = used.values[.scrRefuse] { services.scrRefusesMismatch = !stored.isEmpty }
         let url: String? = used[.baseURL].isEmpty ? nil : used[.baseURL]
         let (facades, zone, policy) = (
             services.all(), LocalZone(named: used[.timeZone]) ?? .utc, origins(url)
@@ -117,7 +119,8 @@ extension FHIROptions {
             receipts: ClusterSettings.seconds(used[.receiptRetention]))
         let uncollected: Int64? = ClusterSettings.seconds(used[.epsUncollected])
         let urgent: Int64? = ClusterSettings.seconds(used[.epsUncollectedUrgent])
-        return {
+        return { [eps = services.eps] in
+            $0.database.serviceSettings = eps
             ($0.database.retention, $0.database.documents) = (retention, documents)
             if let uncollected { $0.database.uncollectedSeconds = uncollected }
             if let urgent { $0.database.urgentUncollectedSeconds = urgent }
@@ -130,12 +133,29 @@ extension FHIROptions {
 
 extension EPSSettings {
     /// - Parameter used: has passed `FHIROptions.check`.
-    init(_ used: ClusterSettings) {
-        self.init()
-        let named = used[.epsRefuse].split(separator: ",").map(String.init)
-        refused = Set(named == ["all"] ? Self.rules : named)
+    init(_ used: ClusterSettings, isSandbox: Bool = false) {
+        self.init(isSandbox: isSandbox)
+        if let named = used.values[.epsRefuse]?.split(separator: ",").map(String.init) {
+            refused = Set(named == ["all"] ? Self.rules : named)
+        }
         authorities = try? TrustedAuthorities(text: used[.epsAuthorities])
         signaturesFrom = (DateInterval(used[.epsSignaturesFrom], zone: .utc)?.lower ?? 0) / 1_000
+        let trust: String = used[.epsAuthorities] + " " + used[.epsReinstated]
+        trustDigest = "\(CRC32C.checksum(Bytes(trust.utf8)))"
         preparesSHA1 = used[.epsSignatureAlgorithm] == "RS1"
+    }
+}
+
+extension FHIROptions {
+    /// A time in the future would turn the verification of new orders off.
+    static func admitSignaturesFrom(_ name: ClusterSettings.Name, _ settings: ClusterSettings)
+        throws
+    {
+        guard name == .epsSignaturesFrom,
+            EPSSettings(settings).signaturesFrom > wallClockMicroseconds() / 1_000
+        else { return }
+        throw ValidationError(
+            "the time must not be in the future, because only a member with --sandbox accepts unverified orders"
+        )
     }
 }

@@ -320,7 +320,8 @@ struct Spined: AsyncParsableCommand {
         let follower = await SettingsFollower(
             store: store, flags: fhirOptions.flags(isEncrypted: configuration.encryption != nil),
             logger: logger, check: FHIROptions.check
-        ) {
+        ) { [isSandbox = safety.sandbox] in
+            if !isSandbox { try FHIROptions.admitSignaturesFrom($0, $1) }
             try RevocationFiles.admit($0, $1)
             try DocumentSettings.admit($0, $1)
         }
@@ -329,11 +330,12 @@ struct Spined: AsyncParsableCommand {
         defer { watching.cancel() }
         node.addMetrics { follower.metrics() + revocations.metrics() }
         let update: @Sendable (ClusterSettings) -> SettingsUpdates.Update = {
-            [fhirOptions, origins] used in
+            [fhirOptions, origins, isSandbox = safety.sandbox] used in
             revocations.settingsChanged.notify()
             let documents = DocumentSettings(used, cluster: store, logger: logger)
             return fhirOptions.update(
-                to: used, signatures: revocations.signatures, documents: documents
+                to: used, isSandbox: isSandbox, signatures: revocations.signatures,
+                documents: documents
             ) {
                 origins.policy(node, access: access, fhirURLs: fhirURLs, fhirBaseURL: $0)
             }

@@ -73,7 +73,8 @@ final class LifeObserver {
         let channel = channel(of: request)
         let name = "\(caller.kind) \(request.method) \(request.path)"
         gatekeeper.state.withLock { ($0.events, $0.requests) = ([], []) }
-        var reply = try await response(to: request, as: caller, on: channel)
+        var reply = try await response(
+            to: LifeSigner.shared.get().signing(request), as: caller, on: channel)
         reply.audited = gatekeeper.state.withLock(\.events)
         reply.markers = markers(in: reply.bytes)
         let routes = coverage.routes(of: request, on: channel)

@@ -1,6 +1,7 @@
 import FHIRDatabase
 import FHIRServer
 import Foundation
+import NHSAPI
 import Synchronization
 import Testing
 
@@ -26,9 +27,15 @@ import Testing
         _ layout: ServiceLayout, _ mode: RecordPolicy.Mode, seed: Int,
         _ test: @Sendable (LifePlayer) async throws -> Void
     ) async throws {
+        // The defaults, with the one setting that they need.
+        var facades = NHSFacades()
+        let base: String = TestBases(layout).name
+        (facades.epsBase, facades.scrBase, facades.nrlBase) = (base, base, base)
+        facades.eps.authorities = try LifeSigner.shared.get().authorities
         try await withServices(
             layout,
             {
+                ($0.facades, $0.database.serviceSettings) = (facades.all(), facades.eps)
                 $0.smart = SMARTConfiguration()
                 $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
             }

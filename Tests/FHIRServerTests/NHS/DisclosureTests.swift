@@ -16,7 +16,7 @@ private struct ForgetfulFacade: FHIRFacade {
     let base = FHIRBase.builtInName
     let mount = "/forgetful"
     let contentType = "application/json"
-    let service = NHSFacades().all()[0].service
+    let service = NHSFacades(isSandbox: true).all()[0].service
 
     func operation(for request: FacadeRequest) throws -> FacadeOperation {
         let (way, number) = (request.path[0], request.path[1])

@@ -70,16 +70,15 @@ import Testing
         }
     }
 
-    @Test(arguments: [false, true]) func aForeignOneFollowsTheSetting(isRefused: Bool) async throws
-    {
-        var facades = NHSFacades()
-        facades.eps.refused = isRefused ? ["foreign-cancellation"] : []
+    @Test func aForeignOneAppliesWhateverTheSetting() async throws {
+        var facades = NHSFacades(isSandbox: true)
+        facades.eps.refused = ["foreign-cancellation"]
         try await withServices(.shared, { $0.facades = facades.all() }) { admin, _, _ in
             let eps = PrescriptionClient(admin: admin, rights: "spine/eps.prescriber:Y88888")
             try await eps.send("cancellation{'entry/4/resource/identifier/0/value':'Y88888'}", 1)
             let ordered = try await eps.send("nominated", 1)
-            #expect(ordered.says("from Y88888") && ordered.says("is not applied") == isRefused)
-            #expect(try await eps.download("FA001") == (isRefused ? [1] : []))
+            #expect(ordered.says("from Y88888") && ordered.says("The item is cancelled"))
+            #expect(try await eps.download("FA001") == [])
         }
     }
 

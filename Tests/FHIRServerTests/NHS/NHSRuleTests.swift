@@ -8,7 +8,7 @@ import Testing
 @Suite struct NHSRuleTests {
     private func run(_ table: String, gatekeeper: TestGatekeeper? = nil) async throws {
         var settings = FHIRServerSettings()
-        settings.facades = NHSFacades().all()
+        settings.facades = NHSFacades(isSandbox: true).all()
         settings.gatekeeper = gatekeeper
         settings.checksReferences = table == "eps"
         try await withFHIR(settings) { fhir in

@@ -34,10 +34,13 @@ import Testing
 
     @Test func anOpenIssueIsQueuedOrHeldOrListedAndHasAWayOut() throws {
         let causes = try explore(share: Self.isLarge ? 1 : 7)
-        // No message leads to these.
+        // No message leads to the first three, and the others come from the rules beyond the life cycle.
         #expect(
             Set(PrescriptionException.Cause.allCases).subtracting(causes)
-                == [.damaged, .recoveryHold, .blocked])
+                == [
+                    .damaged, .recoveryHold, .blocked, .signature, .withheld, .patientMismatch,
+                    .legalLimit, .overSupply, .cancelledElsewhere,
+                ])
     }
 
     @Test(arguments: [

@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct ServiceRuleTests {
     @Test func aBaseHasTheOwnersOfItsRecordsInTheOrderOfTheirRoles() {
-        var (settings, facades) = (FHIRServerSettings(), NHSFacades())
+        var (settings, facades) = (FHIRServerSettings(), NHSFacades(isSandbox: true))
         (facades.nrlBase, facades.scrBase, facades.epsBase) = ("fhir-a", "fhir-a", "fhir-a")
         facades.odsBase = "fhir-b"
         settings.facades = facades.all()

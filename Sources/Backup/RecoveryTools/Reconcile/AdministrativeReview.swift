@@ -58,8 +58,7 @@ struct AdministrativeReview {
             if !part.isStalled { state.add(sealed.metadata.retention ?? .initial(of: id), of: id) }
         }
         let settings = try ClusterSettings(archived: manifest.settings, in: entry.key)
-        // The server derives this one from another.
-        for name in ClusterSettings.Name.allCases where name != .epsSignaturesFrom {
+        for name in ClusterSettings.Name.allCases {
             state[.setting(name)] = settings[name]
         }
         return state

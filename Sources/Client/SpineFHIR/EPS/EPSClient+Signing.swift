@@ -34,8 +34,9 @@ extension EPSClient {
         var unsigned = order
         unsigned.body["entry"] = FHIRJSON(
             order.body["entry"].elements.filter { $0["resource"]["resourceType"] != "Provenance" })
-        var request = Request.facade(
-            .POST, "fhir-prescribing/FHIR/R4/$prepare", body: unsigned.body)
+        var request = try Request.facade(
+            .POST, "fhir-prescribing/FHIR/R4/$prepare", body: unsigned.body
+        ).confirmingPatient(because: order.patientConfirmation)
         request.repetition = .read
         let prepared = try PreparedOrder(await client.send(request).body)
         let certificates = try await signer.certificates

@@ -15,8 +15,9 @@ public struct EPSClient: Sendable {
 
     /// Sends a message, which takes effect exactly once. After `outcomeUnknown`, send the same value again.
     public func send<Reply>(_ message: EPSMessage<Reply>) async throws(FHIRError) -> Reply {
-        let request = Request.facade(
-            .POST, message.destination.rawValue, requestID: message.requestID, body: message.body)
+        let request = try Request.facade(
+            .POST, message.destination.rawValue, requestID: message.requestID, body: message.body
+        ).confirmingPatient(because: message.patientConfirmation)
         let response: Response
         do {
             response = try await client.send(request)
@@ -91,6 +92,9 @@ public struct EPSMessage<Reply: Sendable>: Sendable {
     public var body: FHIRJSON
     /// The `X-Request-ID`, by which the server recognises a repetition.
     public var requestID = UUID()
+    /// For an order whose patient is right although PDS has other details: the reason, in up to 200 bytes. Set it before
+    /// you sign, and only for a prescriber who has checked. It is audited, and listed as an exception.
+    public var patientConfirmation: String?
     let destination: Destination
     let reply: @Sendable (_ sent: FHIRJSON, _ response: Response) throws(FHIRError) -> Reply
 }

@@ -22,6 +22,10 @@ public struct PrescriptionException: Sendable, Hashable {
         public static let heldByClosedPharmacy = Self(rawValue: "held-by-closed-pharmacy")
         /// A pharmacy has reported a supply of an issue that was taken from it.
         public static let possibleDoubleSupply = Self(rawValue: "possible-double-supply")
+        /// A pharmacy has reported a supply that breaks a rule, such as a legal limit.
+        public static let irregularSupply = Self(rawValue: "irregular-supply")
+        /// The prescriber has confirmed a patient whose details do not match PDS.
+        public static let patientConfirmed = Self(rawValue: "patient-confirmed")
 
         /// The code.
         public var description: String { rawValue }

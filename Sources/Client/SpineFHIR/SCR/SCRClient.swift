@@ -90,8 +90,24 @@ public struct SCRClient: Sendable {
     public func upload(_ summary: some Encodable, requestID: UUID = UUID()) async throws(FHIRError)
         -> [String]
     {
+        try await upload(summary, patientConfirmation: nil, requestID: requestID)
+    }
+
+    /// The same for a patient who is right although PDS has other details.
+    ///
+    /// - Parameter patientConfirmation: the reason, in up to 200 bytes, from a clinician who has checked. It is audited.
+    @discardableResult
+    public func upload(
+        _ summary: some Encodable, patientConfirmation: String?, requestID: UUID = UUID()
+    )
+        async throws(FHIRError) -> [String]
+    {
         do throws(FHIRError) {
-            return try await post("Bundle", FHIRJSON(encoding: summary), requestID)
+            let request = try Request.facade(
+                .POST, Self.root + "Bundle", requestID: requestID, body: FHIRJSON(encoding: summary)
+            )
+            return try await client.send(request.confirmingPatient(because: patientConfirmation))
+                .warnings
         } catch var failure {
             if failure.code == .refused, failure.serviceCode == "RESOURCE_VERSION_MISMATCH" {
                 failure.code = .conflict

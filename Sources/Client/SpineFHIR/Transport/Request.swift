@@ -36,6 +36,16 @@ struct Request: Sendable {
         )
     }
 
+    func confirmingPatient(because reason: String?) throws(FHIRError) -> Request {
+        guard let reason else { return self }
+        guard reason.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else {
+            throw .invalid("the reason for confirming a patient must be one line of text")
+        }
+        var request = self
+        request.headers.replaceOrAdd(name: "X-Confirm-Patient", value: reason)
+        return request
+    }
+
     func url(at base: BaseURL) -> String {
         (isFacade ? base.root : base.url) + (target.isEmpty ? "" : "/" + target)
     }

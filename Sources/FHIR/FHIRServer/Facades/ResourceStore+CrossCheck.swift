@@ -26,6 +26,11 @@ extension ResourceStore {
         }
     }
 
+    /// Audits a write whose sender has confirmed the patient in spite of a mismatch.
+    package func noteConfirmation(reason: String) {
+        service.audit?.noteMismatchOverride(reason: reason)
+    }
+
     /// Audits a read whose response tells something of the patient, but discloses no resource.
     package func cite(nhsNumber: String) { service.audit?.note(patients: [nhsNumber]) }
 }

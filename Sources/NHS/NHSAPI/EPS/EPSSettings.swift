@@ -13,17 +13,30 @@ package struct EPSSettings: Sendable {
 
     /// The length of the `RecoveryWindow`.
     package var recoveryHours = 168
+    /// Only a sandbox accepts an order that it has not verified.
+    package let isSandbox: Bool
     /// The rules whose warnings are refusals.
-    package var refused: Set<String> = []
-    /// nil turns the verification of signatures off.
+    package var refused: Set<String>
+    /// With nil, a sandbox verifies no signature, and any other server refuses orders and releases.
     package var authorities: TrustedAuthorities?
     /// In milliseconds. An order that arrived earlier is released with a warning if its signature does not verify.
     package var signaturesFrom: Int64 = 0
     /// Whether `$prepare` asks for RS1.
     package var preparesSHA1 = false
+    /// Of the settings that name the authorities and the reinstated certificates.
+    package var trustDigest = ""
     package var signatures = SignatureState()
 
-    package init() {}
+    package init(isSandbox: Bool = false) {
+        (self.isSandbox, refused) = (isSandbox, isSandbox ? [] : Set(Self.rules))
+    }
+
+    func refuses(_ rule: EPSRule) -> Bool { refused.contains(rule.rawValue) }
+
+    /// It changes with each setting that decides whether a release is refused.
+    var releaseBasis: String {
+        "\(isSandbox) \(refused.sorted().joined(separator: ",")) \(signaturesFrom) \(trustDigest)"
+    }
 }
 
 /// The part of signature verification that belongs to one member, and outlives changes of the settings.

@@ -13,8 +13,12 @@ final class MessageReview {
     private let store: ResourceStore
     /// A release's are left to `ResourceStore.released`, which adds them to the order.
     private var warnings: [EPSWarning] = []
+    /// Of a claim for another patient.
+    private var claimRefusal: ServiceError?
     /// Of a release.
     private var signature: SignatureCheck?
+    /// It is a notification, and the order's signature does not verify.
+    private var isUnsignedSupply = false
 
     /// - Parameter prescription: its last step is the call's, unless that repeats a cancellation.
     init(
@@ -44,35 +48,38 @@ final class MessageReview {
         var found: EPSWarning?
         switch call.message.content {
         case .order: found = store.patientWarning(of: call.message, read.patient)
+        case .claim where !prescription.isOf(call.message, read.identity):
+            // The response has its own warning.
+            claimRefusal = EPSWarning(
+                .patientMismatch, "The claim's NHS number is not that of the prescription"
+            ).refusal(under: call.settings.refused)
         case .dispense:
             found =
-                read.order.flatMap { store.patientWarning(ofOrder: $0.resource, read.patient) }
+                read.order.flatMap {
+                    store.patientWarning(ofOrder: $0.resource, of: prescription, read.patient)
+                }
                 ?? store.patientWarning(of: call.message, read.patient)
         default: break
         }
-        if let found { warnings.insert(found, at: 0) }
+        if let found { warnings.insert(found.waived(if: prescription.isPatientConfirmed), at: 0) }
     }
 
     private func checkSignature() throws {
         var texts: [String] = []
         switch (call.message.content, read.order) {
         case (.order, _):
-            var settings = call.settings
-            // The retry of a stored order must not say that it was refused.
-            if read.stored != nil {
-                settings.refused.remove(EPSSettings.SignatureRule.signature.rawValue)
-            }
-            texts = try settings.signatureWarnings(
-                forOrder: call.message.body, receivedAt: prescription.steps[0].time)
+            texts = try call.settings.signatureWarnings(
+                forOrder: call.message.body, receivedAt: prescription.steps[0].time,
+                isStored: read.stored != nil)
         case (.release, let order?):
             signature = try store.checkSignature(
                 of: order, prescription, read.patient, call.settings)
         case (.dispense, let order?):
             // A supply that has happened is recorded, even if the signature cannot be checked now.
             do throws(ServiceError) {
-                texts = try store.checkSignature(
-                    of: order, prescription, read.patient, call.settings
-                ).warnings
+                let check: SignatureCheck = try store.checkSignature(
+                    of: order, prescription, read.patient, call.settings)
+                (texts, isUnsignedSupply) = (check.warnings, check.failure != nil)
             } catch {
                 texts = [
                     "The supply is recorded, but the signature was not checked. \(error.diagnostics)"
@@ -88,15 +95,29 @@ final class MessageReview {
 
     /// Applies `eps-refuse`. For a release, `Prescription.enforce` has done that item by item.
     func enforce() throws(ServiceError) {
-        if case .release = call.message.content {
-            guard let order = read.order else { return }
-            return try store.requireSamePatient(
-                in: order, for: prescription, read.patient, call.settings)
+        switch call.message.content {
+        case .release:
+            if let order = read.order {
+                try store.requireSamePatient(
+                    in: order, for: prescription, read.patient, call.settings)
+            }
+        case .order: try call.settings.enforce(onOrder: warnings)
+        case .claim:
+            let late: [ServiceError] = warnings.compactMap {
+                $0.refusal(under: call.settings.refused)
+            }
+            if let refusal = claimRefusal ?? late.first { throw refusal }
+        // A supply has happened, whoever got it, and the others only prevent one.
+        case .dispense, .cancel, .giveBack, .withdraw, .free: break
         }
-        // A supply that has happened is recorded, whoever got it.
-        for warning in warnings where warning.rule != .patientMismatch || !call.message.needsOrder {
-            if let refusal = warning.refusal(under: call.settings.refused) { throw refusal }
-        }
+    }
+
+    /// Of a notification, the most serious rule that it has broken. A sandbox counts only those that refuse there.
+    var breach: PrescriptionException.Cause? {
+        guard case .dispense = call.message.content else { return nil }
+        if isUnsignedSupply { return .signature }
+        return warnings.compactMap(\.rule)
+            .first { !call.settings.isSandbox || call.settings.refuses($0) }?.cause
     }
 
     /// Of the last step, if that is a cancellation. Its response is `response(_:at:)`.
@@ -141,18 +162,41 @@ final class MessageReview {
     }
 }
 
+extension EPSSettings {
+    /// Applies `eps-refuse` to an order, signed or not.
+    func enforce(onOrder warnings: [EPSWarning]) throws(ServiceError) {
+        for warning in warnings {
+            guard var refusal = warning.refusal(under: refused) else { continue }
+            if warning.rule == .patientMismatch {
+                refusal.diagnostics += ". \(PatientDoubt.advice)"
+            }
+            throw refusal
+        }
+    }
+}
+
 extension ResourceStore {
     /// Applies `eps-refuse patient-mismatch` to a release. A pharmacy can always download again what it holds.
     func requireSamePatient(
         in order: StoredMessage, for prescription: Prescription, _ patient: ResolvedPatient,
         _ settings: EPSSettings
     ) throws(ServiceError) {
-        guard settings.refused.contains(EPSRule.patientMismatch.rawValue),
-            prescription.steps.last?.kind == .release,
-            let refusal = patientWarning(ofOrder: order.resource, patient)?.refusal(
-                under: settings.refused)
+        guard prescription.steps.last?.kind == .release,
+            let refusal = mismatch(in: order, of: prescription, patient, settings)
         else { return }
         throw refusal
+    }
+
+    /// The refusal of a stored order that is about another person. A very restricted patient's is not refused, because
+    /// the prescriber could not be told why, and the outcome would depend on the pharmacy's rights.
+    func mismatch(
+        in order: StoredMessage, of prescription: Prescription, _ patient: ResolvedPatient,
+        _ settings: EPSSettings
+    ) -> ServiceError? {
+        guard settings.refuses(.patientMismatch), patient.identity?.restriction != .veryRestricted
+        else { return nil }
+        return patientWarning(ofOrder: order.resource, of: prescription, patient)?
+            .refusal(under: settings.refused)
     }
 
     /// The header names only the rules, since the texts of a whole download could exceed a client's limit.

@@ -81,7 +81,8 @@ extension PrescriptionsAPI {
         let prepare = APIDescription.Operation(
             id: "prepare", route: "POST /$prepare",
             summary: "Get what the prescriber signs, for an order without its Provenance",
-            scopes: Self.prescribing.scopes, body: PrescriptionSchemas.prescribing,
+            scopes: Self.prescribing.scopes, parameters: [.confirmation],
+            body: PrescriptionSchemas.prescribing,
             responses: [.init(200, "Nothing is stored", PrescriptionSchemas.prepared)],
             errors: [400: [.tooFewValues, .tooManyValues, .prescriptionExpired]])
         let free = APIDescription.Operation(
@@ -116,7 +117,8 @@ extension PrescriptionsAPI {
         return .init(
             id: "prescribe", route: "POST /$process-message",
             summary: "Order a prescription, or cancel one of its items",
-            scopes: ["spine/eps.prescriber:ODS"], body: PrescriptionSchemas.prescribing,
+            scopes: ["spine/eps.prescriber:ODS"], parameters: [.confirmation],
+            body: PrescriptionSchemas.prescribing,
             responses: [
                 .init(200, "The order is stored", .outcome),
                 .init(200, "The item is cancelled", cancellation),

@@ -49,12 +49,10 @@ extension PrescriptionsAPI {
         let received = call.received(try call.receipt(), at: now, for: patient, nil, store)
         let doubts: [EPSWarning] = await store.patientWarnings(ofUnsigned: message)
         let warnings =
-            doubts
+            doubts.map { $0.waived(if: call.confirmation != nil) }
             + Prescription(order, id: id, received).warnings(
                 order: message.body.with("entry", items: entries), zone: store.zone)
-        for warning in warnings {
-            if let refusal = warning.refusal(under: settings.refused) { throw refusal }
-        }
+        try settings.enforce(onOrder: warnings)
         var response = try settings.prepare(message.body, at: now)
         response.body = store.warned(response.body, warnings)
         return response

@@ -66,22 +66,35 @@ extension PrescriptionsAPI {
             return try await refusal(
                 error, received, next, read.patient, read.window(of: call), store)
         }
-        if next.steps.dropFirst(stored.prescription.steps.count).dropLast().first?.kind == .release
+        if case .claim = call.message.content,
+            next.steps.dropFirst(stored.prescription.steps.count).first?.kind == .release
         {
             try await checkLostRelease(of: next, call, store)
         }
-        if let order = read.order {
-            let zone = store.zone
-            try order.enforce(call.settings.refused, on: &next, zone: zone)
-            if store.clusterLevel >= .four { next = order.scheduling(next, zone: zone) }
+        let (done, review): (Prescription?, MessageReview)
+        do {
+            if let order = read.order {
+                let zone = store.zone
+                try order.enforce(call.settings.refused, on: &next, zone: zone)
+                if store.clusterLevel >= .four { next = order.scheduling(next, zone: zone) }
+            }
+            done = try next.after(request: receipt.name, digest: receipt.digest)
+            review = try await MessageReview(call, done ?? next, read, store)
+            try review.enforce()
+        } catch let refusal as ServiceError where refusal.status != 503 {
+            if case .release = call.message.content { await store.listRefused([next.id]) }
+            throw refusal
         }
-        let done = try next.after(request: receipt.name, digest: receipt.digest)
-        let review = try await MessageReview(call, done ?? next, read, store)
-        try review.enforce()
         if let outcome, done == nil {
             return await response(review, outcome, at: received.time, call.message, next, store)
         }
-        if review.failsRelease { return review.response() }
+        if review.failsRelease {
+            await store.listRefused([next.id])
+            return review.response()
+        }
+        if let breach = review.breach, let done {
+            next.noteBreach(breach, inStep: done.steps.count - 1)
+        }
         guard
             try await StoredPrescription.commit(next, after: received, replacing: stored, to: store)
         else { return nil }
@@ -137,7 +150,7 @@ extension PrescriptionsAPI {
         return Self.response(for: error)
     }
 
-    /// After a restore, a notification or claim implies its release. That needs a valid signature like any other.
+    /// After a restore, a claim implies its release. That needs a valid signature like any other.
     private func checkLostRelease(
         of prescription: Prescription, _ call: Call, _ store: ResourceStore
     )
@@ -173,14 +186,18 @@ extension PrescriptionsAPI {
             new = new.scheduled(by: call.message.body, zone: store.zone)
         }
         if store.clusterLevel < .five { new.isUrgent = false }
+        // A confirmation that is not needed must not excuse a later mismatch.
+        if call.confirmation != nil,
+            store.patientWarning(of: call.message, read.patient)?.rule == .patientMismatch
+        {
+            new.confirmPatient()
+        }
         let review = try await MessageReview(call, new, read, store)
         try review.enforce()
-        if let early = read.early {
-            new.apply(
-                early.cancellations, identity: read.identity,
-                refusesForeign: call.settings.refused.contains(EPSRule.foreignCancellation.rawValue)
-            )
+        if new.isPatientConfirmed, let reason = call.confirmation {
+            store.noteConfirmation(reason: reason)
         }
+        if let early = read.early { new.apply(early.cancellations, identity: read.identity) }
         guard
             try await StoredPrescription.commit(
                 new, after: received, replacing: nil, early: read.early, to: store)

@@ -34,7 +34,7 @@ final class PrescriptionsAPI: FHIRFacade {
     let settings: EPSSettings
     let contentType = "application/fhir+json"
 
-    init(side: Side, base: String, settings: EPSSettings = EPSSettings()) {
+    init(side: Side, base: String, settings: EPSSettings) {
         (self.side, self.base, self.settings) = (side, base, settings)
         mount = (side == .combined ? "/electronic-prescriptions" : "/fhir-\(side)") + "/FHIR/R4"
         routes = Self.routes(of: side)
@@ -46,10 +46,14 @@ final class PrescriptionsAPI: FHIRFacade {
         let owner: String
         let requestID: String
         let settings: EPSSettings
+        /// The reason for which a prescriber confirms the patient.
+        let confirmation: String?
 
         init(
-            _ message: PrescriptionMessage, owner: String, requestID: String, settings: EPSSettings
+            _ message: PrescriptionMessage, owner: String, requestID: String, settings: EPSSettings,
+            confirmation: String? = nil
         ) {
+            self.confirmation = confirmation
             self.message = message
             self.owner = owner
             self.requestID = requestID
@@ -140,7 +144,8 @@ final class PrescriptionsAPI: FHIRFacade {
         var call = Call(
             try .read(
                 body, at: endpoint, zone: store.zone, needsSignature: action != .prepare),
-            owner: request.owner, requestID: requestID, settings: settings)
+            owner: request.owner, requestID: requestID, settings: settings,
+            confirmation: endpoint == .prescribe ? try request.confirmation() : nil)
         if endpoint == .free { return try await free(call, by: request.grant, store) }
         let sender: Side = endpoint == .prescribe ? .prescribing : .dispensing
         if let own = try await holdersMessage(of: call, store),

@@ -69,8 +69,14 @@ extension ResourceStore {
 
 /// Times are in milliseconds.
 extension EPSSettings {
+    private static let noAuthorities = ServiceError(
+        .failureToProcess,
+        "EPS cannot verify a signature, so it accepts and releases no order. An operator must name the prescribers' authorities: spinectl settings set eps-authorities FILE"
+    )
+
     /// The response of `$prepare`. Nothing is stored, so any member can take the order.
     func prepare(_ order: JSONValue, at time: Int64) throws(ServiceError) -> FacadeResponse {
+        guard authorities != nil || isSandbox else { throw Self.noAuthorities }
         let algorithm: XMLSignature.Algorithm = preparesSHA1 ? .rs1 : .rs256
         let seconds = Int(time / 1_000)
         do {
@@ -81,14 +87,17 @@ extension EPSSettings {
     }
 
     /// Tells the prescriber what a release would find.
-    func signatureWarnings(forOrder order: JSONValue, receivedAt time: Int64) throws(ServiceError)
-        -> [String]
+    ///
+    /// - Parameter isStored: the retry of a stored order must not say that it was refused.
+    func signatureWarnings(forOrder order: JSONValue, receivedAt time: Int64, isStored: Bool)
+        throws(ServiceError) -> [String]
     {
+        if isStored, authorities == nil, !isSandbox { return [Self.noAuthorities.diagnostics] }
         switch try verdict(on: UnverifiedOrder(order), received: time, time) {
         case .success(let warnings): return warnings
         case .failure(let fault):
             let text = "The signature is invalid: \(fault.reason)"
-            if refused.contains(SignatureRule.signature.rawValue) {
+            if !isStored, !isSandbox || refused.contains(SignatureRule.signature.rawValue) {
                 throw ServiceError(.invalidValue, text)
             }
             return [
@@ -102,6 +111,7 @@ extension EPSSettings {
     {
         let count = isCounted ? 1 : 0
         guard let authorities else {
+            guard isSandbox else { throw Self.noAuthorities }
             signatures.unverified.add(count, ordering: .relaxed)
             return .success([])
         }
@@ -122,6 +132,26 @@ extension EPSSettings {
                 "The order arrived before signatures were enforced, and its signature is not verified: \(error.reason)"
             ])
         }
+    }
+
+    /// Why the release of a prescription would be refused, or its holder could not download it again; nil if not.
+    func obstacle(
+        to prescription: Prescription, _ order: StoredMessage, _ patient: ResolvedPatient,
+        at now: Int64, _ store: ResourceStore
+    ) -> PrescriptionException.Cause? {
+        var settings: EPSSettings = self
+        // The lists must go on while this member lacks the revocations.
+        if (try? revocations()) == nil { settings.signatures = SignatureState() }
+        guard
+            case .success? = try? order.signatureVerdict(
+                for: prescription, settings, at: now, isCounted: false)
+        else { return .signature }
+        guard prescription.currentIssue(at: now).status.isWaiting else { return nil }
+        if store.mismatch(in: order, of: prescription, patient, self) != nil {
+            return .patientMismatch
+        }
+        return order.breaksLimit(among: refused, prescription, at: now, zone: store.zone)
+            ? .legalLimit : nil
     }
 
     private func revocations() throws(ServiceError) -> RevocationCheck? {

@@ -40,7 +40,7 @@ extension ResourceStore {
             order.resource, about: patient, as: PrescriptionResponses.orderProfile
         ) { PrescriptionResponses.released($0.json, of: prescription) }
         var warnings: [EPSWarning] = order.warnings(for: prescription, zone: zone)
-        if let warning = patientWarning(ofOrder: order.resource, patient) {
+        if let warning = patientWarning(ofOrder: order.resource, of: prescription, patient) {
             warnings.insert(warning, at: 0)
         }
         for mark in patient.marks { warnings.append(EPSWarning(nil, mark.notice)) }

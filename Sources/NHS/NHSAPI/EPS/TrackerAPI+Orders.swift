@@ -9,7 +9,7 @@ extension TrackerAPI {
     func signatureWarnings(for prescriptions: [Prescription], _ store: ResourceStore) async throws
         -> [String]
     {
-        guard settings.authorities != nil else { return [] }
+        guard settings.authorities != nil || !settings.isSandbox else { return [] }
         let now = store.milliseconds
         let open: [Prescription] = Self.unfinished(prescriptions, at: now)
         guard !open.isEmpty else { return [] }
@@ -40,7 +40,7 @@ extension TrackerAPI {
             (try view.patient(number, withDetails: true), try Self.orders(of: open, in: view))
         }
         return zip(open, orders).compactMap { prescription, order in
-            order.flatMap { store.patientWarning(ofOrder: $0.resource, patient) }
+            order.flatMap { store.patientWarning(ofOrder: $0.resource, of: prescription, patient) }
                 .map { "\(prescription.id.text): \($0.text)" }
         }
     }

@@ -128,7 +128,7 @@ struct TrackerAPI: FHIRFacade {
         }
         let doubt: EPSWarning? = messages.first {
             $0.id == stored.prescription.steps[0].request?.bundle
-        }.flatMap { store.patientWarning(ofOrder: $0, patient) }
+        }.flatMap { store.patientWarning(ofOrder: $0, of: stored.prescription, patient) }
         let body = try await store.disclose(
             all: [stored.resource] + messages, about: patient, as: TrackerView.profile
         ) { screened, restriction in

@@ -1,7 +1,9 @@
 import FHIRDatabase
 import FHIRServer
 import NHSRecords
+import NHSStore
 import Primitives
+import RecordModel
 import Synchronization
 import Threading
 
@@ -72,8 +74,23 @@ extension ResourceStore {
 
     func exceptionStandard(in directory: OrganisationDirectory) -> ExceptionStandard {
         let caller: ServiceCaller = serviceCaller
-        return ExceptionStandard(
+        var standard = ExceptionStandard(
             now: caller.exceptions.now, uncollectedAfter: caller.uncollectedSeconds * 1_000,
             urgentAfter: caller.urgentUncollectedSeconds * 1_000, directory: directory)
+        standard.withRules = clusterLevel >= .six
+        return standard
+    }
+
+    /// In the order of the IDs.
+    func reviews(of ids: [PrescriptionID], by standard: ExceptionStandard) async throws
+        -> [PrescriptionReview]
+    {
+        var obstacle: PrescriptionReview.Obstacle?
+        if standard.withRules, let settings = serviceCaller.serviceSettings as? EPSSettings,
+            !settings.isSandbox || settings.authorities != nil || !settings.refused.isEmpty
+        {
+            obstacle = { settings.obstacle(to: $0, $1, $2, at: standard.now, self) }
+        }
+        return try await PrescriptionReview.all(ids, by: standard, obstacle, self)
     }
 }

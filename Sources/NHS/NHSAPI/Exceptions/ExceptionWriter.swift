@@ -31,7 +31,7 @@ struct ExceptionWriter {
             .deleteRange(DeleteRangeRequest(range: .key($0)))
         }
         for round in 0..<ResourceStore.attemptsMax {
-            let reviews = try await PrescriptionReview.all(rest, by: standard, store)
+            let reviews = try await store.reviews(of: rest, by: standard)
             rest = []
             for review in reviews {
                 if round == 0, moving != .none,

@@ -143,8 +143,8 @@ struct ExceptionsAPI: FHIRFacade {
         let (rows, next) = try await rows(query, store.serviceCaller)
         var entries: [JSONValue] = []
         if !rows.isEmpty {
-            let reviews = try await PrescriptionReview.all(
-                Array(Set(rows.map(\.id))), by: store.exceptionStandard(), store)
+            let reviews = try await store.reviews(
+                of: Array(Set(rows.map(\.id))), by: store.exceptionStandard())
             entries = rows.compactMap { row in
                 reviews.first { $0.id == row.id }?.entry(
                     row, for: query.reader, withAcknowledged: query.withAcknowledged, store)
@@ -221,7 +221,7 @@ struct ExceptionsAPI: FHIRFacade {
         let standard: ExceptionStandard = try await store.exceptionStandard()
         // As in `ExceptionWriter`, it ends with a review that needs no write.
         try await store.transact { () -> Void? in
-            var review = try await PrescriptionReview.all([id], by: standard, store)[0]
+            var review = try await store.reviews(of: [id], by: standard)[0]
             guard review.acknowledge(kind, by: reader, store) else {
                 throw ServiceError(
                     .notFound, "The list of \(code) has no exception \(name) for \(id.text)")

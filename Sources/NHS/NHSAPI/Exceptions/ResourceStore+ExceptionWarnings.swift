@@ -23,6 +23,14 @@ extension ResourceStore {
         }
     }
 
+    /// Lists prescriptions whose release has failed. No change announces some of the causes, such as a revocation.
+    func listRefused(_ ids: [PrescriptionID]) async {
+        guard clusterLevel >= .six, !ids.isEmpty else { return }
+        do { try await ExceptionWriter(self).update(ids) } catch {
+            warn("The refusal may not be on the prescriber's list of exceptions until tomorrow")
+        }
+    }
+
     /// For a nominated download.
     func exceptionWarnings(ofPharmacy code: String) async -> [EPSWarning] {
         guard clusterLevel >= .five else { return [] }

@@ -171,7 +171,7 @@ package struct ExceptionKeeper: Sendable {
                     || roles.hasDirectory && reader.hasKey(under: OrganisationList.keyPrefix))
             let basis: String? =
                 try roles.hasPrescriptions && reader.hasPrescriptions
-                ? KeeperProgress.basis(in: reader, partition.db.settings) : nil
+                ? KeeperProgress.basis(in: reader, partition) : nil
             let changes = try KeeperChanges(from: start.position, roles, reader)
             return (
                 Reading(

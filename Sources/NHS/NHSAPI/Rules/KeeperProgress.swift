@@ -41,10 +41,16 @@ struct KeeperProgress: Equatable, Sendable {
         Hex.encode(Partition.epoch(of: reader) ?? [])
     }
 
-    static func basis(in reader: RecordReader, _ settings: DatabaseSettings) throws -> String {
+    static func basis(in reader: RecordReader, _ partition: Partition) throws -> String {
+        let settings: DatabaseSettings = partition.db.settings
+        // A member of release 0.5.0 compares the text with its own.
+        let rules: String? =
+            partition.records.status.clusterLevel < .six
+            ? nil : (settings.serviceSettings as? EPSSettings)?.releaseBasis
         let request: Revision = try reader.record(ExceptionKey.sweepRequest)?.modRevision ?? .none
         return
             "\(settings.uncollectedSeconds) \(settings.urgentUncollectedSeconds) \(settings.registryBase ?? "") \(settings.directoryBase ?? "") \(request.rawValue)"
+            + (rules.map { " " + $0 } ?? "")
     }
 
     /// nil if there is none, or it cannot be read.
@@ -73,15 +79,16 @@ struct KeeperProgress: Equatable, Sendable {
     }
 
     /// By the stored progress.
-    static func isCaughtUp(in reader: RecordReader, _ settings: DatabaseSettings, at now: Int64)
+    static func isCaughtUp(in reader: RecordReader, _ partition: Partition, at now: Int64)
         throws -> Bool
     {
+        let settings: DatabaseSettings = partition.db.settings
         let isInUse: Bool =
             try settings.serviceBases[NHSService.eps] == settings.mount && reader.hasPrescriptions
         guard let stored = try stored(in: reader) else { return !isInUse }
         guard stored.epoch == epoch(of: reader), stored.canContinue(in: reader),
             try !isInUse
-                || stored.basis == basis(in: reader, settings) && stored.hasSwept
+                || stored.basis == basis(in: reader, partition) && stored.hasSwept
                     && now / day - stored.sweepDay <= 2
         else { return false }
         let log = try reader.changeLog(

@@ -33,7 +33,7 @@ extension NHSRules {
         case .status:
             let now: Int64 = exceptions.now
             return try await partition.withReader {
-                (.bool(try KeeperProgress.isCaughtUp(in: $0, partition.db.settings, at: now)), 0)
+                (.bool(try KeeperProgress.isCaughtUp(in: $0, partition, at: now)), 0)
             }
         case .rows, .hasRows:
             let keys: [Bytes] = ExceptionRequest.keys(in: request.arguments)
@@ -66,7 +66,7 @@ extension NHSRules {
         var count = 0
         if request.verb == .affected {
             try await writer.forEachPage(of: numbers) { ids in
-                count += try await PrescriptionReview.all(ids, by: writer.standard, writer.store)
+                count += try await writer.store.reviews(of: ids, by: writer.standard)
                     .count {
                         $0.exceptions.contains {
                             [.nominationRemoved, .deceased].contains($0.cause)

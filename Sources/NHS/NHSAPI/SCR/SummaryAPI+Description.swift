@@ -56,21 +56,22 @@ extension SummaryAPI {
     private static var writes: [APIDescription.Operation] {
         func post(
             _ id: String, _ path: String, _ summary: String, _ roles: [ServiceGrant.SummaryRole],
-            _ body: Schema,
+            _ body: Schema, parameters: [APIDescription.Parameter] = [],
             errors: [ServiceError.Code] = []
         ) -> APIDescription.Operation {
             let malformed: [ServiceError.Code] = [
                 .notWellFormed, .tooFewValues, .tooManyValues, .unsupportedCharacters,
             ]
             return APIDescription.Operation(
-                id: id, route: "POST \(path)", summary: summary, scopes: scopes(roles), body: body,
+                id: id, route: "POST \(path)", summary: summary, scopes: scopes(roles),
+                parameters: parameters, body: body,
                 responses: [.init(201, "It is stored", .outcome)],
                 errors: [400: malformed + errors, 504: [.serviceUnavailable]])
         }
         return [
             post(
                 "upload-scr", "/Bundle", "Replace the latest summary, under the current NHS number",
-                uploaders, Summary.schema,
+                uploaders, Summary.schema, parameters: [.confirmation],
                 errors: [.versionMismatch]),
             post(
                 "acs", "/$setPermission", "Set the patient's permission, for all their NHS numbers",

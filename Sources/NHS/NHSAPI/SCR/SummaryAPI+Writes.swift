@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRDatabase
 import FHIRSearch
@@ -8,7 +9,10 @@ import NHSStore
 
 extension SummaryAPI {
     func upload(_ request: FacadeRequest) throws -> FacadeOperation.Handler {
-        { store, bytes in
+        let confirmation: String? = try request.confirmation()
+        // Only a person can know that PDS is wrong.
+        if confirmation != nil { try Self.authorize(request, [.writer]) }
+        return { store, bytes in
             let summary = try Summary(submitted: JSONValue(body: bytes, .notWellFormed))
             let number = summary.nhsNumber
             // A UUID is used once. Otherwise a late upload could name an old summary whose UUID is the latest again.
@@ -26,11 +30,15 @@ extension SummaryAPI {
                 var changes = try record.storing(
                     summary, isDuplicate: isDuplicate, date: Moment.instant(microseconds: store.now)
                 )
-                if refusesMismatch, record.doubt(about: summary, store) == .mismatch {
-                    throw ServiceError(
-                        .invalidValue,
-                        "\(PatientDoubt.mismatch.text(about: "the summary")). This server refuses that (scr-refuse patient-mismatch)"
-                    )
+                if record.doubt(about: summary, store) == .mismatch {
+                    if let confirmation {
+                        store.noteConfirmation(reason: confirmation)
+                    } else if refusesMismatch {
+                        throw ServiceError(
+                            .invalidValue,
+                            "\(PatientDoubt.mismatch.text(about: "the summary")). This server refuses that (scr-refuse patient-mismatch). \(PatientDoubt.advice)"
+                        )
+                    }
                 }
                 checked = record
                 let id = SummarySubject.resourceID(number)

@@ -8,7 +8,7 @@ import NHSRecords
 struct SummaryAPI: FHIRFacade {
     let base: String
     /// Whether an upload is refused if its patient does not match PDS.
-    var refusesMismatch = false
+    let refusesMismatch: Bool
     let service = NHSService.scr
     let mount = "/summary-care-record/FHIR/R4"
     let contentType = "application/fhir+json"
@@ -79,7 +79,7 @@ struct SummaryAPI: FHIRFacade {
         503: "transient", 504: "transient",
     ]
 
-    private static func authorize(_ request: FacadeRequest, _ roles: [ServiceGrant.SummaryRole])
+    static func authorize(_ request: FacadeRequest, _ roles: [ServiceGrant.SummaryRole])
         throws(ServiceError)
     {
         let held = request.grant.services.summaries

@@ -1,6 +1,7 @@
 import JSON
 
-/// A rule that gives a warning, unless the setting `eps-refuse` names it (docs/reference/eps.md).
+/// A rule whose breach is a refusal if the setting `eps-refuse` names it, and otherwise a warning. A supply and a
+/// cancellation are never refused (docs/reference/eps.md).
 package enum EPSRule: String, CaseIterable, Sendable {
     case expired
     case controlledDrugExpired = "controlled-drug-expired"
@@ -10,12 +11,23 @@ package enum EPSRule: String, CaseIterable, Sendable {
     case claimPeriod = "claim-period"
     case patientMismatch = "patient-mismatch"
 
-    fileprivate var code: ServiceError.Code {
+    /// nil if only a message that is always recorded can break it.
+    fileprivate var code: ServiceError.Code? {
         switch self {
         case .expired, .controlledDrugExpired: .prescriptionExpired
-        case .controlledDrugRepeat, .overSupply, .patientMismatch: .invalidValue
-        case .foreignCancellation: .accessDenied
+        case .controlledDrugRepeat, .patientMismatch: .invalidValue
+        case .overSupply, .foreignCancellation: nil
         case .claimPeriod: .claimPeriod
+        }
+    }
+
+    /// Of the exception for a supply that has broken it.
+    package var cause: PrescriptionException.Cause? {
+        switch self {
+        case .expired, .controlledDrugExpired, .controlledDrugRepeat: .legalLimit
+        case .overSupply: .overSupply
+        case .patientMismatch: .patientMismatch
+        case .foreignCancellation, .claimPeriod: nil
         }
     }
 }
@@ -38,8 +50,17 @@ package struct EPSWarning: Equatable, Sendable {
 
     /// - Parameter refused: the value of `eps-refuse`.
     package func refusal(under refused: Set<String>) -> ServiceError? {
-        guard let rule, refused.contains(rule.rawValue) else { return nil }
-        return ServiceError(rule.code, "\(text). This server refuses that (eps-refuse \(name))")
+        guard let code = rule?.code, refused.contains(name) else { return nil }
+        return ServiceError(code, "\(text). This server refuses that (eps-refuse \(name))")
+    }
+
+    /// Turns a mismatch with PDS into a notice.
+    package func waived(if isConfirmed: Bool) -> EPSWarning {
+        guard isConfirmed, rule == .patientMismatch else { return self }
+        return EPSWarning(
+            nil,
+            "The patient's details do not match PDS, but the prescriber has confirmed the patient. Check who gets the medicine"
+        )
     }
 
     /// An OperationOutcome gets another issue. A Bundle gets a tag, which leaves its signed entries as they are.

@@ -110,9 +110,9 @@ package struct EarlyCancellations: Equatable, Sendable {
 extension Prescription {
     /// Adds a step to a new prescription for each cancellation, whether or not that fits.
     ///
-    /// - Parameter refusesForeign: whether `eps-refuse` names `foreign-cancellation`.
+    /// - Parameter refusesForeign: only to check an archived order. Up to 0.5.0, `eps-refuse` could have that effect.
     package mutating func apply(
-        _ early: EarlyCancellations, identity: PatientIdentity?, refusesForeign: Bool
+        _ early: EarlyCancellations, identity: PatientIdentity?, refusesForeign: Bool = false
     ) {
         for entry in early.entries {
             guard let request = entry.step.request, let item = entry.step.subject,
@@ -155,7 +155,7 @@ extension Prescription {
             switch step.reason.flatMap(EarlyCancellations.Mismatch.init) {
             case .patient?: cause = "it names another patient"
             case .item?: cause = "the order has no such item"
-            case .foreign?: cause = "this server refuses another organisation's cancellation"
+            case .foreign?: cause = "this server refused another organisation's cancellation"
             case .repeated?, nil: return nil
             }
             return EPSWarning(

@@ -73,6 +73,8 @@ extension PrescriptionException.Kind {
         case .heldByClosedPharmacy: "5"
         case .uncollected: "6"
         case .notNominated: "7"
+        case .irregularSupply: "8"
+        case .patientConfirmed: "9"
         }
     }
 }

@@ -12,6 +12,8 @@ package struct ExceptionStandard: Sendable {
     package static let ageing: Search = ("requested,accepted", [code])
 
     package let now: Int64
+    /// Whether to include the exceptions that release 0.5.0 cannot read.
+    package var withRules = true
     private let uncollectedAfter: Int64
     private let urgentAfter: Int64
     private let directory: OrganisationDirectory
@@ -41,7 +43,7 @@ package struct ExceptionStandard: Sendable {
     ) -> [PrescriptionException] {
         prescription.exceptions(
             at: time ?? now, patient: patient, isClosed: isClosed,
-            uncollectedAfter: waitMax(of: prescription), fault: fault)
+            uncollectedAfter: waitMax(of: prescription), fault: fault, withRules: withRules)
     }
 
     /// The same wait for all, so that the visits follow the order of writing. An urgent prescription has a timer.
@@ -84,9 +86,11 @@ package struct ExceptionStandard: Sendable {
             }
             for step in steps {
                 last = step["type"]?["text"]
-                if last?.isString("free") != false || last?.isString("cancel") == true {
-                    return false
+                // A cancellation and a freeing have a reason, and so has a step that breaks or overrides a rule.
+                let reason: CompactJSON.Value? = step["extension"]?.first {
+                    $0["url"]?.isString("urn:spine:eps:reason") == true
                 }
+                if last == nil || reason != nil { return false }
             }
             func isOpen(_ identifier: CompactJSON.Value?) -> Bool {
                 identifier?["value"]?.parsed.string.map { !isClosed($0) } ?? false
@@ -111,10 +115,12 @@ package struct ExceptionStandard: Sendable {
     /// The parts of a stored Patient that can start or end an exception.
     ///
     /// - Parameter text: nil for no Patient.
-    package static func facts(ofPatient text: Bytes?) -> (standing: [JSONValue], pharmacy: String?)
-    {
-        guard let text else { return ([], nil) }
-        let names = ["link", "deceasedBoolean", "deceasedDateTime", "meta", "extension"]
+    package static func facts(ofPatient text: Bytes?) -> (
+        standing: [JSONValue], pharmacy: String?, details: [JSONValue?]
+    ) {
+        guard let text else { return ([], nil, []) }
+        let compared: [String] = ["birthDate", "name", "gender"]
+        let names = ["link", "deceasedBoolean", "deceasedDateTime", "meta", "extension"] + compared
         let patient: JSONObject =
             CompactJSON(text)?.read { $0.parsed(members: names) }
             ?? (try? JSONParser.parse(text))?.object ?? JSONObject()
@@ -123,7 +129,10 @@ package struct ExceptionStandard: Sendable {
             PatientIdentity.isDead(patient) ? "dead" : .none,
             Demographics.Confidentiality(patient) == .invalidated ? "invalidated" : .none,
         ]
-        return (standing.compactMap(\.self), PatientIdentity.nominatedPharmacy(of: patient))
+        return (
+            standing.compactMap(\.self), PatientIdentity.nominatedPharmacy(of: patient),
+            compared.map { patient[$0] }
+        )
     }
 
     private func waitMax(of prescription: Prescription) -> Int64 {

@@ -12,10 +12,11 @@ extension Prescription {
     /// - Parameters:
     ///   - patient: nil if PDS does not hold the number.
     ///   - isClosed: takes a pharmacy's ODS code.
-    ///   - fault: `damaged` or `recoveryHold`, if the stored records keep it from being dispensed.
+    ///   - fault: why its stored records or its order keep it from being dispensed.
+    ///   - withRules: whether to include the exceptions of cluster level 6.
     package func exceptions(
         at now: Int64, patient: PatientIdentity?, isClosed: (String) -> Bool,
-        uncollectedAfter: Int64, fault: PrescriptionException.Cause? = nil
+        uncollectedAfter: Int64, fault: PrescriptionException.Cause? = nil, withRules: Bool = true
     ) -> [PrescriptionException] {
         let obstacle: PrescriptionException.Cause? =
             switch Suspension(patient) {
@@ -37,7 +38,11 @@ extension Prescription {
             found += (renominated(for: patient, at: now) ?? self).exceptions(
                 ofWaiting: first, obstacle, isClosed, overdueSince: now - uncollectedAfter)
         }
-        for lasting in lastingExceptions(at: now, isDead: obstacle == .deceased).reversed()
+        let isDead: Bool = obstacle == .deceased
+        let past: [PrescriptionException] =
+            (withRules && !isDead ? ruleExceptions : [])
+            + lastingExceptions(at: now, isDead: isDead)
+        for lasting in past.reversed()
         where now < (lasting.since ?? 0) + Self.exceptionLife
             && !found.contains(where: { $0.kind == lasting.kind && $0.issue == lasting.issue })
         {
@@ -52,7 +57,9 @@ extension Prescription {
             let status: Status = issue($0, at: now).status
             return status.isHeld || status.isWaiting && status != .futureIssue
         }
-        let ends: [Int64] = [expiry] + (shortfalls + lateSupplies + cancelledSupplies).map(\.time)
+        let ends: [Int64] =
+            [expiry] + (shortfalls + lateSupplies + cancelledSupplies).map(\.time)
+            + ruleExceptions.compactMap(\.since)
         let starts: [Int64] = open.map(waitStart) + open.compactMap(blockingStart)
         let all: [Int64] =
             starts.map { $0 + uncollectedAfter } + [validity.upperBound]
@@ -165,6 +172,27 @@ extension Prescription {
         }
         if followsNomination { return [exception(.stranded, .nominationRemoved)] }
         return [exception(.notNominated, .noNomination, since: steps[0].time)] + overdue
+    }
+
+    /// The steps that have broken or overridden a rule, oldest first. They too last for `exceptionLife`.
+    private var ruleExceptions: [PrescriptionException] {
+        steps.compactMap { step -> PrescriptionException? in
+            let found: (kind: PrescriptionException.Kind, cause: PrescriptionException.Cause)
+            switch (step.kind, step.cause) {
+            case (.cancel, _)
+            where step.outcome == .done && step.organisation != steps[0].organisation:
+                found = (.stranded, .cancelledElsewhere)
+            case (_, nil), (_, .deceased?), (_, .invalidated?): return nil
+            case (.order, let cause?): found = (.patientConfirmed, cause)
+            case (.release, let cause?): found = (.stranded, cause)
+            case (_, let cause?):
+                guard notifications(of: step.issue).contains(step) else { return nil }
+                found = (.irregularSupply, cause)
+            }
+            return PrescriptionException(
+                found.kind, found.cause, issue: step.issue, since: step.time,
+                pharmacy: step.kind == .order || step.kind == .cancel ? nil : step.sender)
+        }
     }
 
     /// Those that only `exceptionLife` ends, the oldest of each kind first.

@@ -61,9 +61,16 @@ extension Prescription {
     }
 
     /// Whether the message has the prescription's NHS number, or one that is merged with it.
-    func isOfPatient(_ received: Received) -> Bool {
-        received.message.patient.map {
-            $0 == patient || received.identity?.ids.contains($0) == true
-        } ?? false
+    package func isOf(_ message: PrescriptionMessage, _ identity: PatientIdentity?) -> Bool {
+        message.patient.map { $0 == patient || identity?.ids.contains($0) == true } ?? false
+    }
+
+    func isOfPatient(_ received: Received) -> Bool { isOf(received.message, received.identity) }
+
+    /// The order did not match PDS, and its prescriber has overridden that.
+    package var isPatientConfirmed: Bool { steps[0].cause == .patientMismatch }
+
+    package mutating func confirmPatient() {
+        steps[0].reason = PrescriptionException.Cause.patientMismatch.rawValue
     }
 }

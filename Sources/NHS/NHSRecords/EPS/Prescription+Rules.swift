@@ -181,7 +181,7 @@ extension Prescription {
     /// The issue that a pharmacy's message is about.
     private func issueNamed(by received: Received) throws(ServiceError) -> Issue {
         let message = received.message
-        // The published repeat dispensing journey claims under another patient's number.
+        // A claim is left to the rule `patient-mismatch`: the published journey has another patient's number there.
         guard isOfPatient(received) || message.isClaim else {
             throw ServiceError(
                 .failureToProcess, "The message's NHS number is not that of the prescription")
@@ -241,7 +241,9 @@ extension Prescription {
         for (item, status) in report.items {
             let index = try index(ofItem: item)
             let old = issue.items[index]
-            if old.isOpen {
+            // A release has withheld the item, but a supply that has happened is recorded.
+            let isWithheld: Bool = old == .expired && issue.number <= items[index].issues
+            if old.isOpen || isWithheld && status.isSupplied {
                 guard isLate || !status.isSupplied || !forbidsSupply(of: index, in: issue.number)
                 else {
                     throw ServiceError(

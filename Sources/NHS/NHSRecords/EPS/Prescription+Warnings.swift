@@ -84,7 +84,33 @@ extension Prescription {
             next.withhold(warning.item.map { [$0] } ?? Array(items.indices))
             guard next.lastStep.items.contains(where: \.isOpen) else { throw refusal }
         }
+        if next != self {
+            next.steps[steps.count - 1].reason = PrescriptionException.Cause.withheld.rawValue
+        }
         self = next
+    }
+
+    /// Whether `enforce` would withhold an item from a release at this time.
+    package func breaksLimit(
+        among refused: Set<String>, order: JSONValue, at now: Int64, zone: LocalZone
+    ) -> Bool {
+        let issue: Issue = currentIssue(at: now)
+        var next = self
+        next.steps.append(
+            Step(
+                kind: .release, issue: issue.number, status: issue.status, items: issue.items,
+                organisation: "", time: now))
+        return next.lapses(
+            of: items.indices.filter { issue.items[$0].isOpen }, on: zone.day(at: now), order, zone
+        ).contains { $0.refusal(under: refused) != nil }
+    }
+
+    /// Records that a notification has broken a rule. One that reports no supply has done no harm.
+    package mutating func noteBreach(_ cause: PrescriptionException.Cause, inStep index: Int) {
+        guard [.dispense, .amend].contains(steps[index].kind), steps[index].reason == nil,
+            steps[index].items.contains(where: \.isSupplied)
+        else { return }
+        steps[index].reason = cause.rawValue
     }
 
     /// Marks items as expired in the release that is the last step.
@@ -206,7 +232,7 @@ extension Prescription {
     private func warnings(ofCancellationBy sender: String) -> [EPSWarning] {
         guard sender != steps[0].organisation else { return [] }
         let text =
-            "The cancellation is from \(sender), but another organisation ordered the prescription"
+            "The cancellation is from \(sender), but another organisation ordered the prescription. Contact that prescriber"
         return [EPSWarning(.foreignCancellation, text)]
     }
 

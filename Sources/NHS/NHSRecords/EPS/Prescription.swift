@@ -54,11 +54,18 @@ package struct Prescription: Equatable, Sendable {
         package var request: Request?
         /// In lower case: the item that it cancels, or the identifier of a dispense notification or claim.
         package var subject: String?
-        /// The code of a cancellation's reason, or of the `Suspension` during which a notification arrived.
+        /// The code of a cancellation's reason, or of the `Suspension` during which a notification arrived, or else
+        /// a `cause`.
         package var reason: String?
         package var outcome: LifeCycle.Cancellation?
         /// It is a cancellation that arrived before the order, and has the order's time.
         package var isEarly = false
+
+        /// Of the exception that an order, a release or a notification has started.
+        var cause: PrescriptionException.Cause? {
+            guard [.order, .release, .dispense, .amend].contains(kind) else { return nil }
+            return reason.flatMap(PrescriptionException.Cause.init)
+        }
     }
 
     /// One issue at one time.

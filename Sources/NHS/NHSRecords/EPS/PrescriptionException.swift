@@ -1,6 +1,6 @@
 /// A reason why somebody must look at one issue of a prescription (docs/reference/eps-exceptions.md).
 package struct PrescriptionException: Hashable, Sendable {
-    /// The most pressing come first.
+    /// In the order of a list.
     package enum Kind: String, CaseIterable, Sendable {
         case possibleDoubleSupply = "possible-double-supply"
         case cancelledWhileHeld = "cancelled-while-held"
@@ -9,6 +9,8 @@ package struct PrescriptionException: Hashable, Sendable {
         case heldByClosedPharmacy = "held-by-closed-pharmacy"
         case uncollected
         case notNominated = "not-nominated"
+        case irregularSupply = "irregular-supply"
+        case patientConfirmed = "patient-confirmed"
     }
 
     package enum Cause: String, CaseIterable, Sendable {
@@ -22,6 +24,12 @@ package struct PrescriptionException: Hashable, Sendable {
         case noNomination = "no-nomination"
         case notDownloaded = "not-downloaded"
         case notDispensed = "not-dispensed"
+        /// These need cluster level 6.
+        case signature, withheld
+        case patientMismatch = "patient-mismatch"
+        case legalLimit = "legal-limit"
+        case overSupply = "over-supply"
+        case cancelledElsewhere = "cancelled-elsewhere"
     }
 
     package var kind: Kind
@@ -52,6 +60,10 @@ package struct PrescriptionException: Hashable, Sendable {
         case .heldByClosedPharmacy:
             "The pharmacy that holds it has closed. Free it, so that another can dispense it"
         case .stranded, .uncollected, .notNominated: "\(reason). \(advice)"
+        case .irregularSupply:
+            "A pharmacy has reported a supply that breaks a rule. \(reason). Contact the pharmacy and the patient"
+        case .patientConfirmed:
+            "\(reason), and the prescriber has confirmed the patient. Have PDS corrected, or cancel the order"
         }
     }
 
@@ -75,6 +87,13 @@ package struct PrescriptionException: Hashable, Sendable {
         case .noNomination: "It was ordered without a pharmacy"
         case .notDownloaded: "It is overdue, and no pharmacy has downloaded it"
         case .notDispensed: "It is overdue, and the pharmacy that holds it has reported no supply"
+        case .signature: "The order's signature cannot be verified"
+        case .patientMismatch: "The patient's details do not match PDS"
+        case .legalLimit: "An item is past its legal validity, or must not be repeated"
+        case .withheld:
+            "A release has left out an item that is past its legal validity, or must not be repeated"
+        case .overSupply: "The quantity is more than was ordered"
+        case .cancelledElsewhere: "Another organisation has cancelled an item"
         }
     }
 
@@ -85,9 +104,13 @@ package struct PrescriptionException: Hashable, Sendable {
         case .deceased, .invalidated: "Cancel it, or have PDS corrected"
         case .recoveryHold, .damaged:
             "It cannot be released until an operator has acted. Check whether the patient can wait"
-        case .expired, .partlySupplied: "Prescribe again what the patient still needs"
+        case .signature, .legalLimit: "Cancel it, and prescribe again what the patient still needs"
+        case .patientMismatch:
+            "It cannot be released. Have PDS corrected, or cancel it and prescribe again"
+        case .expired, .partlySupplied, .withheld, .cancelledElsewhere:
+            "Prescribe again what the patient still needs"
         case .suppliedAnyway: "Contact the patient, who may be taking it"
-        case .notDownloaded, .notDispensed, .blocked, .cancelled, .lateNotification:
+        case .notDownloaded, .notDispensed, .blocked, .cancelled, .lateNotification, .overSupply:
             "Check whether the patient has the medicine"
         }
     }

@@ -96,6 +96,11 @@ enum PointerRules {
         try require(
             NHSNumber.isValid(pointer.subject),
             "The subject \(quoted(pointer.subject)) is not a valid NHS number")
+        let source: JSONValue? = resource["context"]?["sourcePatientInfo"]?["identifier"]
+        try require(
+            source?["system"]?.string != NHSNumber.system
+                || source?["value"]?.string == pointer.subject,
+            "context.sourcePatientInfo has another NHS number than the subject")
         for code in [pointer.custodian, author] {
             try require(
                 ServiceGrant.isOrganisation(code),

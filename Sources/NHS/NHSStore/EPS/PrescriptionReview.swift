@@ -9,6 +9,10 @@ import RecordModel
 
 /// The exceptions that a prescription has now, beside those that are stored for it.
 package struct PrescriptionReview: Sendable {
+    /// Why an open prescription with this order and patient cannot be released; nil if it can.
+    package typealias Obstacle =
+        @Sendable (Prescription, StoredMessage, ResolvedPatient) -> PrescriptionException.Cause?
+
     /// Of one view.
     private static let batchMax = 25
 
@@ -26,32 +30,38 @@ package struct PrescriptionReview: Sendable {
 
     /// In the order of the IDs. It is not audited.
     package static func all(
-        _ ids: [PrescriptionID], by standard: ExceptionStandard, _ store: ResourceStore
+        _ ids: [PrescriptionID], by standard: ExceptionStandard, _ obstacle: Obstacle?,
+        _ store: ResourceStore
     ) async throws -> [PrescriptionReview] {
         var reviews: [PrescriptionReview] = []
         for start in stride(from: 0, to: ids.count, by: batchMax) {
             let batch = Array(ids[start...].prefix(batchMax))
             do {
                 reviews += try await store.read { view in
-                    try batch.map { try Self($0, standard, isDamaged: false, in: view) }
+                    try batch.map { try Self($0, standard, obstacle, isDamaged: false, in: view) }
                 }
             } catch  where error is ServiceError || (error as? FHIRFailure)?.isTransient == false {
                 // A cancelled read can fail in the same way.
                 try Task.checkCancellation()
                 // One bad prescription or patient must not stop the others.
                 guard batch.count == 1 else {
-                    for id in batch { reviews += try await all([id], by: standard, store) }
+                    for id in batch {
+                        reviews += try await all([id], by: standard, obstacle, store)
+                    }
                     continue
                 }
                 reviews.append(
-                    try await store.read { try Self(batch[0], standard, isDamaged: true, in: $0) })
+                    try await store.read {
+                        try Self(batch[0], standard, nil, isDamaged: true, in: $0)
+                    })
             }
         }
         return reviews
     }
 
     private init(
-        _ id: PrescriptionID, _ standard: ExceptionStandard, isDamaged: Bool, in view: FacadeView
+        _ id: PrescriptionID, _ standard: ExceptionStandard, _ obstacle: Obstacle?, isDamaged: Bool,
+        in view: FacadeView
     ) throws {
         self.id = id
         let record: Record? = try view.record(ExceptionKey.record(id))
@@ -65,21 +75,30 @@ package struct PrescriptionReview: Sendable {
         if isDamaged {
             try noteDamage(in: view)
         } else if let stored = try StoredPrescription(id, in: view) {
-            try judge(stored, standard, in: view)
+            try judge(stored, standard, obstacle, in: view)
         }
         new.entries = exceptions.map { [new] in new.entry(for: $0, at: standard.now) }
     }
 
     private mutating func judge(
-        _ found: StoredPrescription, _ standard: ExceptionStandard, in view: FacadeView
+        _ found: StoredPrescription, _ standard: ExceptionStandard, _ obstacle: Obstacle?,
+        in view: FacadeView
     ) throws {
         let prescription: Prescription = found.prescription
-        (stored, patient) = (found, try view.relative(prescription.patient))
+        (stored, patient) = (
+            found, try view.relative(prescription.patient, withDetails: obstacle != nil)
+        )
         let order: Bytes = KeptResource.key("Bundle", prescription.steps[0].request?.bundle ?? "")
-        let fault: PrescriptionException.Cause? =
+        var fault: PrescriptionException.Cause? =
             try StoredPrescription.hold(on: id, in: view) != nil
             ? .recoveryHold
             : view.unscreened.record(order)?.matchesChecksum == true ? nil : .damaged
+        let status: Prescription.Status = prescription.currentIssue(at: standard.now).status
+        if fault == nil, status.isWaiting || status.isHeld, let obstacle,
+            let message = try StoredMessage(of: prescription.steps[0], in: view)
+        {
+            fault = obstacle(prescription, message, patient)
+        }
         exceptions = standard.exceptions(of: prescription, patient: patient.identity, fault: fault)
         new.prescriber = ExceptionRecord.text(of: prescription.steps[0].sender)
         new.reviewTime = standard.reviewTime(

@@ -9,10 +9,11 @@ extension ResourceStore {
     private static let optionalLookupTimeMax: Duration = .seconds(1)
 
     /// - Parameter patient: from a lookup `withDetails`.
-    package func patientWarning(ofOrder order: SealedResource, _ patient: ResolvedPatient)
-        -> EPSWarning?
-    {
-        warning(Self.patient(in: .object(order.unscreened.tree)), in: "the order", patient)
+    package func patientWarning(
+        ofOrder order: SealedResource, of prescription: Prescription, _ patient: ResolvedPatient
+    ) -> EPSWarning? {
+        warning(Self.patient(in: .object(order.unscreened.tree)), in: "the order", patient)?
+            .waived(if: prescription.isPatientConfirmed)
     }
 
     /// For an order or a dispense notification.

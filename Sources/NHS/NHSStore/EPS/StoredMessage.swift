@@ -32,6 +32,12 @@ extension StoredMessage {
         try prescription.enforce(refused, order: content, zone: zone)
     }
 
+    package func breaksLimit(
+        among refused: Set<String>, _ prescription: Prescription, at now: Int64, zone: LocalZone
+    ) -> Bool {
+        prescription.breaksLimit(among: refused, order: content, at: now, zone: zone)
+    }
+
     package func scheduling(_ prescription: Prescription, zone: LocalZone) -> Prescription {
         prescription.scheduled(by: content, zone: zone)
     }

@@ -43,7 +43,9 @@ package final class SettingsFollower: Sendable {
         (self.store, self.flags, self.logger, self.check) = (store, flags, logger, check)
         self.admit = admit
         var used = ClusterSettings()
-        for name in ClusterSettings.Name.allCases { used.values[name] = flags[name] }
+        for name in ClusterSettings.Name.allCases where name.hasFlag {
+            used.values[name] = flags[name]
+        }
         state = Mutex(State(used: used))
         do { follow(try await read(linearizable: false).state) } catch {
             logger.warning(
@@ -52,7 +54,7 @@ package final class SettingsFollower: Sendable {
         }
     }
 
-    /// The values that this member uses.
+    /// The values that this member uses. A setting without a flag is among `values` only if it is stored.
     package var used: ClusterSettings { state.withLock(\.used) }
     package var forBackup: ClusterSettings { state.withLock { $0.cluster.forBackup(own: flags) } }
     package var notRestored: Set<KeyspaceID> { state.withLock(\.cluster.stored.notRestored) }
@@ -116,6 +118,8 @@ package final class SettingsFollower: Sendable {
                             "setting": "\(name.rawValue)", "value": "\(name.abbreviating(wanted))",
                         ])
                 } catch { advice = "it cannot use the stored value: \(error)" }
+            } else if stored != nil {
+                next.used.values[name] = wanted
             }
             let disputed = cluster.disagrees(next.used[name], on: name) ? stored : nil
             if let disputed, disputed != next.reported[name] {

@@ -161,10 +161,6 @@ package struct SettingsService: StoreService {
             ? .deleteRange(DeleteRangeRequest(range: .key(name.key)))
             : .put(PutRequest(key: name.key, value: Bytes(value.utf8)))
         var operations = [operation]
-        // Waiting prescriptions may have signatures that were never meant to verify here.
-        if let start = name.firstSetAt, !value.isEmpty {
-            operations.append(start.putIfAbsent("\(store.now)"))
-        }
         if name == .documentBucket, !value.isEmpty {
             let folder: String = Hex.encode(try Crypto.randomBytes(16))
             operations.append(ClusterSettings.Name.documentFolder.putIfAbsent(folder))

@@ -28,7 +28,7 @@ struct EPSCommand: AsyncParsableCommand {
         var organisation: String?
         @Option(
             help:
-                "Only this kind: stranded, not-nominated, uncollected, cancelled-while-held, suspended-while-held, held-by-closed-pharmacy or possible-double-supply. Repeatable."
+                "Only this kind: stranded, not-nominated, uncollected, cancelled-while-held, suspended-while-held, held-by-closed-pharmacy, possible-double-supply, irregular-supply or patient-confirmed. Repeatable."
         )
         var kind: [String] = []
         @Flag(help: "Also list acknowledged exceptions.") var all = false

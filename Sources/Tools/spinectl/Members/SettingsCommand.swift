@@ -137,10 +137,11 @@ struct SettingsSetCommand: AsyncParsableCommand {
             }
             if isTrust, let before, before != value {
                 if value.isEmpty {
-                    complain("warning: EPS no longer verifies signatures")
+                    complain(
+                        "warning: EPS now refuses every order and release, except in a sandbox")
                 } else if before.isEmpty {
                     complain(
-                        "orders from before eps-signatures-from are released with a warning if their signature does not verify"
+                        "an open order whose signature does not verify cannot be released, and goes on its prescriber's list of exceptions. See eps-signatures-from"
                     )
                 } else if !Set(before.split(separator: ",")).isSubset(
                     of: value.split(separator: ","))
