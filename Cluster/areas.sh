@@ -165,6 +165,7 @@ monitoring                -       apart  Tests/Monitoring/scrape_test.py
 requests                  -       apart  Tests/Monitoring/requests_test.py
 eps                       -       apart  Tests/NHS/eps_test.py
 eps-safety                -       apart  Tests/NHS/eps_safety_test.py
+eps-defaults              -       apart  Tests/NHS/eps_defaults_test.py
 eps-published             -       apart  Tests/NHS/eps_published_test.py
 eps-supplier              -       apart  Tests/NHS/eps_supplier_test.py
 eps-signatures            -       apart  Tests/NHS/signatures_test.py

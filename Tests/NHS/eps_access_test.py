@@ -2,12 +2,13 @@
 
 import pytest
 from lib import prescriptions as rx
-from lib import processes
+from lib import processes, summaries
 from lib.secured import SecuredCluster
 from NHS import eps_client as e
 from NHS import people
 from NHS.clients import FHIR
 from NHS.eps_client import EPS
+from NHS.scr_client import SCR
 
 OURS, THEIRS = "FA001", "FA002"
 PRESCRIBER, DISPENSER, TRACKER = "spine/eps.prescriber:Y99999", f"spine/eps.dispenser:{OURS}", "spine/eps.tracker"
@@ -73,16 +74,30 @@ def test_only_the_holder_may_send_a_task_under_the_prescribers_code(cluster):
 
 
 @pytest.mark.parametrize("label", ["U", "R"])
-def test_only_the_prescriber_gets_the_details_of_a_restricted_patients_pharmacy(cluster, label):
+def test_only_the_prescriber_learns_a_restricted_patients_pharmacy(cluster, label):
     patient = FHIR(cluster.nodes[0], cluster.fhir_token("system/*.cruds spine/override")).put(people.patient(born="1970-01-01", meta=people.security(label)))
     p, caller = e.new(patient=patient, repeats=1), as_caller(cluster, f"{PRESCRIBER} {DISPENSER} spine/eps.dispenser:{THEIRS} spine/eps.prescriber:Y11111")
     caller.ok(p.order(), p.release(OURS), first := p.dispense(OURS), p.release(THEIRS), p.withdraw(OURS, rx.message_id(first)))
     for practice in (p.prescriber, "Y11111"):
         response = caller.send(rx.Prescription(p.id, patient, practice, items=p.items).cancel())
         assert response.status == 400 and e.outcome(response)[1] in ("R-0002", "R-0007")
-        assert OURS in response.text and THEIRS in response.text, "a new practice must be able to stop the supply"
-        details = (rx.organisation(OURS)["name"], "DispensingPerformer")
-        assert [each in response.text for each in details] == [label == "U" or practice == p.prescriber] * 2
+        details = (OURS, THEIRS, rx.organisation(OURS)["name"], "DispensingPerformer")
+        assert [each in response.text for each in details] == [label == "U" or practice == p.prescriber] * 4
+
+
+def test_a_confirmation_of_the_patient_is_audited_with_its_reason(cluster):
+    def audited(number):
+        found = cluster.ctl("root").run("audit", "search", "--patient", number, "--overrides", "--output", "json", *cluster.connection).stdout
+        return "overrides=patient-mismatch reason=Passport%20seen" in found
+
+    pds, header = FHIR(cluster.nodes[0], cluster.fhir_token("system/*.cruds")), {"X-Confirm-Patient": "Passport seen"}
+    p, other = e.new(patient=pds.put(people.patient())), pds.put(people.patient())
+    as_caller(cluster, PRESCRIBER).request("POST", rx.PRESCRIBE, p.order(), headers=header).ok()
+    summary = summaries.upload(other)
+    e.resources(summary, "Patient")[0]["birthDate"] = "1899-12-31"
+    SCR(cluster.nodes[0], cluster.fhir_token("spine/scr.application")).upload(summary, header).error(403, "spine/scr.writer")
+    SCR(cluster.nodes[0], cluster.fhir_token("spine/scr.writer")).upload(summary, header).ok(201)
+    processes.wait_until("the audit entries", lambda: audited(p.patient) and audited(other), 30, 0.2)
 
 
 def test_a_request_id_means_nothing_to_another_caller(cluster):

@@ -165,14 +165,15 @@ def test_refusals_and_due_dates_cover_orders_from_before_the_upgrade(clusters):
     download = eps.ok(sound.order(), rx.nominated_release(code))
     assert rx.released(download.json) == [(sound.id, 1)] and old.id in str(e.orders(download, "failedPrescriptions"))
     assert eps.download(code) == []
-    for message in (old.release(A), drug.release(A), held.dispense(A)):
+    for message in (old.release(A), drug.release(A)):
         eps.send(message).error(400, "PRESCRIPTION_EXPIRED", "eps-refuse")
     eps.request("POST", signing.PREPARE, order(drug, "CD2", authoredOn=drug.start)).error(400, "PRESCRIPTION_EXPIRED", "eps-refuse")
-    eps.send(foreign_cancellation(drug)).error(403, "ACCESS_DENIED", "foreign-cancellation")
     assert eps.statuses(old.id) == eps.statuses(drug.id) == "0001"
-    eps.ok(held.release(A), held.dispense(A, [rx.NOT_DISPENSED]))
+    assert warnings(eps, foreign_cancellation(drug)) == "foreign-cancellation" and eps.statuses(drug.id) == "0005"
+    eps.ok(held.release(A))
+    assert warnings(eps, held.dispense(A)) == "controlled-drug-expired"
     assert e.item_codes(e.orders(eps.send(mixed.release(A)))[0]) == ["0006", "0008"]
     eps.ok(mixed.dispense(A, [rx.NOT_DISPENSED, rx.DISPENSED]), repeat.release(A))
-    eps.send(supply(repeat, 280, issue=2)).error(400, "INVALID_VALUE", "280, but 28")
-    assert eps.statuses(repeat.id) == "0006 0002"
+    assert warnings(eps, supply(repeat, 280, issue=2)) == "over-supply"
+    assert eps.statuses(repeat.id) == "0006 0006"
     eps.send(order(e.new(repeats=1), "CD3")).error(400, "INVALID_VALUE", "controlled-drug-repeat")

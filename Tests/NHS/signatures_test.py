@@ -5,7 +5,7 @@ import hashlib
 import json
 import random
 import re
-from datetime import datetime
+from datetime import UTC, datetime
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -113,6 +113,7 @@ def service(module_clusters, module_folder):
     service = Service(module_clusters.serving(nodes=1), module_folder / "keys")
     service.earlier = [e.new(), e.new()]
     service.eps.ok(*(each.order() for each in service.earlier))
+    service.set("eps-signatures-from", datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
     service.set("eps-authorities", service.authority.certificate)
     return service
 
