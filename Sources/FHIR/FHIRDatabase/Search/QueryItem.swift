@@ -29,7 +29,7 @@ package struct RequestTarget {
         }
     }
 
-    /// `a=1&b=2` (application/x-www-form-urlencoded). Parts without a name are dropped.
+    /// `a=1&b=2` (application/x-www-form-urlencoded). Parts with neither a name nor a value are dropped.
     package static func items(_ text: some StringProtocol) throws(FHIRFailure) -> [QueryItem] {
         var text: String = String(text)
         return try text.withBytes { bytes throws(FHIRFailure) in try items(bytes[...]) }
@@ -43,7 +43,7 @@ package struct RequestTarget {
             let end: Int = bytes[start...].firstIndex(of: UInt8(ascii: "&")) ?? bytes.endIndex
             let equals: Int = bytes[start..<end].firstIndex(of: UInt8(ascii: "=")) ?? end
             let name: String = try PercentCoding.decode(bytes[start..<equals], plusIsSpace: true)
-            if !name.isEmpty {
+            if !name.isEmpty || equals + 1 < end {
                 let value = bytes[min(equals + 1, end)..<end]
                 items.append(
                     QueryItem(name: name, value: try PercentCoding.decode(value, plusIsSpace: true))

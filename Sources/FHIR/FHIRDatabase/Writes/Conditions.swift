@@ -45,8 +45,26 @@ package struct Conditions: Sendable {
         if items.isEmpty {
             throw FHIRFailure(400, .required, "A conditional interaction needs search criteria")
         }
+        for item in items { try Self.checkNotBlank(item) }
         let identity = Set(items + [QueryItem(name: "_type", value: type)])
         return try await db.router.matches(type, items, identity: identity, by: self)
+    }
+
+    /// A search takes `system|` for any value in that system. In criteria it is a value that the client lacked.
+    static func checkNotBlank(_ item: QueryItem) throws(FHIRFailure) {
+        let isBlank: Bool = SearchValue.split(item.value, at: ",").contains { alternative in
+            let components: [String] = SearchValue.split(alternative, at: "$")
+            return alternative.allSatisfy(\.isWhitespace)
+                || components.contains { component in
+                    let parts: [String] = SearchValue.split(component, at: "|")
+                    return parts.count > 1 && parts[parts.count - 1].allSatisfy(\.isWhitespace)
+                }
+        }
+        guard isBlank else { return }
+        throw FHIRFailure(
+            400, .value,
+            "The criterion '\(item.name.prefix(100))' has a blank value, so it could match somebody else's resource. Give its value"
+        )
     }
 
     func matchesInReplica(_ type: String, _ items: [QueryItem], identity: Set<QueryItem>)

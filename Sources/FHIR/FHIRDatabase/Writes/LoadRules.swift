@@ -97,6 +97,7 @@ package struct LoadRules: Sendable {
 
     private static func link(_ text: String, _ local: String) throws -> IdentifierLink {
         let target = try RequestTarget(local)
+        for item in target.query { try Conditions.checkNotBlank(item) }
         guard target.query.count == 1, target.query[0].name == "identifier",
             let type = Schema.r4.resourceType(named: target.path[0]),
             Schema.r4.searchParameter(code: "identifier", of: type) != nil,

@@ -44,9 +44,12 @@ extension FHIRService {
 extension FHIRRequest {
     /// The criteria of a conditional create: `If-None-Exist`, or search parameters in the URL as some clients send.
     func createCriteria() throws(FHIRFailure) -> [QueryItem]? {
-        let inURL = query.filter(\.isCreateCriterion)
-        guard let ifNoneExist else { return inURL.isEmpty ? nil : inURL }
-        return try FHIRService.criteria(ifNoneExist) + inURL
+        guard ifNoneExist != nil || query.contains(where: \.isCreateCriterion) else { return nil }
+        // Even under lenient handling, because the criteria would match more without one of them.
+        let inURL: [QueryItem] = query.filter {
+            !QueryItem.formatNames.contains($0.name) && !ResultShape.names.contains($0.name)
+        }
+        return try FHIRService.criteria(ifNoneExist ?? "") + inURL
     }
 }
 

@@ -22,7 +22,9 @@ extension FHIRRequest {
         let unused: [QueryItem]
         switch (route, method) {
         case (.type, .post):
-            unused = query.filter { !$0.isCreateCriterion && !ResultShape.names.contains($0.name) }
+            unused =
+                try createCriteria() == nil
+                ? query.filter { !ResultShape.names.contains($0.name) } : []
         // The `mode` of `metadata` is not the search parameter.
         case (.metadata, _), (.smartConfiguration, _), (.type, _), (.base, .get), (.search, _),
             (.compartment, _),
