@@ -44,13 +44,13 @@ struct PlainExportFile: ExportFile {
             let lines = try cursor.read(
                 view, workMax: db.limits.exportChunkWorkMax,
                 bytesMax: Exports.chunkBytesMax
-            ) { [hasMarks = view.holdReads != nil] key, content in
+            ) { key, content in
                 db.audit?.noteRead(key, content)
-                if hasMarks { patients.append(content.map(Database.patients(of:)) ?? []) }
+                patients.append(content.map(Database.patients(of:)) ?? [])
             }
             return (cursor, lines, patients)
         }
-        let tagged: Bytes = try await db.tagging(lines: lines, of: patients)
+        let tagged: Bytes = await db.tagging(lines: lines, of: patients)
         cursor = next
         return tagged
     }

@@ -1,25 +1,27 @@
 import AccessModel
 import FHIRCore
 import FHIRSearch
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
 
-/// Tells readers of the marks on a patient's record. Unless it says otherwise, call a function only after a view has
-/// met a group with holds.
+/// Tells readers that a patient's record is doubtful: it has marks, or its NHS number is invalidated.
 extension Database {
-    /// A search over more patients is not a read of anybody's record.
+    /// Patients whose notices one view looks up. A search over more is not a read of anybody's record.
     private static let markedPatientsMax: Int = 50
 
-    /// The record with a tag for each kind of mark that its patients have, and for an invalidated NHS number.
+    /// The record with a tag for each notice of its patients.
+    ///
+    /// - Parameter metHolds: the read has met a group with holds or marks.
     func tagged(_ record: Record, metHolds: Bool) async -> Record {
-        guard let tree = (try? JSONParser.parse(record.value))?.object, record.matchesChecksum
+        guard metHolds || mayBeInvalidated(record), record.matchesChecksum,
+            let tree = await EventLoopExecutor.leave(
+                toParse: [record], { (try? JSONParser.parse(record.value))?.object })
         else { return record }
-        let names: Set<String> = Self.patients(of: tree)
-        var found = isServiceRecord(record.key) ? await invalidation(of: names) : []
-        if metHolds {
-            found += await marks(on: names).filter { $0.tags(tree["resourceType"]?.string) }
-        }
+        let found: [RecoveryHold.Reason] = await notices(
+            on: [Self.patients(of: tree)], metHolds: metHolds
+        )[0].filter { $0.tags(tree["resourceType"]?.string) }
         guard !found.isEmpty else { return record }
         var marked = record
         marked.value = JSONValue.object(RecoveryHold.tagging(tree, with: found)).serialized()
@@ -27,41 +29,56 @@ extension Database {
         return marked
     }
 
-    /// Those of the patients of some resources that the caller has been shown. Any base may be asked.
+    /// Saves most reads of a Patient, and all of a Binary, the lookup.
+    private func mayBeInvalidated(_ record: Record) -> Bool {
+        guard let key = ResourceKey(record.key), key.type != "Binary" else { return false }
+        guard key.type == "Patient", services.remoteRegistry == nil else { return true }
+        let signs: [String] =
+            NHSNumber.isValid(key.id) ? ["REDACTED", "replaced-by"] : ["nhs-number"]
+        return signs.contains { record.value.firstRange(of: $0.utf8) != nil }
+    }
+
+    /// The notices for resources that the caller has been shown. They refuse nothing, so a failed lookup gives `.notChecked`.
     ///
-    /// - Parameter key: of one of the resources.
-    package func marks(on key: Bytes, shownAs trees: @Sendable () -> [JSONObject]) async
+    /// - Parameters:
+    ///   - patients: the ids and NHS numbers of each resource's patients.
+    ///   - metHolds: the record then also counts as out of date after a failure.
+    package func notices(on patients: [Set<String>], metHolds: Bool = false) async
+        -> [[RecoveryHold.Reason]]
+    {
+        let names: [String] = holdMode <= .service ? Set(patients.joined()).sorted() : []
+        // A service gives its own notice of an invalidation.
+        let withInvalidation: Bool = holdMode == .enforced
+        var known: [String: [RecoveryHold.Reason]] = [:]
+        for start in stride(from: 0, to: names.count, by: Self.markedPatientsMax) {
+            let some: [String] = Array(names[start...].prefix(Self.markedPatientsMax))
+            // The caller's read has just brought a plain base's replica up to date.
+            let options = ViewOptions(
+                isLinearizable: !router.hasWholeViews, isBrief: names.count == 1)
+            do throws(FHIRFailure) {
+                let found = try await ViewRunner(anonymous).run(options) { view in
+                    try some.map { try view.notices(on: [$0], withInvalidation: withInvalidation) }
+                }
+                known.merge(zip(some, found.value)) { $1 }
+            } catch {
+                let marks: [RecoveryHold.Reason]? = try? await anonymous.withView {
+                    try $0.marks(onAny: some)
+                }
+                for name in some {
+                    known[name] = [.notChecked] + (marks ?? (metHolds ? [.outOfDate] : []))
+                }
+            }
+        }
+        return patients.map { Self.ordered($0.flatMap { known[$0] ?? [] }) }
+    }
+
+    /// Those for a whole page, from the notices of its patients. An invalidation of one among several patients would be
+    /// taken for all of them, so it needs `isOnePatient`.
+    package static func ordered(_ notices: [RecoveryHold.Reason], isOnePatient: Bool = true)
         -> [RecoveryHold.Reason]
     {
-        let metHolds: Bool? = try? await anonymous.withView(linearizable: false) { view in
-            _ = try view.lastVersion(of: key)
-            return view.holdReads != nil
-        }
-        let hasHolds: Bool = metHolds ?? true
-        guard hasHolds || isServiceRecord(key) else { return [] }
-        var names: Set<String> = Set(trees().flatMap(Self.patients))
-        if let own = ResourceKey(key), own.type == "Patient" { names.insert(own.id) }
-        let found = isServiceRecord(key) ? await invalidation(of: names) : []
-        return hasHolds ? await found + marks(on: names) : found
-    }
-
-    /// Whether it may be a prescription, a summary or a pointer. Only their reads look the patient up, which would double
-    /// the cost of any other.
-    func isServiceRecord(_ key: Bytes) -> Bool {
-        services.owners.contains { owner in
-            owner.role != .registry && owner.prefixes.contains { key.starts(with: $0.utf8) }
-        }
-    }
-
-    /// `.invalidation` if one of the patients has an invalidated NHS number, and `.notChecked` if the lookup fails. Any base
-    /// may be asked. A service gives its own notice.
-    private func invalidation(of names: Set<String>) async -> [RecoveryHold.Reason] {
-        guard !names.isEmpty, holdMode == .enforced else { return [] }
-        let isFound: Bool? = try? await anonymous.withView { view in
-            try names.filter { ResourceID.isValid($0) }.map(view.patientRecords.isInvalidated)
-                .contains(true)
-        }
-        return isFound.map { $0 ? [.invalidation] : [] } ?? [.notChecked]
+        ((isOnePatient ? [.invalidation, .notChecked] : []) + RecoveryHold.Reason.marks).filter(
+            notices.contains)
     }
 
     /// Those of the patients that a search names, even if it has found nothing, and of the patients of its matches.
@@ -70,10 +87,10 @@ extension Database {
         let named: Set<String> = access.grant.patient == nil ? page.asked.namedPatients : []
         let found = Set(page.matches.flatMap { Self.patients(of: $0.tree) })
         let own: Set<String> = named.union(access.grant.patient.map { [$0] } ?? [])
-        // A notice about one of several patients would be taken for all of them.
-        let invalidated = await invalidation(of: own.isEmpty && found.count == 1 ? found : own)
-        return await invalidated
-            + marks(on: own.union(found.count <= Self.markedPatientsMax ? found : []))
+        let all: [[RecoveryHold.Reason]] = await notices(
+            on: [own, found.count <= Self.markedPatientsMax ? found : []], metHolds: true)
+        return Self.ordered(
+            all[0] + Self.ordered(all[1], isOnePatient: own.isEmpty && found.count == 1))
     }
 
     /// The ids and NHS numbers of the patients that a resource is about.
@@ -81,15 +98,19 @@ extension Database {
         let filing = Filing(tree)
         return filing.type == "Patient" ? [filing.id] : filing.subjects
     }
+}
 
-    /// A mark refuses nothing, so a record whose marks cannot be read counts as out of date.
-    func marks(on given: Set<String>) async -> [RecoveryHold.Reason] {
-        let names: [String] = given.filter { ResourceID.isValid($0) }.sorted()
-        guard !names.isEmpty, holdMode <= .service else { return [] }
-        let found: [RecoveryHold.Reason]? = try? await anonymous.withView {
-            try $0.marks(onAny: names)
-        }
-        return found ?? [.outOfDate]
+extension SearchView {
+    /// The one definition of the notices that every route gives.
+    ///
+    /// - Parameter names: the ids and NHS numbers of patients.
+    package func notices(on names: Set<String>, withInvalidation: Bool) throws
+        -> [RecoveryHold.Reason]
+    {
+        let valid: [String] = names.filter { ResourceID.isValid($0) }.sorted()
+        let isInvalidated: Bool =
+            try withInvalidation && valid.map(patientRecords.isInvalidated).contains(true)
+        return try (isInvalidated ? [.invalidation] : []) + marks(onAny: valid)
     }
 }
 

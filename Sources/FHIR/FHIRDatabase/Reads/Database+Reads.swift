@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRSearch
+import JSON
 import Primitives
 import RecordModel
 import RecordStore
@@ -18,7 +19,7 @@ extension Database {
                 key, at: PartitionSnapshot(), unlessHolding: true, in: self),
             policy?.mayWithhold(record) != true
         {
-            return isServiceRecord(key) ? await tagged(record, metHolds: false) : record
+            return await tagged(record, metHolds: false)
         }
         let patient: String? = type == "Patient" && !isConfined(permissions, type) ? id : nil
         return try await marked(key, for: permissions, patient: patient) { view in
@@ -80,10 +81,9 @@ extension Database {
         }
         switch found.result {
         case .success(let record):
-            return found.metHolds || isServiceRecord(record.key)
-                ? await tagged(record, metHolds: found.metHolds) : record
+            return await tagged(record, metHolds: found.metHolds)
         case .failure(var failure):
-            for mark in await marks(on: patient.map { [$0] } ?? []) {
+            for mark in await notices(on: [patient.map { [$0] } ?? []], metHolds: true)[0] {
                 failure.diagnostics += ". \(mark.notice)"
             }
             throw failure
@@ -144,6 +144,16 @@ extension Database {
         -> RecordVersion?
     {
         try await router.lastVersion(of: key, before: before, in: self)
+    }
+}
+
+extension SearchView {
+    /// The newest version, or the one before it if that is a deletion. It disregards the scopes and the policy.
+    func lastContent(of key: Bytes) throws -> JSONObject? {
+        guard let newest = try lastVersion(of: key) else { return nil }
+        return try
+            (newest.content == nil ? lastVersion(of: key, before: newest.modRevision) : newest)?
+            .parsedContent
     }
 }
 

@@ -11,7 +11,7 @@ import RecordModel
 package struct StoredResource: Sendable {
     package var record: Record
     package var key: ResourceKey
-    private var tree: JSONObject
+    package private(set) var tree: JSONObject
 
     /// nil if the key names no resource, or the value is not JSON of that type and id.
     ///

@@ -77,11 +77,9 @@ extension FHIRService {
             answer.body = .object(bundle)
             return answer
         }
-        guard let composition = document.body?["entry"]?.array?.first?["resource"]?.object,
-            let id = composition["id"]?.string
+        guard let composition = document.body?["entry"]?.array?.first?["resource"]?.object
         else { return document }
-        document.noteInBundle(
-            await db.marks(on: KeptResource.key("Composition", id)) { [composition] })
+        document.noteInBundle(await db.notices(on: [Database.patients(of: composition)])[0])
         return document
     }
 }

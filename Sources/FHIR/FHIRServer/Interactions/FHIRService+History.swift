@@ -21,7 +21,18 @@ extension FHIRService {
         var answer = FHIRAnswer(status: 200)
         if page.hasWithheld { answer.warning = HoldScreen.notice }
         var entries: [JSONValue] = []
-        for version in page.versions {
+        let stored: [StoredResource?] = try page.versions.map { version throws(FHIRFailure) in
+            guard let record = version.content else { return nil }
+            return try StoredResource(record)
+        }
+        // Only what the caller is shown leads to a patient.
+        let patients: [Set<String>] = zip(page.versions, stored).map { version, resource in
+            resource.map { Database.patients(of: $0.tree) }
+                ?? ResourceKey(version.key).flatMap { $0.type == "Patient" ? [$0.id] : nil } ?? []
+        }
+        let notices: [[RecoveryHold.Reason]] = await db.notices(
+            on: patients, metHolds: page.hasWithheld)
+        for (number, version) in page.versions.enumerated() {
             guard let key = ResourceKey(version.key) else { continue }
             if let record = version.content {
                 audit?.noteRead(record)
@@ -29,7 +40,8 @@ extension FHIRService {
                 audit?.noteRead(version.key, nil)
             }
             answer.bytesRead += version.content?.value.count ?? 0
-            entries.append(try entry(version, key.type, key.id, request.base, shape))
+            entries.append(
+                entry(version, stored[number], key, notices[number], request.base, shape))
         }
         var bundle = JSONObject(["resourceType": "Bundle", "type": "history"])
         if paging.token == nil, page.next == nil { bundle["total"] = .number(String(page.count)) }
@@ -42,27 +54,27 @@ extension FHIRService {
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
         answer.body = .object(
             RecoveryHold.tagging(bundle, withNotices: page.hasWithheld ? [HoldScreen.notice] : []))
-        guard let type, let id, !page.versions.isEmpty else { return answer }
-        let versions: [RecordVersion] = page.versions
-        let marks: [RecoveryHold.Reason] = await db.marks(on: KeptResource.key(type, id)) {
-            versions.compactMap { $0.content.flatMap { try? JSONParser.parse($0.value) }?.object }
-        }
-        answer.noteInBundle(marks)
+        answer.noteInBundle(
+            Database.ordered(
+                Array(notices.joined()),
+                isOnePatient: id != nil || Set(patients.joined()).count == 1))
         return answer
     }
 
     private func entry(
-        _ version: RecordVersion, _ type: String, _ id: String, _ base: String, _ shape: ResultShape
-    ) throws(FHIRFailure) -> JSONValue {
+        _ version: RecordVersion, _ stored: StoredResource?, _ key: ResourceKey,
+        _ notices: [RecoveryHold.Reason], _ base: String, _ shape: ResultShape
+    ) -> JSONValue {
+        let (type, id) = (key.type, key.id)
         var entry = JSONObject(["fullUrl": .string("\(base)/\(type)/\(id)")])
-        var stored: StoredResource?
-        var outcome: JSONValue?
-        if case .put(let record) = version.kind {
-            stored = try StoredResource(record)
-            if stored == nil {
-                outcome = BundleEntry.outcome(
-                    warning: StoredResource.overwritten(record).diagnostics, .deleted)
-            }
+        // Clients compare a history's resources with those that they wrote, so the notices stand beside them.
+        let texts: [String] = notices.filter { $0.tags(type) }.map(\.notice)
+        var outcome: JSONValue? =
+            texts.isEmpty
+            ? nil : BundleEntry.outcome(warning: texts.joined(separator: ". "), .incomplete)
+        if let record = version.content, stored == nil {
+            outcome = BundleEntry.outcome(
+                warning: StoredResource.overwritten(record).diagnostics, .deleted)
         }
         let status: Int
         if let stored {

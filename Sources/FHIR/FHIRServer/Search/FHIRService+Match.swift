@@ -35,7 +35,7 @@ extension FHIRService {
             throw FHIRFailure(400, .structure, "\(fault.location): \(fault.message)")
         }
         let (match, base) = (try PatientMatch(patient), call.request.base)
-        return try await db.withView(base: base) { view in
+        var result: FHIRAnswer = try await db.withView(base: base) { view in
             let candidates = try match.candidates(in: view)
             // The total, and the absence of a certain match, tell of candidates that are not returned.
             var clues = PatientClues()
@@ -69,6 +69,21 @@ extension FHIRService {
             answer.body = .object(bundle)
             return answer
         }
+        guard var bundle = result.body?.object, var entries = bundle["entry"]?.array else {
+            return result
+        }
+        let notices: [[RecoveryHold.Reason]] = await db.notices(
+            on: entries.map { $0["resource"]?.object.map(Database.patients(of:)) ?? [] })
+        for (number, own) in notices.enumerated() where !own.isEmpty {
+            var entry: JSONObject = entries[number].object ?? JSONObject()
+            entry["resource"] = entry["resource"]?.object.map {
+                .object(RecoveryHold.tagging($0, with: own))
+            }
+            entries[number] = .object(entry)
+        }
+        bundle["entry"] = .array(entries)
+        result.body = .object(bundle)
+        return result
     }
 
     private static func entry(_ candidate: PatientMatch.Candidate, base: String) -> JSONValue {

@@ -13,16 +13,17 @@ struct NotifiedMarks {
         guard view.holdReads != nil,
             let resource = try view.confined(to: nil, { try view.resource(key) })
         else { return }
-        self = try NotifiedMarks(on: resource, in: view)
+        self = try NotifiedMarks(on: resource, isEvent: true, in: view)
         if try view.awaitsReview(resource) { reasons.append(.mergeWrite) }
     }
 
     /// For a version that may be about another patient than the newest.
-    init(on resource: Resource, in view: SearchView) throws {
-        guard view.holdReads != nil else { return }
-        reasons = try view.marks(onAny: Database.patients(of: resource.tree)).filter {
-            $0.tags(resource.key.type)
-        }
+    ///
+    /// - Parameter isEvent: a service's events report an invalidation themselves.
+    init(on resource: Resource, isEvent: Bool = false, in view: SearchView) throws {
+        reasons = try view.notices(
+            on: Database.patients(of: resource.tree), withInvalidation: !isEvent
+        ).filter { $0.tags(resource.key.type) }
     }
 
     func added(toResource resource: JSONValue) -> JSONValue {

@@ -33,7 +33,7 @@ enum MigratedForm {
             resource = resource.setting("status", to: "draft")
         }
         var meta = resource["meta"]?.object ?? JSONObject()
-        // With `versionId`, the replaced version's labels are not inherited. With `lastUpdated`, the origin would be dropped.
+        // With this `versionId` and an origin, the replaced version's labels are not inherited. With `lastUpdated`, the origin would be dropped.
         meta["versionId"] = "0"
         meta["lastUpdated"] = nil
         meta["extension"] = .array((meta["extension"]?.array ?? []) + [origin(label, parts)])
@@ -64,7 +64,12 @@ enum MigratedForm {
     /// Without the parts that a server sets or hides.
     static func comparable(_ sent: JSONValue) -> JSONValue {
         let resource = AttachmentGaps.withoutMarkers(sent)
+        // A read adds these notices, and a history does not.
+        let tags: [JSONValue] = (resource["meta"]?["tag"]?.array ?? []).filter {
+            $0["system"]?.string != RecoveryHold.tagSystem
+        }
         let meta = resource["meta"]?.setting("versionId", to: nil).setting("lastUpdated", to: nil)
+            .setting("tag", to: tags.isEmpty ? nil : .array(tags))
         return withHeaders(resource.setting("meta", to: meta)) { String($0.prefix { $0 != ":" }) }
             .sorted
     }

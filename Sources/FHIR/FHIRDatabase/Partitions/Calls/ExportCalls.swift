@@ -93,9 +93,9 @@ struct ExportChunkCall: PartitionCall {
                 let lines = try cursor.read(
                     view, workMax: partition.db.limits.exportChunkWorkMax,
                     bytesMax: Exports.chunkBytesMax
-                ) { [hasMarks = view.holdReads != nil] key, content in
+                ) { key, content in
                     keys.append(key)
-                    if hasMarks { subjects.append(content.map(Database.patients(of:)) ?? []) }
+                    subjects.append(content.map(Database.patients(of:)) ?? [])
                     guard namesPatients else { return }
                     if let content {
                         clues.add(content, key: key)
@@ -110,7 +110,7 @@ struct ExportChunkCall: PartitionCall {
                 return (reply, subjects)
             }
         var reply: Reply = read
-        reply.lines = try await partition.db.tagging(lines: read.lines, of: patients)
+        reply.lines = await partition.db.tagging(lines: read.lines, of: patients)
         return reply
     }
 }
