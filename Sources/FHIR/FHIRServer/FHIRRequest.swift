@@ -27,6 +27,8 @@ struct FHIRRequest: Sendable {
     var prefer = Preferences()
     var body: Body = .none
     var provenance: SentProvenance?
+    /// `X-Merge-Override`.
+    var mergeOverride: String?
     /// The content that the marker in `body` names, which the server has received with it.
     var uploaded: StoredDocument?
     /// The response is the whole resource in compact JSON, so a read may set `FHIRAnswer.text`.
@@ -34,6 +36,9 @@ struct FHIRRequest: Sendable {
     var acceptedTable = TableAcceptance.any
     /// What full URLs start with, without a slash at the end.
     var base: String
+
+    /// Whether it changes only the version that `If-Match` names.
+    var namesVersion: Bool { ifMatch != nil && ifMatch != "*" }
 
     /// The resource of the body.
     func resource() throws(FHIRFailure) -> JSONValue {

@@ -113,6 +113,7 @@ struct FHIRService: Sendable {
         var writes = writes
         writes.provenance = writes.provenance ?? request.provenance
         (writes.isFromClient, writes.uploaded) = (true, request.uploaded)
+        writes.mergeOverride = request.mergeOverride
         var committed = try await db.commit(
             writes, base: request.base,
             wantsWarnings: request.prefer.returning == .operationOutcome,

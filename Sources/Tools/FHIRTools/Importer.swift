@@ -21,6 +21,7 @@ package final class Importer: Sendable {
     private let servers: Servers
     private let concurrency: Int
     private let groupSize: Int
+    private let headers: HTTPHeaders
     private let notify: NoticeHandler
     private let progress: @Sendable (Int) -> Void
     private let count = Mutex(0)
@@ -31,12 +32,16 @@ package final class Importer: Sendable {
 
     /// - Parameter progress: called with `imported` after each accepted request.
     package init(
-        servers: Servers, concurrency: Int, groupSize: Int, notify: @escaping NoticeHandler,
+        servers: Servers, concurrency: Int, groupSize: Int, mergeOverride: String? = nil,
+        notify: @escaping NoticeHandler,
         progress: @escaping @Sendable (Int) -> Void
     ) {
         self.servers = servers
         self.concurrency = concurrency
         self.groupSize = groupSize
+        headers = HTTPHeaders(
+            [("Prefer", "return=minimal")]
+                + (mergeOverride.map { [("X-Merge-Override", $0)] } ?? []))
         self.notify = notify
         self.progress = progress
     }
@@ -160,7 +165,7 @@ package final class Importer: Sendable {
         let response =
             try isUpdate
             ? client.send(
-                .PUT, first.targets[0], headers: ["Prefer": "return=minimal"], body: bare ?? [],
+                .PUT, first.targets[0], headers: headers, body: bare ?? [],
                 chunks: first.binary?.chunks) : post(group, client)
         if response.isSuccess {
             let result: JSONValue? = response.json
@@ -196,7 +201,7 @@ package final class Importer: Sendable {
         }
         body.removeLast()
         body += "]}".utf8
-        return try client.send(.POST, "", headers: ["Prefer": "return=minimal"], body: body)
+        return try client.send(.POST, "", headers: headers, body: body)
     }
 
     private func accepted(_ units: [ImportUnit]) {

@@ -34,7 +34,8 @@ struct LinkRule: Sendable {
             let change = Change(
                 key: resource.key, id: resource.id,
                 before: stored[resource.key].flatMap(PatientIdentity.successor),
-                after: PatientIdentity.successor(of: resource.tree), isBlind: resource.keepsLabels)
+                after: PatientIdentity.successor(of: resource.tree),
+                isBlind: resource.keepsLabels && !resource.wasRead)
             if change.before != change.after {
                 changes.append(change)
             } else if let next = change.after {

@@ -56,12 +56,17 @@ package struct PatientMerge: Sendable {
         throw failure
     }
 
+    /// - Parameter override: as for `MergeComparison.warnings`.
     /// - Returns: the target as the caller may see it, and the differences that suggest two people.
-    package func merge() async throws -> (survivor: Resource, warnings: [String]) {
+    package func merge(override: String?) async throws -> (survivor: Resource, warnings: [String]) {
         try await db.transact {
             let plan = try await db.withView(for: .read, plan)
-            guard try await isPreview ? true : commit(writes(plan)) else { return nil }
-            return (plan.new.shown, Self.warnings(plan))
+            let comparison = MergeComparison([plan.old.stored.tree], [plan.new.stored.tree])
+            let warnings: [String] = try comparison.warnings(override: override, in: db)
+            var changes: WriteSet = try writes(plan)
+            changes.joinsStrangers = comparison.areStrangers
+            guard try await isPreview ? true : commit(changes) else { return nil }
+            return (plan.new.shown, warnings + Self.warnings(plan))
         }
     }
 
@@ -199,21 +204,7 @@ package struct PatientMerge: Sendable {
     }
 
     private static func warnings(_ plan: Plan) -> [String] {
-        let (old, new) = (plan.old.shown.tree, plan.new.shown.tree)
-        var warnings = ["birthDate", "gender", "multipleBirthInteger"].filter {
-            old[$0] != nil && new[$0] != nil && old[$0] != new[$0]
-        }
-        .map { "The Patients differ in \($0). Check that they are one person" }
-        let names: [Set<String>] = [old, new].map { patient in
-            Set(
-                (patient["name"]?.array ?? []).map { name in
-                    "\(name["family"]?.string ?? "") \(name["given"]?.array?.first?.string ?? "")"
-                        .lowercased()
-                })
-        }
-        if !names.contains([]), names[0].isDisjoint(with: names[1]) {
-            warnings.append("The Patients differ in name. Check that they are one person")
-        }
+        var warnings: [String] = []
         if plan.old.person.isInvalidated {
             warnings.append(
                 "The source is invalidated, so its records may be about several people. Review them"

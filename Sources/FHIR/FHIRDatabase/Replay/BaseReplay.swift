@@ -165,7 +165,7 @@ struct BaseReplay: ReplayTarget {
         }
         var resource = try KeptResource(
             .object(tree), type: key.type, id: key.id, method: method ?? .put)
-        resource.isEdit = false
+        (resource.isEdit, resource.keepsLabels) = (false, false)
         resource.keepDocuments(of: record)
         return resource
     }

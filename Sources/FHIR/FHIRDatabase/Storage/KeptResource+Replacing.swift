@@ -10,11 +10,17 @@ extension KeptResource {
     ]
     private static let labelNames = ["security", "tag"]
 
-    /// Whether a client that sends this `meta` shows that it knows, or sets, the labels and tags.
-    static func decidesLabels(_ meta: JSONObject?) -> Bool {
-        guard let meta else { return false }
-        return meta["versionId"] != nil || meta["lastUpdated"] != nil
-            || labelNames.contains { meta[$0] != nil }
+    /// HL7's v3 codes of confidentiality, the least strict first.
+    private static let levels: [JSONValue?] = ["U", "L", "M", "N", "R", "V"]
+
+    /// Whether its writer has probably edited a version that it read.
+    var wasRead: Bool { sentMeta?["versionId"] != nil || sentMeta?["lastUpdated"] != nil }
+
+    /// For a request that names the stored version: its labels and tags replace that version's, if it says anything of them.
+    package mutating func replaceLabels() {
+        if wasRead || Self.labelNames.contains(where: { sentMeta?[$0] != nil }) {
+            keepsLabels = false
+        }
     }
 
     /// Whether the stored version affects the content that is written.
@@ -35,18 +41,46 @@ extension KeptResource {
                 expression: "\(type).meta.tag"))
     }
 
-    /// Copies the stored version's security labels, tags and Subscription credentials, where the writer gave none.
-    mutating func inherit(from stored: JSONObject) {
+    /// Copies the stored version's security labels and tags, and the Subscription credentials that the writer has masked.
+    ///
+    /// - Returns: a warning, if the writer seems to have left out a security label on purpose.
+    mutating func inherit(from stored: JSONObject) -> String? {
         tree = SubscriptionSecrets.restored(tree, from: stored)
-        guard keepsLabels else { return }
-        var meta = tree["meta"]?.object ?? JSONObject()
-        for name in Self.labelNames {
-            let labels = (stored["meta"]?[name]?.array ?? []).filter {
-                !Self.isSubsetted(label: $0)
-            }
-            if !labels.isEmpty { meta[name] = .array(labels) }
+        guard keepsLabels else { return nil }
+        let sent: [JSONValue] = tree["meta"]?["security"]?.array ?? []
+        for name in Self.labelNames { tree = Self.merging(name, of: stored, into: tree) }
+        guard wasRead || !sent.isEmpty,
+            tree["meta"]?["security"]?.array?.allSatisfy(sent.contains) == false
+        else { return nil }
+        return
+            "The stored security labels were kept. To remove one, use $meta-delete, or update the resource with If-Match"
+    }
+
+    /// FHIR R4 "Resource", "Updates to Tags, Profiles, and Security Labels". A resource has one level of confidentiality,
+    /// so the strictest stays.
+    ///
+    /// - Parameter name: `security` or `tag`.
+    package static func merging(_ name: String, of stored: JSONObject, into sent: JSONObject)
+        -> JSONObject
+    {
+        func identity(_ label: JSONValue) -> [String?] {
+            [label["system"]?.string, label["code"]?.string]
         }
-        if !meta.members.isEmpty { tree.set("meta", to: .object(meta), after: "id") }
+        func level(_ label: JSONValue) -> Int? {
+            name == "security" && label["system"]?.string?.hasSuffix("Confidentiality") == true
+                ? levels.firstIndex(of: label["code"]) : nil
+        }
+        var (tree, meta) = (sent, sent["meta"]?.object ?? JSONObject())
+        let own: [JSONValue] = meta[name].map { $0.array ?? [$0] } ?? []
+        let known: Set<[String?]> = Set(own.map(identity))
+        let kept: [JSONValue] = (stored["meta"]?[name]?.array ?? []).filter {
+            !isSubsetted(label: $0) && !known.contains(identity($0))
+        }
+        guard !kept.isEmpty else { return sent }
+        let strictest: Int? = (kept + own).compactMap(level).max()
+        meta[name] = .array((kept + own).filter { level($0) == nil || level($0) == strictest })
+        tree.set("meta", to: .object(meta), after: "id")
+        return tree
     }
 
     /// For a confidentiality label that is meant to restrict the resource, and would not.

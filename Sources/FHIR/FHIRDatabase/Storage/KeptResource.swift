@@ -23,10 +23,15 @@ package struct KeptResource: Sendable {
     package var hasNewID = false
     /// The server made it from the stored version, as for a patch.
     package var isEdit: Bool {
-        didSet { if isEdit { Self.removeOrigin(from: &tree) } }
+        didSet {
+            guard isEdit else { return }
+            Self.removeOrigin(from: &tree)
+            keepsLabels = false
+        }
     }
-    /// It is an update that says nothing of security labels and tags, so the stored ones stay.
+    /// The stored security labels and tags are merged with its own.
     package var keepsLabels: Bool
+    let sentMeta: JSONObject?
 
     /// The term that records a POST or a PATCH for the history. A version without it was written by PUT.
     package static let methodTerm = Bytes("_method".utf8)
@@ -66,7 +71,8 @@ package struct KeptResource: Sendable {
         key = Self.key(type, id)
         self.method = method
         isEdit = method == .patch
-        keepsLabels = method == .put && !Self.decidesLabels(resource["meta"]?.object)
+        sentMeta = resource["meta"]?.object
+        keepsLabels = method == .put && !Self.isMigrated(sentMeta)
         var tree = try Self.checked(resource, type: type)
         tree.set("id", to: .string(id), after: "resourceType")
         if isEdit || tree["meta"]?["lastUpdated"] != nil { Self.removeOrigin(from: &tree) }
@@ -104,10 +110,18 @@ package struct KeptResource: Sendable {
         terms = terms.sortedWithoutDuplicates()
     }
 
+    private static let originURL: JSONValue = "urn:spine:migration"
+
+    /// A migration copies each version exactly, also after a deletion, which If-Match cannot name. No read gives this `meta`.
+    private static func isMigrated(_ meta: JSONObject?) -> Bool {
+        meta?["versionId"] == "0"
+            && meta?["extension"]?.array?.contains { $0["url"] == originURL } == true
+    }
+
     /// `spinectl fhir migrate` records a version's id and time at its source, which are not those of a version made from it.
     private static func removeOrigin(from tree: inout JSONObject) {
         guard var meta = tree["meta"]?.object, let all = meta["extension"]?.array else { return }
-        let kept = all.filter { $0["url"] != "urn:spine:migration" }
+        let kept = all.filter { $0["url"] != originURL }
         guard kept.count < all.count else { return }
         meta["extension"] = kept.isEmpty ? nil : .array(kept)
         tree["meta"] = meta.members.isEmpty ? nil : .object(meta)

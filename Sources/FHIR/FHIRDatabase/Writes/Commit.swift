@@ -66,7 +66,7 @@ final class Commit: Sendable {
             let uniqueness = try await unique.check(checked)
             var result = Committed(
                 applied: .unsent, resources: allowed.resources, findings: findings,
-                warning: uniqueness.warning, warnings: allowed.warnings)
+                warnings: allowed.warnings)
             if uniqueness.outdatesCriteria { return result }
             uniqueness.protect(&checked)
             if db.settings.checksReferences {
@@ -74,6 +74,9 @@ final class Commit: Sendable {
             }
             Self.checkInvariants(of: checked, from: writes)
             db.audit?.review?.noteWrite(breaking: rules)
+            if checked.joinsStrangers, let reason = checked.mergeOverride {
+                db.audit?.noteMismatchOverride(reason: reason)
+            }
             result.applied = try await applyAudited(checked)
             if result.succeeded {
                 if let parts = result.applied.parts, !parts.references.isEmpty {
@@ -136,8 +139,12 @@ final class Commit: Sendable {
         try await LinkResolver(db: db, requestBase: base).resolve(&writes, stored: stored)
         let sent: [KeptResource] = writes.resources
         lazy var pinned: Set<Compare> = Set(given.compares)
+        let created: [KeptResource] = sent.filter { !$0.hasNewID && replaced[$0.key] == nil }
+        let deleted = try await labels(ofDeleted: created.filter(\.keepsLabels).map(\.key))
         for (number, resource) in sent.enumerated() where resource.needsStoredVersion {
-            if let tree = stored[resource.key] { writes.resources[number].inherit(from: tree) }
+            if let tree = stored[resource.key] ?? deleted[resource.key] {
+                writes.warnings[resource.key] = writes.resources[number].inherit(from: tree)
+            }
             let version = replaced[resource.key].map { Precondition.version($0.version) } ?? .absent
             let compares = version.compares(resource.key)
             // Without a compare of its own, a conflict is left to the caller's retries.
@@ -146,6 +153,7 @@ final class Commit: Sendable {
         writes = try await ScopeCheck(db: unscreened).authorized(writes)
         let broken = try await db.policy?.check(&writes, in: db) ?? []
         try await LinkRule(db: db).check(&writes, stored: stored)
+        try await MergeComparison.check(&writes, stored: stored, in: db)
         try await documents?.resolveMarkers(&writes)
         for resource in sent {
             guard let failure = resource.mistypedLabel else { continue }
@@ -180,7 +188,7 @@ final class Commit: Sendable {
                     throw FHIRFailure(
                         409, .conflict,
                         "The stored version of \(String(decoding: key, as: UTF8.self)) fails its checksum, so its security "
-                            + "labels and tags cannot be kept. Send them in meta, or send meta.versionId if there are none"
+                            + "labels and tags cannot be kept. Send them in meta, with the meta.versionId and If-Match of version \(record.modRevision)"
                     )
                 }
                 // A record that is damaged or is no resource can still be replaced.
@@ -193,6 +201,20 @@ final class Commit: Sendable {
                 versions[key] = (record.modRevision, members.map { JSONObject($0) })
             }
             return versions
+        }
+    }
+
+    /// The security labels that resources had when they were deleted. No compare can tell a deleted key from an unused one,
+    /// so this read must not be stale.
+    private func labels(ofDeleted keys: [Bytes]) async throws(FHIRFailure) -> [Bytes: JSONObject] {
+        guard !keys.isEmpty else { return [:] }
+        return try await db.anonymous.withView { view in
+            try keys.reduce(into: [:]) { found, key in
+                guard let labels = try view.lastContent(of: key)?["meta"]?["security"] else {
+                    return
+                }
+                found[key] = JSONObject(["meta": ["security": labels]])
+            }
         }
     }
 

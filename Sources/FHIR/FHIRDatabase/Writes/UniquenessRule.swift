@@ -19,7 +19,9 @@ struct Uniqueness: Sendable {
     var exclusion: Exclusion?
     /// Set if the write may change the parameters.
     var marker: PutRequest?
-    var warning: String?
+    /// The new parameters whose stored resources the view has not compared, and the guards of their survey.
+    var unsurveyed: [UniqueParameter] = []
+    var surveyGuards: [WriteGuard] = []
     /// The duplicate is newer than the caller's criteria, which may match it and so must be evaluated again.
     var outdatesCriteria = false
 
@@ -35,6 +37,7 @@ struct Uniqueness: Sendable {
             let common = WriteGuard(since: since, criteria: [], derived: guards)
             writes.guards.append(revisions.map(common.spread) ?? common)
         }
+        writes.guards += surveyGuards
         writes.observed += keptVersions.flatMap { Precondition.version($1).compares($0) }
         if let marker {
             writes.records.append(marker)
@@ -50,6 +53,7 @@ struct UniquenessRule: Sendable {
     let db: Database
     /// False reads a partitioned base's parameters from partition 1, in place of the member's copy.
     var usesCopy = true
+    let survey = UniqueSurvey()
 
     /// - Throws: 409 for a duplicate.
     func check(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
@@ -117,13 +121,24 @@ struct UniquenessRule: Sendable {
                     () throws(FHIRFailure) in try await !self.check(writes).outdatesCriteria
                 }
             }
-            if check.skippedStored {
-                result.warning =
-                    "The stored resources are too many to compare, so they may have duplicates. New ones are refused"
-            }
+            result.unsurveyed = check.unsurveyed
             return result
         }
         if known.isLeased { checked.revisions = snapshot.revisions }
+        for unique in checked.unsurveyed {
+            let definition: JSONObject? = definitions.first { $0["id"]?.string == unique.source }
+            let unchanged = try await survey.run(unique, definition ?? JSONObject(), in: db) {
+                keys throws(FHIRFailure) in
+                try await db.anonymous.withView { view in
+                    var check = UniquenessCheck(
+                        view, writing: [], deleting: writes.resources.map(\.key) + writes.deletions)
+                    if let duplicate = try check.duplicate(of: unique, storedAt: keys) {
+                        throw failure(duplicate, writes)
+                    }
+                }
+            }
+            checked.surveyGuards.append(unchanged)
+        }
         return checked
     }
 
@@ -132,7 +147,11 @@ struct UniquenessRule: Sendable {
         async throws(FHIRFailure) -> Bool
     {
         // A caller with guards of its own starts again by itself.
-        if !checked.guards.isEmpty, writes.guards.isEmpty, failed.results.isEmpty { return true }
+        if !checked.guards.isEmpty || !checked.surveyGuards.isEmpty, writes.guards.isEmpty,
+            failed.results.isEmpty
+        {
+            return true
+        }
         for (key, version) in checked.keptVersions
         where try await db.record(key)?.modRevision != version { return true }
         if checked.parameters.isLeased { return false }

@@ -25,6 +25,10 @@ package struct WriteSet: Sendable {
     package var uploaded: StoredDocument?
     /// `$merge` and `$unmerge` make their own checks of links.
     var isMerge = false
+    /// The reason that the request gives for joining Patients who do not look like one person.
+    package var mergeOverride: String?
+    /// It joins such Patients.
+    var joinsStrangers = false
     /// For a trusted replay: the source has accepted the resources, under the profiles of that time.
     var wasValidated = false
     /// A revert passes recovery holds, and may return a resource to its earlier patient.

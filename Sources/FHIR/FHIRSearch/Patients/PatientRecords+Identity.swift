@@ -189,7 +189,8 @@ extension PatientRecords {
         return found
     }
 
-    private func predecessors(of id: String) throws -> [Resource] {
+    /// The Patients whose `replaced-by` links lead to the id, which need not exist.
+    package func predecessors(of id: String) throws -> [Resource] {
         try newest { view in
             try view.amongLinkedPatients { try Self.predecessors(of: id, in: view) }
         }

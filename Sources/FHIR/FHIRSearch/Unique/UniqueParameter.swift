@@ -29,6 +29,13 @@ package struct UniqueParameter: Sendable {
         try values(in: resource).map(\.term)
     }
 
+    /// A number for each value, which is the same on every member. Different values seldom share one.
+    package func digests(in resource: JSONObject) throws -> [Int] {
+        try values(in: resource).map {
+            Int(truncatingIfNeeded: fingerprint($0.parts.joined().joined(separator: [0])))
+        }
+    }
+
     private init?(_ spec: ParameterSpec, source: String) {
         self.source = source
         // As for searches, a stored definition that cannot be used defines nothing.

@@ -26,8 +26,8 @@ package struct UniquenessCheck {
     private let replaced: Set<Bytes>
     /// The results hold for a write with these guards.
     package private(set) var guards: [DerivedGuard] = []
-    /// A new parameter has too many stored resources to compare them with each other.
-    package private(set) var skippedStored = false
+    /// The new parameters that have too many stored resources for one view. The caller must compare those with each other.
+    package private(set) var unsurveyed: [UniqueParameter] = []
     /// In a partitioned base, only gained values are guarded. These versions have the others, and must stay.
     package private(set) var keptVersions: [Bytes: Revision] = [:]
     /// In a partitioned base: the values that no other write may gain meanwhile.
@@ -77,10 +77,32 @@ package struct UniquenessCheck {
                 DerivedGuard(
                     keyPrefix: prefix, clauses: usesIndex ? [ranges] : [], since: view.revision))
         }
+        return try duplicate(of: unique, among: keys, having: isNew ? nil : gained, holders)
+    }
+
+    /// For an indexed parameter: a stored resource that shares a value with one of these.
+    package mutating func duplicate(of unique: UniqueParameter, storedAt keys: [Bytes]) throws
+        -> Duplicate?
+    {
+        let values = Set(
+            try keys.flatMap { key in
+                try view.storedResource(key).map { try unique.values(in: $0.tree) } ?? []
+            })
+        guard !values.isEmpty else { return nil }
+        let found = try candidates(unique, Bytes("\(unique.type)/".utf8), values, isNew: false)
+        return try duplicate(of: unique, among: found.0, having: values, [:])
+    }
+
+    /// - Parameter values: nil for any.
+    private func duplicate(
+        of unique: UniqueParameter, among keys: [Bytes], having values: Set<Value>?,
+        _ known: [Value: Holder]
+    ) throws -> Duplicate? {
+        var holders: [Value: Holder] = known
         for key in keys where !replaced.contains(key) {
             guard let stored = try view.storedResource(key) else { continue }
             let holder = Holder.stored(key: key, stored.record.modRevision)
-            for value in try unique.values(in: stored.tree) where isNew || gained.contains(value) {
+            for value in try unique.values(in: stored.tree) where values?.contains(value) != false {
                 if let other = holders.updateValue(holder, forKey: value) {
                     return Duplicate(parameter: unique, first: holder, second: other)
                 }
@@ -99,29 +121,28 @@ package struct UniquenessCheck {
 
     private mutating func foreignCandidates(
         _ unique: UniqueParameter, _ gained: Set<Value>, isNew: Bool
-    ) throws -> [Bytes] {
+    ) throws -> ([Bytes], usesIndex: Bool) {
         func keys(_ terms: [Bytes]?) throws -> [Bytes]? {
             let criterion = Criterion(matches: { _ in true }, filters: terms?.map { .exact($0) })
             let selection = Selection(
                 type: unique.type, criteria: [criterion], confining: [], window: view.positions)
             return try view.foreignCandidates(selection, limit: view.limits.foreignMax)?.map(\.key)
         }
-        if isNew, let all = try keys(nil) { return all }
-        skippedStored = skippedStored || isNew
+        if isNew, let all = try keys(nil) { return (all, false) }
+        if isNew { unsurveyed.append(unique) }
         // No resource has the bare ID as a term, but the lookup fails in a large partition that has not indexed it.
         guard let found = try keys(gained.map(\.term) + (isNew ? [unique.parameter.id] : [])) else {
             throw SearchView.tooManyForeign
         }
-        return found
+        return (found, true)
     }
 
     /// The distinct keys of the stored resources to compare.
     private mutating func candidates(
         _ unique: UniqueParameter, _ prefix: Bytes, _ gained: Set<Value>, isNew: Bool
     ) throws -> ([Bytes], usesIndex: Bool) {
-        if !view.traits.isAllLocal {
-            let keys = try foreignCandidates(unique, gained, isNew: isNew)
-            return (keys, !isNew || skippedStored)
+        guard view.traits.isAllLocal else {
+            return try foreignCandidates(unique, gained, isNew: isNew)
         }
         guard view.definition != nil else {
             throw SearchError(
@@ -156,7 +177,7 @@ package struct UniquenessCheck {
                     "The unique parameter '\(unique.code)' is being indexed. GET $reindex shows the progress"
                 )
             }
-            skippedStored = true
+            unsurveyed.append(unique)
         }
         var keys = Set(try view.unindexed(prefix: prefix).map(\.key))
         for term in Set(gained.map(\.term)) {

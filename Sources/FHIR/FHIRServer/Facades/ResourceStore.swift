@@ -26,6 +26,8 @@ package struct ResourceStore: Sendable {
         ) throws(FHIRFailure) {
             var kept = try KeptResource(
                 resource, type: type, id: id, method: .init(rawValue: method) ?? .put)
+            // A service that sends a version has read the stored labels, or requires that there are none.
+            if resource["meta"]?["versionId"] != nil { kept.keepsLabels = false }
             if let origin { kept.keepDocuments(of: origin.unscreened.record) }
             writes.resources.append(kept)
         }

@@ -253,6 +253,7 @@ struct FHIRResponder: Sendable {
             header: head.fields[.prefer] ?? "",
             isStrictByDefault: service.settings.isStrictByDefault)
         if route.givesTable { request.acceptedTable = TableAcceptance(head.fields[.accept]) }
+        if method != .get { request.mergeOverride = head.fields[.mergeOverride] }
         if method != .get, let text = head.fields[.provenance] {
             let resource = Result { () throws(FHIRFailure) in try RequestHead.provenance(text) }
             request.provenance = SentProvenance(resource, isRequired: request.prefer.isStrict)

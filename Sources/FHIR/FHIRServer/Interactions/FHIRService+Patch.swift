@@ -9,11 +9,13 @@ import RecordModel
 /// A JSON Patch or a FHIRPath Patch.
 struct ResourcePatch: Sendable {
     private let apply: @Sendable (JSONValue) throws -> JSONValue
+    /// Otherwise the stored security labels stay, even if it replaces all of `meta`.
+    private let mayRemoveLabels: Bool
 
     /// In a bundle, a JSON Patch is the data of a Binary.
     init(_ request: FHIRRequest) throws(FHIRFailure) {
         do {
-            let json: JSONValue
+            var json: JSONValue
             if case .jsonPatch(let document) = request.body {
                 json = document
             } else {
@@ -33,13 +35,28 @@ struct ResourcePatch: Sendable {
                         "A patch is a Parameters resource, or a JSON Patch as application/json-patch+json"
                     )
                 }
-                apply = try JSONPatch(JSONParser.parse(data)).applied(to:)
+                json = try JSONParser.parse(data)
+                apply = try JSONPatch(json).applied(to:)
             } else {
                 apply = try JSONPatch(json).applied(to:)
             }
+            mayRemoveLabels =
+                request.namesVersion
+                || (json.array ?? json["parameter"]?.array ?? []).contains(where: Self.removesLabel)
         } catch {
             throw FHIRFailure(wrapping: error)
         }
+    }
+
+    /// Whether an operation of either format removes or replaces something within `meta.security`.
+    private static func removesLabel(_ operation: JSONValue) -> Bool {
+        func text(_ name: String) -> String {
+            let part: JSONValue? = operation["part"]?.array?.first { $0["name"]?.string == name }
+            return (operation[name] ?? part?["valueString"] ?? part?["valueCode"])?.string ?? ""
+        }
+        let isMove: Bool = text("op") == "move"
+        return (isMove || ["remove", "replace", "delete"].contains(text("op") + text("type")))
+            && text(isMove ? "from" : "path").split { !$0.isLetter }.contains("security")
     }
 
     func applied(to record: Record) throws(FHIRFailure) -> JSONValue {
@@ -53,7 +70,10 @@ struct ResourcePatch: Sendable {
         guard after["resourceType"] == before["resourceType"], after["id"] == before["id"] else {
             throw FHIRFailure(422, .businessRule, "A patch cannot change the resource's type or id")
         }
-        return after
+        guard !mayRemoveLabels, let old = before.object, let new = after.object else {
+            return after
+        }
+        return .object(KeptResource.merging("security", of: old, into: new))
     }
 
     /// The patch finds a stand-in in each `data` whose content is in the bucket, so it can replace, move or remove that.

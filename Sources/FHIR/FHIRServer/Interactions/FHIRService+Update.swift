@@ -9,7 +9,8 @@ extension FHIRService {
     func update(
         _ type: String, _ id: String, _ request: FHIRRequest
     ) async throws(FHIRFailure) -> FHIRAnswer {
-        let resource = try Self.resource(try request.resource(), type: type, id: id)
+        var resource = try Self.resource(try request.resource(), type: type, id: id)
+        if request.namesVersion { resource.replaceLabels() }
         let precondition = try Precondition(request)
         let committed: Committed
         do throws(FHIRFailure) {
@@ -85,7 +86,8 @@ extension FHIRService {
             }
             let id = try Self.identity(match, type: type, agreesWith: named)
             guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
-            let resource = try KeptResource(sent, type: type, id: id, method: .put)
+            var resource = try KeptResource(sent, type: type, id: id, method: .put)
+            if request.namesVersion { resource.replaceLabels() }
             let committed = try await commit(
                 WriteSet(
                     compares: Precondition.version(match.modRevision).compares(resource.key),

@@ -32,7 +32,7 @@ extension FHIROperation {
         -> FHIRAnswer
     {
         let pair = try await pair(service, call)
-        let (survivor, warnings) = try await pair.merge()
+        let (survivor, warnings) = try await pair.merge(override: call.request.mergeOverride)
         service.audit?.noteRead(survivor)
         var parameters: [JSONValue] = []
         if case .json(let body) = call.request.body {

@@ -54,6 +54,7 @@ extension FHIRService {
                 parsed.request.provenance = provenance.map {
                     SentProvenance($0, isRequired: request.prefer.isStrict)
                 }
+                parsed.request.mergeOverride = request.mergeOverride
                 return parsed
             }
         }

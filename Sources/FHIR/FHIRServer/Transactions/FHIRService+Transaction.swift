@@ -99,9 +99,7 @@ extension FHIRService {
                     : written(
                         Self.isCreation(result) ? 201 : 200, committed, terse, number: number)
                 let key = number < 0 ? writes.deletions[at] : committed.resources[number].key
-                answer.warning =
-                    committed.warnings[key] ?? step.warning
-                    ?? (step.type == "SearchParameter" ? committed.warning : nil)
+                answer.warning = committed.warnings[key] ?? step.warning
                 answers[step.entry] = BundleEntry.response(
                     answer, base: request.base, withBody: true)
             }
@@ -188,7 +186,7 @@ extension FHIRService {
             entry: entry.index, fullURL: entry.fullURL, alias: entry.alias,
             type: request.route.typeName, id: newID,
             method: request.method, action: .nothing,
-            warning: try request.ignoredParameters().warning)
+            warning: try request.ignoredParameters().warning, namesVersion: request.namesVersion)
         switch (request.route, request.method) {
         case (.type(let type), .post):
             let sent = try request.resource()

@@ -31,6 +31,8 @@ struct TransactionPlan: Sendable {
         var warning: String?
         /// `KeptResource.hasNewID`.
         var hasNewID = false
+        /// `FHIRRequest.namesVersion`.
+        var namesVersion = false
         var compares: [Compare] = []
         var guards: [WriteGuard] = []
 
@@ -141,6 +143,7 @@ struct TransactionPlan: Sendable {
                 }
                 kept.entry = step.entry
                 kept.hasNewID = step.hasNewID
+                if step.namesVersion { kept.replaceLabels() }
                 writes.resources.append(kept)
             } catch {
                 throw error.at(entry: step.entry)

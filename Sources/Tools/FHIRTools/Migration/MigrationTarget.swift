@@ -11,8 +11,10 @@ struct MigrationTarget {
 
     func post(_ kind: JSONValue, _ entries: [JSONValue]) throws -> FHIRClient.Response {
         let bundle: JSONValue = ["resourceType": "Bundle", "type": kind, "entry": .array(entries)]
-        return try pages.client.send(
-            .POST, "", headers: ["Prefer": "return=minimal"], body: bundle.serialized())
+        let headers: HTTPHeaders = [
+            "Prefer": "return=minimal", "X-Merge-Override": "Migrated from another server",
+        ]
+        return try pages.client.send(.POST, "", headers: headers, body: bundle.serialized())
     }
 
     /// One transaction. A large Binary is alone, and is streamed in a request of its own, whose response gets the same form.

@@ -19,6 +19,11 @@ struct FHIRImportCommand: AsyncParsableCommand {
     var concurrency = 4
     @Option(help: "Resources per request, 1 to 1000. A transaction bundle is never split.")
     var batchSize = 200
+    @Option(
+        help: ArgumentHelp(
+            "Accept replaced-by links between Patients who do not look like one person. The reason is audited.",
+            valueName: "reason"))
+    var mergeOverride: String?
     @Argument(help: "JSON, NDJSON or XML files, optionally gzipped; directories; - for stdin.")
     var paths: [String]
 
@@ -40,7 +45,7 @@ struct FHIRImportCommand: AsyncParsableCommand {
             let report = FHIRReport()
             let importer = Importer(
                 servers: try base.servers(connection), concurrency: concurrency,
-                groupSize: batchSize,
+                groupSize: batchSize, mergeOverride: mergeOverride,
                 notify: { report.add($0) }, progress: { report.progress("\($0) imported") })
             var failure: (any Error)?
             do { try importer.run(paths) } catch { failure = error }

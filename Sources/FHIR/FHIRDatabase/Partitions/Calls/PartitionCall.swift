@@ -38,6 +38,8 @@ enum PartitionCallKind: Int {
     case review = 55
     /// Needs cluster level 5.
     case service = 50
+    /// Needs cluster level 6.
+    case uniqueValues = 60
 
     var type: any PartitionCall.Type {
         switch self {
@@ -66,6 +68,7 @@ enum PartitionCallKind: Int {
         case .service: ServiceCall.self
         case .review: ReviewCall.self
         case .holds: HoldsCall.self
+        case .uniqueValues: UniqueValuesCall.self
         }
     }
 
