@@ -88,11 +88,34 @@ def doctor(development, spinectl):
 
 def test_a_development_cluster(doctor, spinectl):
     """a development cluster lacks authentication, TLS and backups, which can be skipped"""
-    doctor.finds({"critical authentication -", "warning tls -", "critical backups -"})
+    doctor.finds({"warning authentication -", "warning tls -", "critical backups -"})
     text = spinectl.fails("doctor", *doctor.options)
     assert "CRITICAL backups:" in text and "spinectl backup enable" in text and "docs/operations/backup.md" in text
     assert status(doctor.finds(set(), skip=SKIP), "backups") == "skipped"
     assert "no check is named backup;" in spinectl.fails("doctor", *doctor.options, "--skip", "backup")
+
+
+def test_the_safety_flags(clusters, spinectl):
+    cluster = clusters.new(sandbox=False)
+    cluster.extra.update(n1=["--insecure", "--sandbox"], n2=["--sandbox"])
+    doctor = Doctor(spinectl, *endpoints(cluster.serve()))
+    with check("status shows each member's flags"):
+        assert [row["flags"] for row in cluster.json("status")] == [["--insecure", "--sandbox"], ["--sandbox"], []]
+        assert [line.split()[-1] for line in cluster.ok("status").splitlines()] == ["FLAGS", "--insecure,--sandbox", "--sandbox", "none"]
+    with check("doctor names the open member, the sandboxes, and the members that disagree"):
+        report = doctor.finds({"critical members -", "critical authentication -", "warning authentication -"}, skip=f"{DISKS},tls,backups")
+        assert report["flags"] == {"n1": ["--insecure", "--sandbox"], "n2": ["--sandbox"], "n3": []}
+        assert [finding["summary"] for finding in report["findings"]] == [
+            "the members disagree on --insecure: it is set on n1, and not on n2, n3",
+            "the members disagree on --sandbox: it is set on n1, n2, and not on n3",
+            "authentication is off, so any client may read and change every record through n1",
+            "--sandbox is set on n1, n2, so the clinical rules only warn"]
+
+
+def test_a_sandbox_is_shown_although_its_check_is_skipped(doctor, spinectl):
+    """a sandbox passes with a development cluster's skips, and is still shown"""
+    doctor.finds(set(), skip=SKIP)
+    assert "--sandbox: n1, n2, n3\n" in spinectl.run("doctor", *doctor.options, "--skip", SKIP).stdout
 
 
 def test_a_wrong_clock(development, doctor, request):
@@ -169,7 +192,7 @@ def test_one_zone_and_an_exceeded_quota(clusters, spinectl):
 
 
 def serve_secured(clusters):
-    cluster = clusters.serving(SecuredCluster)
+    cluster = clusters.serving(SecuredCluster, sandbox=False)
     cluster.enable_access_control({"operator": ["operator"]}, limits=False, two_person=False)
     cluster.ctl("root").ok("backup", "enable", *cluster.connection, "--repository", cluster.folder / "backups",
                            "--recipient", make_identity(cluster.folder / "identity"))

@@ -26,6 +26,9 @@ OBSERVATION = ('{"resourceType":"Observation","id":"o","status":"final","code":{
                '"subject":{"reference":"Patient/markup"},"valueQuantity":{"value":%s,"unit":"mmol/L"}}')
 # The page's own script and logo are outside <main> and #session.
 INJECTED = "return document.querySelectorAll(':is(main, #session) :is(img, script, b)').length"
+# Replaces the findings that the open page gets.
+REPORT = """const report = JSON.stringify(arguments[0]), real = window.fetch;
+window.fetch = async (url, options) => (url === "api/findings" ? new Response(report) : real(url, options));"""
 
 
 def overview(browser, cluster):
@@ -39,8 +42,20 @@ def overview(browser, cluster):
             assert browser.script(INJECTED) == 0
         leader = next(node for node in cluster.nodes if b'etcd_server_is_leader{keyspace="fhir"} 1' in request(node.client_port, "/metrics").body)
         browser.wait("#groups tr", f"fhir {leader.name}")
-        browser.wait("#overview", "Healthy", "3 of 3")
         browser.wait("#safety", "if any one member is lost", "if any one zone is lost")
+    with check("the front page has doctor's findings as text, and the members' flags"):
+        browser.wait("#overview", "Critical", "3 of 3")
+        browser.wait("#findings li", "Critical", "scheduled backups are not running", "spinectl backup enable")
+        browser.wait("#findings li", "Warning", "--sandbox is set on", NAME)
+        browser.wait(".member", "n3", "--sandbox")
+        assert browser.script(INJECTED) == 0
+    with check("the status is Healthy only if every check was made and found nothing"):
+        warning = {"severity": "warning", "check": "tls", "summary": "s", "action": "a", "runbook": "r"}
+        for findings, unchecked, verdict in (([], [], "Healthy"), ([warning], [], "Warnings"),
+                                             ([], [{"check": "lag", "reason": "r"}], "Not fully checked")):
+            browser.script(REPORT, {"findings": findings, "unchecked": unchecked, "flags": {}})
+            browser.wait("#overview", verdict)
+        browser.open(first)
     with check("the parser, the diff and the quantiles pass their property tests"):
         failures = browser.script(f"return (async () => {{{Path(__file__).with_name('modules.js').read_text()}}})()")
         assert failures == [], failures
@@ -61,7 +76,7 @@ def overview(browser, cluster):
         processes.wait_until("a refresh", lambda: browser.texts("#freshness") != before, 60)
         assert browser.focused() == second.name
     with check("an alarm appears and goes"):
-        for action, text in (("ACTIVATE", "NOSPACE Raised by an operator. Writes are refused."), ("DEACTIVATE", "No alarms")):
+        for action, text in (("ACTIVATE", "NOSPACE Raised by an operator. Writes are refused."), ("DEACTIVATE", "No alarm is raised")):
             assert request(first.client_port, "/v3/maintenance/alarm", method="POST", body=f'{{"action":"{action}","alarm":"NOSPACE"}}').status == 200
             browser.wait("#alarms", text)
 
@@ -163,7 +178,7 @@ def explorer(browser, node, versions):
             assert browser.script(INJECTED) == 0 and browser.driver.title == "FHIR explorer · Spine console"
     with check("search, paging, history and differences work by keyboard alone"):
         browser.open(node)
-        browser.wait("#overview", "Healthy")
+        browser.wait("#overview", "Warnings", "3 of 3")
         browser.press(Keys.TAB)
         assert browser.focused() == "Skip to content"
         browser.tab_to("FHIR explorer")
@@ -235,7 +250,8 @@ def losses(browser, cluster):
         browser.wait(".member", "n3", "Up", "Lag, default 0")
         cluster.kill([third])
         browser.wait(".member", "n3", "Lost", "Last contact")
-        browser.wait("#overview", "Degraded", "2 of 3")
+        browser.wait("#overview", "Critical", "2 of 3")
+        browser.wait("#findings li:first-child", "n3 is unreachable")
         browser.wait("#safety", "Writes would stop without", f"{NAME} (system and", "0 of 4 replicas rebuilt", "4 waiting", "autopilot is off")
         browser.wait("#traffic-notes li", "Not responding n3")
         browser.wait("#traffic .legend", "≥")
@@ -258,7 +274,7 @@ def losses(browser, cluster):
         cluster.wait_serving()
         cluster.ok("keyspace", "delete", "notes", "--confirm", "notes")
         browser.open(first)
-        browser.wait("#overview", "Healthy")
+        browser.wait("#overview", "Warnings", "3 of 3")
     with check("a member without a quorum says so, and links to the others"):
         browser.click("Backups")
         processes.wait_until("the backups", lambda: len(browser.texts("#points tbody tr")) == 2, 60)
@@ -269,7 +285,7 @@ def losses(browser, cluster):
         browser.click("Cluster")
         browser.wait("#freshness", "Stale")
         cluster.start()
-        browser.wait("#overview", "Healthy")
+        browser.wait("#overview", "Warnings", "3 of 3")
         assert browser.texts("#banner *") == []
     with check("when the serving member hangs or is lost, the last data stays and is marked as stale"):
         processes.suspend(first.pid)

@@ -59,6 +59,38 @@ def test_traffic_is_the_whole_clusters(site):
         eventually("the others' reports", lambda: total(get(third, "traffic"), "keyValue") == 21)
 
 
+def test_findings_are_doctors(site):
+    first, _, third = site.nodes
+
+    def agreed():
+        """The console's report, if doctor has the same. A dead member's reason names the port that was tried."""
+        shown, wanted = get(first, "findings"), json.loads(site.run("doctor", "--output", "json", at=first).stdout)
+        lists = [sorted((each["severity"], each["check"], each["summary"].partition(": ")[0], each["action"], each["runbook"])
+                        for each in report["findings"] if not each["check"].startswith("disk-")) for report in (shown, wanted)]
+        return lists[0] == lists[1] and shown
+
+    with check("the console has doctor's findings, and each member's flags"):
+        shown = eventually("the same findings", agreed)
+        assert "scheduled backups are not running" in [each["summary"] for each in shown["findings"] if each["severity"] == "critical"]
+        assert shown["flags"] == {member["id"]: ["--sandbox"] for member in get(first, "cluster")["members"]}
+    with check("a dead member comes first"):
+        site.kill([third])
+        eventually("the death", lambda: (report := agreed()) and report["findings"][0]["summary"].startswith("n3 is unreachable"))
+    with check("without a quorum, the dead members come before that finding"):
+        site.kill(site.nodes[1:])
+        eventually("the lost quorum", lambda: [each["summary"][:9] for each in get(first, "findings")["findings"][:3]]
+                   == ["n2 is unr", "n3 is unr", "no quorum"])
+    site.serve()
+
+
+def test_findings_during_an_upgrade(clusters):
+    """below cluster level 6, the other members' metrics are named as missing from the findings"""
+    site = clusters.new(nodes=2)
+    site.extra["n2"] = ["--max-cluster-level", "5"]
+    report = get(site.serve().nodes[0], "findings")
+    assert "the metrics of n2 are unavailable: the console needs cluster level 6 for them" in [gap["reason"] for gap in report["unchecked"]]
+
+
 def test_traffic_during_an_upgrade(clusters):
     """below cluster level 3, the other members are named as missing from the traffic"""
     site = clusters.new(nodes=2)

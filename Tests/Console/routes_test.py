@@ -20,7 +20,7 @@ FHIR_READS = ["fhir/Patient?family=ada", "fhir/Patient/p", "fhir/Patient/p/_hist
 BROWSER = {"user-agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/126.0 Safari/537.36"}
 USERS = {"nobody", "clinician", "operator", "auditor", "root"}
 MONITORS = {"operator", "auditor", "root"}
-ALLOWED = {"cluster": USERS, "metrics": USERS, "traffic": USERS, "keyspaces": USERS, "backups": MONITORS, "capacity": MONITORS,
+ALLOWED = {"cluster": USERS, "findings": USERS, "traffic": USERS, "keyspaces": USERS, "backups": MONITORS, "capacity": MONITORS,
            "shards/people": {"operator", "root"}, "fhir/metadata": USERS,
            **{route: {"clinician", "root"} for route in FHIR_READS}}
 WHITELIST = ["--host-whitelist", "balancer.example", "--request-memory-bytes", 64 << 20, "--fhir-validation", "off"]
@@ -223,6 +223,7 @@ def test_reads_and_denials_are_audited(users, port, tokens):
     """reads of records and denials are audited"""
     cluster, root = users.cluster, users.ctl("root")
     assert request(port, API + "fhir/Patient/p", tokens["clinician"]).status == 200
+    assert request(port, API + "findings", tokens["nobody"]).json["unchecked"] == []
     assert request(port, API + "backups", tokens["nobody"]).status == 403
 
     def entries():
@@ -230,6 +231,7 @@ def test_reads_and_denials_are_audited(users, port, tokens):
                 for entry in root.json("audit", "search", *endpoints(cluster))}
     wanted = {("read", "clinician", "FHIR/read", True), ("denied", "nobody", "Console/backups", False)}
     processes.wait_until("the audit entries", lambda: wanted <= entries(), 60, pause=0.3)
+    assert not [entry for entry in entries() if entry[0] == "denied" and entry[2] == "Backup/Status"]
 
 
 def test_rate_limit_applies(users, port, tokens):
@@ -248,7 +250,7 @@ def test_histogram_counts_only_key_value_requests(node):
     for path, body in (("/v3/kv/put", '{"key":"YQ=="}'), ("/v3/kv/range", '{"key":"YQ=="}')):
         assert request(node.client_port, path, method="POST", body=body).status == 200
     processes.wait_until("two operations", lambda: b"spine_kv_operation_duration_seconds_count 2\n"
-                         in request(node.client_port, API + "metrics").body, 10)
+                         in request(node.client_port, "/metrics").body, 10)
 
 
 def test_console_hosts_refuses_a_url(clusters):

@@ -1,6 +1,7 @@
 import Diagnosis
 import Foundation
 import Primitives
+import Surveys
 import Testing
 
 @testable import OperatorTools

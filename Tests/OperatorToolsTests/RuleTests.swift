@@ -117,6 +117,9 @@ import Testing
         ([expiry: now + 2 * 86_400], "critical certificates n2 rotate"),
         ([expiry: -1e300], "critical certificates n2 rotate"),
         (["spine_auth_enabled": 0], "critical authentication - install"),
+        (["spine_insecure": 1, "spine_sandbox": 0], "warning authentication - tls"),
+        (["spine_insecure": 0, "spine_sandbox": 1], "warning authentication - install"),
+        (["spine_insecure": 0, "spine_sandbox": 0], nil),
         ([#"spine_audit_fhir_bases{audited="false"}"#: 2], nil),
         (
             [

@@ -43,18 +43,4 @@ extension ConsoleService {
         let end = counts.lastIndex { $0 > 0 }.map { $0 + 1 } ?? 0
         return .array(counts[..<end].map { .integer($0) })
     }
-
-    /// The lines of `/metrics` that the page of release 0.2.0 polls, which may be open during an upgrade.
-    func metrics(_ context: RequestContext) -> HTTP1Response {
-        let names = [
-            "spine_kv_operation_duration_seconds", "spine_fhir_request_duration_seconds",
-            "spine_backup_alarm",
-        ]
-        let lines = store.metrics(context).split(separator: "\n").filter { line in
-            names.contains { line.hasPrefix($0) }
-        }
-        return HTTP1Response(
-            status: 200, contentType: "text/plain; charset=utf-8",
-            lines.map { "\($0)\n" }.joined())
-    }
 }

@@ -75,8 +75,8 @@ package struct ConsoleService: Sendable {
         switch request.path.dropFirst(Self.api.count) {
         case "cluster":
             return await admitted(request, like: MethodPath.Zones.get, "cluster", cluster)
-        case "metrics":
-            return await admitted(request, like: MethodPath.Maintenance.status, "metrics", metrics)
+        case "findings":
+            return await admitted(request, like: MethodPath.Members.get, "findings", findings)
         case "backups":
             return await admitted(request, like: MethodPath.Backup.status, "backups", backupStatus)
         case "traffic":

@@ -138,7 +138,9 @@ struct ClientListeners {
             .merging(TransferService(store: direct).trustedMethods) { $1 }
             .merging(GroupService(store: direct).trustedMethods) { $1 }
             .merging(reconcile.trustedMethods) { $1 }
+        let pages = HTTPStatusService(store: direct, servesClients: { !readiness.isStarting })
         let measurements = balancing.methods.merging(traffic.methods) { $1 }
+            .merging(PeerChannel.methods(serving: pages.handler)) { $1 }
         let forwarded = RPCServer(
             settings: forwardedSettings,
             methods: KeyspaceRouter(store: direct, connections: nil).routing(
@@ -154,7 +156,8 @@ struct ClientListeners {
             servesClients: { !readiness.isStarting }, isShuttingDown: { readiness.isShuttingDown })
         let sources = ConsoleSources(
             keyspaces: keyspaces, shards: shards, capacity: capacity, traffic: traffic,
-            backups: scheduler, bases: { FHIRListeners.forwarded.bases })
+            backups: scheduler, connections: { node.forwarding.client(of: $0, isLasting: false) },
+            bases: { FHIRListeners.forwarded.bases })
         let http1 = ConsoleService(console, access: access, sources: sources)
             .handler(before: status.handler)
         var servers: [RPCServer] = []

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Primitives
 
 /// The two flags that turn protections off (docs/security.md).
 struct SafetyOptions: ParsableArguments {
@@ -9,4 +10,11 @@ struct SafetyOptions: ParsableArguments {
             "For invented data only: the clinical rules warn instead of refusing, and prescriptions need no valid signature."
     )
     var sandbox = false
+
+    var metrics: String {
+        MetricLine.text([
+            .gauge("spine_insecure", "1 if this member runs with --insecure.", insecure),
+            .gauge("spine_sandbox", "1 if this member runs with --sandbox.", sandbox),
+        ])
+    }
 }

@@ -283,7 +283,7 @@ struct Spined: AsyncParsableCommand {
         defer { reloading?.cancel() }
         if !fhirURLs.isEmpty { node.pools.add(MultiThreadedEventLoopGroup.singleton, as: "fhir") }
         node.addCertificateMetrics(client: clientPort)
-        node.addMetrics { OutgoingClient.metrics() }
+        node.addMetrics { [flags = safety.metrics] in OutgoingClient.metrics() + flags }
         node.addMetrics {
             MetricLine.text([requestLog.metric, exporter?.metric].compactMap(\.self))
         }

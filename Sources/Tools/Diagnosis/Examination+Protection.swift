@@ -78,7 +78,6 @@ extension Examination {
         }
     }
 
-    /// The setting is replicated, so any member's metric will do.
     mutating func checkAuthentication() {
         guard !facts.scrapes.isEmpty else {
             return cannotCheck("no member's metrics are available")
@@ -94,11 +93,7 @@ extension Examination {
                 "a signing key that was readable before authentication is still in use",
                 action: "Finish the upgrade: it is rotated at cluster level 3.", .rotate)
         }
-        // Release 0.1.0 has neither the metric nor authentication.
-        guard facts.scrapes.contains(where: { $0.value("spine_auth_enabled") != 1 }) else { return }
-        report(
-            .critical, nil, "authentication is off, so any client may read and change every record",
-            action: "Add the user root, then run `spinectl auth enable`.", .install)
+        checkAccess()
     }
 
     /// Releases without the policy do not export its metric.

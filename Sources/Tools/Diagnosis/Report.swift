@@ -17,9 +17,11 @@ package struct Report: Encodable, Sendable {
     /// For JSON: with a finding for each keyspace, since programs look for its name in the summary.
     private var itemized: [Finding] = []
     package private(set) var gaps: [Gap] = []
+    /// `--insecure` and `--sandbox`, by the name of each member that reports them. No skip hides them.
+    private var flags: [String: [String]] = [:]
 
     private enum CodingKeys: String, CodingKey {
-        case healthy, checks
+        case healthy, checks, flags
         case itemized = "findings"
         case gaps = "unchecked"
     }
@@ -48,6 +50,7 @@ package struct Report: Encodable, Sendable {
         }
         (findings, itemized) = (bySeverity(found), bySeverity(itemized))
         healthy = findings.isEmpty && gaps.isEmpty
+        for member in facts.members { flags[member.name] = member.flags?.names }
     }
 
     /// The report for people. The lines hold text from the cluster, which is not escaped.
@@ -68,6 +71,9 @@ package struct Report: Encodable, Sendable {
             lines += ["NOT CHECKED: \(reason)", "  Affects: \(Words.list(names))"]
         }
         if !lines.isEmpty { lines.append("") }
+        for flag in Set(flags.values.joined()).sorted() {
+            lines.append("\(flag): \(Words.list(flags.filter { $0.value.contains(flag) }.keys.sorted()))")
+        }
         for status in [Outcome.Status.passed, .skipped, .incomplete, .failed] {
             let names = checks.filter { $0.status == status }.map(\.name.rawValue)
             if !names.isEmpty { lines.append("\(status.rawValue): \(Words.list(names))") }
@@ -103,6 +109,7 @@ extension Examination {
             checkMembers()
             checkLinks()
             checkSettings()
+            checkFlagsAgree()
         case .zones: checkZones()
         case .replicas: checkReplicas()
         case .lag: checkLag()

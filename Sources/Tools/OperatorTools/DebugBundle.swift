@@ -1,6 +1,7 @@
 import Diagnosis
 import Foundation
 import Gzip
+import Surveys
 import SwiftProtobuf
 import WireProtocol
 

@@ -3,6 +3,7 @@ import Logging
 import OutgoingHTTP
 import Primitives
 import SpineClient
+import Surveys
 import TransportSecurity
 
 /// The status pages of a member's client port, such as `/metrics`. They need no password or token.
@@ -38,13 +39,6 @@ struct StatusPages: Sendable {
             security: security, connectTimeout: settings.timeout, overSocket: port == 0)
     }
 
-    /// The body of a response with status 200.
-    func text(_ path: String, until deadline: ContinuousClock.Instant) async -> Fact<String> {
-        await get(path, until: deadline).flatMap {
-            $0.status == 200 ? .success($0.body) : .failure(Unavailable(response: $0))
-        }
-    }
-
     func get(_ path: String, until deadline: ContinuousClock.Instant) async -> Fact<
         (status: Int, body: String)
     > {
@@ -60,11 +54,19 @@ struct StatusPages: Sendable {
     }
 }
 
-extension Unavailable {
-    init(response: (status: Int, body: String)) {
-        self.init(RemoteText.describe(status: response.status, body: response.body))
+extension SafetyFlags {
+    /// Returns the flags of the member at `endpoint`, or nil if its release has none.
+    package static func fetch(from endpoint: String, settings: SpineClient.Settings) async -> Fact<SafetyFlags?> {
+        do {
+            let pages = try StatusPages(endpoint: endpoint, settings: settings)
+            return await pages.get("/metrics", until: .now + settings.timeout).text.parsed.map(SafetyFlags.init)
+        } catch {
+            return .failure(Unavailable(describing: error))
+        }
     }
+}
 
+extension Unavailable {
     init(describing error: any Error) {
         switch error {
         case let error as Unavailable: self = error

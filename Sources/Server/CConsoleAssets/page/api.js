@@ -5,7 +5,7 @@ import { parse } from "./json.js";
 const TOKEN = "spine-token";
 const TIMEOUT_SECONDS = 5;
 /** A search may take 10 seconds for a page, after waiting for others. */
-const SLOW_TIMEOUT_SECONDS = 30;
+export const SLOW_TIMEOUT_SECONDS = 30;
 
 /** `status` is 0 if there was no response. */
 export class RequestError extends Error {
@@ -69,7 +69,7 @@ export async function getText(route, seconds = TIMEOUT_SECONDS) {
   }
 }
 
-export const getJSON = async (route) => JSON.parse(await getText(route));
+export const getJSON = async (route, seconds) => JSON.parse(await getText(route, seconds));
 
 /** A resource as json.js represents it, with its numbers as they were stored. `path` starts with the base. */
 export const getResource = async (path) => parse(await getText(path, SLOW_TIMEOUT_SECONDS));

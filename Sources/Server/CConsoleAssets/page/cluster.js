@@ -5,7 +5,7 @@ import { approximate, bytes, clock, count, duration, plural } from "./format.js"
 import { keyspaceLink } from "./keyspaces.js";
 import { some } from "./lists.js";
 import { byName, memberName, nameOf, zoneName, zonesOf } from "./members.js";
-import { SICKNESSES, safetyNotes } from "./safety.js";
+import { SICKNESSES, findingNotes, safetyNotes } from "./safety.js";
 
 /** The view of keyspaces has the rest. */
 const GROUPS_SHOWN = 10;
@@ -41,9 +41,10 @@ export function showCluster(monitor) {
   const alarms = [...data.alarms, ...(data.hasBackupAlarm ? [{ kind: "BACKUP", cause: "backup", member: "0" }] : [])];
   update(byId("freshness"), isStale(monitor) && [badge("warn", "Stale"), " "], `Cluster ${data.cluster} · level ${data.level} · updated ${clock(at)}`);
   update(byId("overview"), tiles(overview(monitor, alarms)));
+  update(byId("findings"), findingNotes(monitor.findings));
   update(byId("safety"), safetyNotes(data));
   update(byId("zones"), zonesOf(data.members).map((zone) => zoneCard(monitor, zone)));
-  update(byId("alarms"), alarms.length ? h("ul", { class: "notes" }, alarms.map((alarm) => alarmItem(data, alarm))) : h("p", {}, status("good", "No alarms")));
+  update(byId("alarms"), alarms.length ? h("ul", { class: "notes" }, alarms.map((alarm) => alarmItem(data, alarm))) : muted("No alarm is raised."));
   const all = groups(data);
   update(byId("groups"), table("Keyspaces", ["Keyspace", "Leader", "#Term", "#Revision"], all.slice(0, GROUPS_SHOWN).map((group) => groupRow(data, group))),
     all.length > GROUPS_SHOWN && h("p", {}, h("a", { href: "#/keyspaces", "data-key": "all" }, `All ${count(all.length)} keyspaces and shards`)));
@@ -105,16 +106,21 @@ function overview(monitor, alarms) {
   const { data, error } = monitor.cluster;
   const reached = data.members.filter((member) => member.isReachable).length;
   const rule = data.zoneRule;
+  const report = monitor.findings.data;
   const [, tone, condition] = [
     [error, "warn", "Unknown"],
     [!monitor.hasQuorum, "bad", "No quorum"],
     [alarms.some((alarm) => alarm.stopsWrites), "bad", "Writes stopped"],
     [rule.isWaiting, "bad", "Writes wait for a zone"],
     [data.safety?.unavailable.length, "bad", "Keyspace unavailable"],
+    [report?.findings.some((finding) => finding.severity === "critical"), "bad", "Critical"],
     [data.keyspaces.some((keyspace) => !keyspace.leader), "warn", "Electing a leader"],
     [reached < data.members.length || alarms.length || rule.isOverridden || data.members.some((member) => member.isBehind || SICKNESSES[member.health])
       || data.placements.some(isDegraded) || data.members.some((member) => member.isQuarantined)
       || data.keyspaces.some((keyspace) => !keyspace.isTrusted), "warn", "Degraded"],
+    [report?.findings.length, "warn", "Warnings"],
+    [monitor.findings.error || report?.unchecked.length, "warn", "Not fully checked"],
+    [!report, "info", "Checking…"],
     [true, "good", "Healthy"],
   ].find(([applies]) => applies);
   return [
@@ -163,7 +169,8 @@ function memberCard(monitor, member) {
   return h("div", { class: "member" },
     h("div", { class: "heading" },
       h("h4", {}, url ? h("a", { href: url, "data-key": member.id, title: "Open this member's console" }, memberName(member)) : memberName(member)),
-      h("span", { class: "badges" }, memberBadges(data, member, error))),
+      h("span", { class: "badges" }, monitor.findings.data?.flags[member.id]?.map((flag) => badge("warn", flag)),
+        memberBadges(data, member, error))),
     h("p", {}, role),
     muted(`ID ${member.id}`, member.id === data.member && " · serves this page"),
     facts([...Object.entries(member.lag).map(([keyspace, lag]) => [`Lag, ${keyspace}`, lag === null ? "unknown" : count(lag)]),

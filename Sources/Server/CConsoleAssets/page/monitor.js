@@ -1,12 +1,13 @@
 // Polls the serving member for the data of the open view, and keeps the last good response of each route.
 
-import { getJSON } from "./api.js";
+import { SLOW_TIMEOUT_SECONDS, getJSON } from "./api.js";
 
 const TICK_MS = 200;
 
 export class Monitor {
   /** Each has the last `data`, the time `at` which it came, and the `error` of the latest request. */
   cluster = {};
+  findings = {};
   traffic = {};
   keyspaces = {};
   shards = {};
@@ -24,6 +25,7 @@ export class Monitor {
     // A denied request would be audited each time.
     const may = (route) => this.cluster.data?.may[route];
     this.#poll(this.cluster, 2000, () => "cluster");
+    this.#poll(this.findings, 5000, () => on("cluster") && "findings", SLOW_TIMEOUT_SECONDS);
     this.#poll(this.traffic, 5000, () => on("cluster") && "traffic");
     this.#poll(this.keyspaces, 5000, () => on("keyspaces", "keyspace") && "keyspaces");
     this.#poll(this.shards, 5000, () => may("shards") && this.hasQuorum && this.#showsKeyRanges && `shards/${this.place.keyspace}`);
@@ -55,7 +57,7 @@ export class Monitor {
   }
 
   /** `wanted()` gives the route, or nothing while its data is not needed. A source records its `route`. */
-  async #poll(source, interval, wanted) {
+  async #poll(source, interval, wanted, seconds) {
     let due = 0;
     while (!this.#isStopped) {
       const route = wanted();
@@ -65,7 +67,7 @@ export class Monitor {
       }
       if (route && performance.now() >= due) {
         try {
-          Object.assign(source, { data: await getJSON(route), at: Date.now(), error: null });
+          Object.assign(source, { data: await getJSON(route, seconds), at: Date.now(), error: null });
         } catch (error) {
           source.error = error;
         }

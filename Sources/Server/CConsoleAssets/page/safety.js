@@ -1,6 +1,6 @@
-// What the cluster can lose now, and the progress of rebuilds. The server decides both.
+// Doctor's findings, what the cluster can lose now, and the progress of rebuilds. The server decides all three.
 
-import { badge, h, name, svg } from "./dom.js";
+import { badge, h, muted, name, status, svg } from "./dom.js";
 import { bytes, count, duration, plural } from "./format.js";
 import { some } from "./lists.js";
 import { nameOf } from "./members.js";
@@ -8,6 +8,20 @@ import { nameOf } from "./members.js";
 export const SICKNESSES = { full: "Disk full", hung: "Disk hangs", looping: "Crash loop", slow: "Disk slow" };
 
 const note = (tone, title, ...text) => h("li", {}, badge(tone, title), " ", text);
+
+/** Takes the monitor's source `findings`. Its texts hold names from outside. */
+export function findingNotes({ data, error }) {
+  const failure = error && note("warn", "Not checked", `${error.message}.`, data && " The findings below are from an earlier check.");
+  if (!data) return failure ? h("ul", { class: "notes" }, failure) : muted("Checking…");
+  if (!error && !data.findings.length && !data.unchecked.length) return h("p", {}, status("good", "No findings"));
+  const reasons = [...new Set(data.unchecked.map((gap) => gap.reason))];
+  return h("ul", { class: "notes" }, failure,
+    data.findings.map(({ severity, check, summary, action, runbook }) =>
+      note(...(severity === "critical" ? ["bad", "Critical"] : ["warn", "Warning"]), h("strong", {}, check), ": ", name(summary),
+        muted(name(action), ` See ${runbook}.`))),
+    reasons.map((reason) =>
+      note("info", "Not checked", name(reason), ` (${data.unchecked.filter((gap) => gap.reason === reason).map((gap) => gap.check).join(", ")})`)));
+}
 
 /** `data` is the cluster's status. */
 export function safetyNotes(data) {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Diagnosis
 import OperatorTools
+import Surveys
 
 struct DebugCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

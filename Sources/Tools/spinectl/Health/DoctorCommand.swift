@@ -2,6 +2,7 @@ import ArgumentParser
 import Diagnosis
 import OperatorTools
 import SpineClient
+import Surveys
 import WireProtocol
 
 /// docs/operations/doctor.md. It only reads: status RPCs, `/metrics` and `/readyz` of every member.

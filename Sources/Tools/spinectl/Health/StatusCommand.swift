@@ -1,4 +1,6 @@
 import ArgumentParser
+import Diagnosis
+import OperatorTools
 import SpineClient
 
 /// RPC: `etcdserverpb.Maintenance/Status`, at every endpoint, then one linearizable read. Exits with 1
@@ -24,24 +26,31 @@ struct StatusCommand: AsyncParsableCommand {
         var revision: Int64?
         var bytes: Int64?
         var authentication: Bool?
+        var flags: [String]?
     }
 
     func run() async throws {
         try await connection.run { client in
+            // Unlike those of the statuses, these have their schemes.
+            let (urls, settings) = try connection.resolve()
             var rows: [Row] = []
             let statuses = await client.status()
             let isAnyUp = statuses.contains { (try? $0.status.get()) != nil }
             let isSecured = isAnyUp ? try? await client.isAuthenticationEnabled() : nil
-            for (endpoint, status) in statuses {
+            for (url, (endpoint, status)) in zip(urls, statuses) {
                 switch status {
                 case .success(let node):
+                    let flags: Fact<SafetyFlags?> = await SafetyFlags.fetch(from: url, settings: settings)
+                    if let reason = flags.reason {
+                        complain(escaped("warning: the flags of \(endpoint) are unknown: \(reason)"))
+                    }
                     rows.append(
                         Row(
                             endpoint: endpoint, member: hexadecimal(node.memberID),
                             cluster: hexadecimal(node.clusterID), version: node.version,
                             leader: node.isLeader, term: node.raftTerm, index: node.raftIndex,
                             applied: node.raftAppliedIndex, revision: node.revision,
-                            bytes: node.databaseBytes, authentication: isSecured))
+                            bytes: node.databaseBytes, authentication: isSecured, flags: flags.value??.names))
                 case .failure(let error) where error.code == .refused && !isAnyUp: throw error
                 case .failure(let error):
                     rows.append(Row(endpoint: endpoint, error: error.message))
@@ -50,7 +59,7 @@ struct StatusCommand: AsyncParsableCommand {
             try output.print(
                 columns: [
                     "ENDPOINT", "MEMBER", "VERSION", "LEADER", "TERM", "INDEX", "APPLIED",
-                    "REVISION", "BYTES",
+                    "REVISION", "BYTES", "FLAGS",
                 ],
                 rows: rows.map { row in
                     if let error = row.error { return [row.endpoint, "unreachable: \(error)"] }
@@ -58,12 +67,14 @@ struct StatusCommand: AsyncParsableCommand {
                         row.endpoint, row.member ?? "", row.version ?? "",
                         row.leader == true ? "yes" : "no", "\(row.term ?? 0)",
                         "\(row.index ?? 0)", "\(row.applied ?? 0)", "\(row.revision ?? 0)",
-                        "\(row.bytes ?? 0)",
+                        "\(row.bytes ?? 0)", row.flags.map { $0.isEmpty ? "none" : $0.joined(separator: ",") } ?? "unknown",
                     ]
                 }, json: rows)
             if isSecured == false {
+                let isOpen: Bool = rows.contains { $0.error == nil && $0.flags?.contains("--insecure") != false }
+                let callers: String = isOpen ? "any client" : "any program on a member's host"
                 complain(
-                    "warning: authentication is off, so any client may read and change every record (spinectl auth enable)"
+                    "warning: authentication is off, so \(callers) may read and change every record (spinectl auth enable)"
                 )
             }
             let nodes = statuses.compactMap { try? $0.status.get() }

@@ -1,10 +1,10 @@
 import Diagnosis
 import MultiRaft
-import OperatorTools
 import ArgumentParser
 import Foundation
 import RecordModel
 import SpineClient
+import Surveys
 import WireProtocol
 
 /// RPCs: `spine.v1.Keyspaces`.

@@ -1,8 +1,8 @@
 import MultiRaft
 import Diagnosis
-import OperatorTools
 import ArgumentParser
 import SpineClient
+import Surveys
 import WireProtocol
 
 /// RPC: `spine.v1.Members`. See docs/operations/membership.md.

@@ -1,8 +1,8 @@
 import Diagnosis
-import OperatorTools
 import MultiRaft
 import ArgumentParser
 import SpineClient
+import Surveys
 import WireProtocol
 
 /// RPC: `spine.v1.Members/Change`.

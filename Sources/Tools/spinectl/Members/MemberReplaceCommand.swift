@@ -2,6 +2,7 @@ import Diagnosis
 import MultiRaft
 import ArgumentParser
 import SpineClient
+import Surveys
 import WireProtocol
 
 /// RPC: `spine.v1.Members/Change`. The cluster finishes the replacement by itself.

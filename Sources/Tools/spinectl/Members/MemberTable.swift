@@ -1,5 +1,5 @@
-import OperatorTools
 import SpineClient
+import Surveys
 import WireProtocol
 
 /// Members as people read them: who is to belong to the cluster, and how far its groups have followed.

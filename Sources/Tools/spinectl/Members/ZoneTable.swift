@@ -1,5 +1,5 @@
 import Diagnosis
-import OperatorTools
+import Surveys
 import WireProtocol
 import SpineClient
 

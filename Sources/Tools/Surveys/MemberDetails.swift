@@ -1,29 +1,28 @@
 import Diagnosis
 import Foundation
-import RPC
 import SwiftProtobuf
 import WireProtocol
 
 /// The responses of one member in the last round of a survey. None of the requests reads a record.
-struct MemberDetails: Sendable {
-    let contact: MemberContact
-    let metrics: Fact<String>
-    let version: Fact<String>
+package struct MemberDetails: Sendable {
+    package let contact: MemberContact
+    package let metrics: Fact<String>
+    package let version: Fact<String>
     let readFailure: Fact<String?>
-    let zones: Fact<Spine_V1_ZonesResponse>
-    let states: Fact<Spine_V1_MembersResponse>
-    let clocks: Fact<Spine_V1_ClocksResponse>
-    let alarms: Fact<Etcdserverpb_AlarmResponse>
-    let upgrade: Fact<Spine_V1_UpgradeResponse>
+    package let zones: Fact<Spine_V1_ZonesResponse>
+    package let states: Fact<Spine_V1_MembersResponse>
+    package let clocks: Fact<Spine_V1_ClocksResponse>
+    package let alarms: Fact<Etcdserverpb_AlarmResponse>
+    package let upgrade: Fact<Spine_V1_UpgradeResponse>
     let keyspaces: Fact<Spine_V1_KeyspacesResponse>
-    let backup: Fact<Spine_V1_BackupStatus>
+    package let backup: Fact<Spine_V1_BackupStatus>
     /// This machine's time, in seconds since 1970, before and after the backup status was read.
     let backupTime: (sent: Double, received: Double)
 
     static func fetch(from contact: MemberContact, timeout: Duration) async -> MemberDetails {
         let deadline = ContinuousClock.now + timeout
         async let metrics = laterMetrics(contact, timeout: timeout)
-        async let version = contact.http.text("/version", until: deadline)
+        async let version = contact.channel.get("/version", until: deadline).text
         async let read = read(contact, until: deadline)
         async let zones: Fact<Spine_V1_ZonesResponse> = contact.ask(
             MethodPath.Zones.get, Spine_V1_ZonesRequest(), until: deadline)
@@ -55,7 +54,7 @@ struct MemberDetails: Sendable {
         String
     > {
         try? await Task.sleep(for: .seconds(ClusterFacts.sampleSeconds))
-        return await contact.http.text("/metrics", until: .now + timeout)
+        return await contact.channel.get("/metrics", until: .now + timeout).text
     }
 
     /// The readiness probe reads the keyspaces `default` and `fhir`, and needs no permission on any
@@ -66,7 +65,7 @@ struct MemberDetails: Sendable {
         let request = Etcdserverpb_MemberListRequest.with { $0.linearizable = true }
         async let system: Fact<Etcdserverpb_MemberListResponse> = contact.ask(
             MethodPath.Cluster.memberList, request, until: deadline)
-        switch await contact.http.get("/readyz/linearizable_read", until: deadline) {
+        switch await contact.channel.get("/readyz/linearizable_read", until: deadline) {
         case .success(let response) where response.status == 200:
             let reason = await system.reason
             return .success(contact.members.value == nil ? nil : reason)

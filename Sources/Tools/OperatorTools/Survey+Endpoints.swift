@@ -1,26 +1,14 @@
 import Diagnosis
-import Foundation
 import NIOCore
 import SpineClient
+import Surveys
 import SwiftProtobuf
 import WireProtocol
 
-/// What every member of a cluster says about itself. Taking one needs no quorum, and never fails.
-///
-/// There are three rounds, each concurrent and limited by the client's timeout: the given endpoints,
-/// the other URLs in the member list, and then the details of each member.
-package struct Survey: Sendable {
-    struct Member: Sendable {
-        /// Without a member list, only the ID and the endpoint as the name.
-        var listed: Etcdserverpb_Member
-        var details: Fact<MemberDetails>
-    }
-
-    let time: Date
-    let members: [Member]
-    let memberListFailure: String?
-    let strayEndpoints: [(endpoint: String, reason: String)]
-
+extension Survey {
+    /// There are three rounds, each concurrent and limited by the client's timeout: the given endpoints,
+    /// the other URLs in the member list, and then the details of each member.
+    ///
     /// - Throws: `SpineError` if an endpoint is malformed, or the TLS files cannot be used.
     package static func take(endpoints: [String], settings: SpineClient.Settings) async throws
         -> Survey
@@ -28,7 +16,7 @@ package struct Survey: Sendable {
         await (try SpineClient(endpoints: endpoints, settings: settings)).close()
         let given = endpoints.map { url($0, settings) }.uniqued
         var contacts = await concurrently(given) {
-            await MemberContact.open($0, settings, expecting: nil)
+            await ClientChannel.contact($0, settings, expecting: nil)
         }
         let responded = given.compactMap { contacts[$0]?.value }
         let cluster = responded.first?.cluster
@@ -46,7 +34,7 @@ package struct Survey: Sendable {
             if let reason = objection(to: url, learnedFrom: origin) {
                 return .failure(Unavailable(reason))
             }
-            return await MemberContact.open(url, settings, expecting: cluster)
+            return await ClientChannel.contact(url, settings, expecting: cluster)
         }
         contacts.merge(others) { first, _ in first }
 
@@ -55,24 +43,11 @@ package struct Survey: Sendable {
                 for: member.id, of: cluster, own: member.clientUrls.map { url($0, settings) },
                 given: given, contacts)
         }
-        let details = await concurrently(Array(chosen.indices)) { index -> Fact<MemberDetails> in
-            switch chosen[index] {
-            case .failure(let error): return .failure(error)
-            case .success(let contact):
-                return .success(await MemberDetails.fetch(from: contact, timeout: settings.timeout))
-            }
-        }
-        for contact in contacts.values { await contact.value?.client.close() }
+        var survey = await Survey(of: listed, through: chosen, timeout: settings.timeout)
+        for contact in contacts.values { await (contact.value?.channel as? ClientChannel)?.client.close() }
 
-        let members = details.map { Member(listed: listed[$0.key], details: $0.value) }
-        return Survey(
-            time: Date(),
-            members: members.sorted {
-                ($0.listed.name, $0.listed.id) < ($1.listed.name, $1.listed.id)
-            },
-            memberListFailure: source == nil
-                ? ours.first?.members.reason ?? "no member responded" : nil,
-            strayEndpoints: given.compactMap { endpoint in
+        if source == nil { survey.memberListFailure = ours.first?.members.reason ?? "no member responded" }
+        survey.strayEndpoints = given.compactMap { endpoint in
                 let reason: String? =
                     switch contacts[endpoint] {
                     case .failure(let error)? where !advertised.contains(endpoint): error.reason
@@ -84,7 +59,8 @@ package struct Survey: Sendable {
                     default: nil
                     }
                 return reason.map { (endpoint, $0) }
-            })
+            }
+        return survey
     }
 
     /// A member's own URLs come first: a given endpoint may be a load balancer, whose connections
@@ -142,22 +118,6 @@ package struct Survey: Sendable {
             return Etcdserverpb_Member.with { ($0.id, $0.name) = (id, endpoint) }
         }
     }
-
-    private static func concurrently<Key: Hashable & Sendable, Value: Sendable>(
-        _ keys: [Key], _ body: @escaping @Sendable (Key) async -> Value
-    ) async -> [Key: Value] {
-        await withTaskGroup(of: (Key, Value).self) { tasks in
-            for key in keys {
-                tasks.addTask {
-                    let value = await body(key)
-                    return (key, value)
-                }
-            }
-            var values: [Key: Value] = [:]
-            for await (key, value) in tasks { values[key] = value }
-            return values
-        }
-    }
 }
 
 extension Array where Element: Hashable {
@@ -165,13 +125,5 @@ extension Array where Element: Hashable {
     var uniqued: [Element] {
         var seen: Set<Element> = []
         return filter { seen.insert($0).inserted }
-    }
-}
-
-extension Result where Success == String, Failure == Unavailable {
-    var parsed: Fact<MetricSet> {
-        flatMap { text in
-            Fact<MetricSet> { () throws(Unavailable) in try MetricSet(parsing: text) }
-        }
     }
 }
