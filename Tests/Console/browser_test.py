@@ -205,11 +205,18 @@ def explorer(browser, node, versions):
         browser.tab_to("Compare")
         browser.press(Keys.ENTER)
         browser.wait("#content", "1 difference", 'birthDate Changed "1950" "1972"')
+    with check("no address in the browser's history has a search value or an id"):
+        entries = browser.driver.execute_cdp_cmd("Page.getNavigationHistory", {})["entries"]
+        places = [entry["url"].partition("#")[2] for entry in entries[-4:]]
+        assert all(re.fullmatch(r"/fhir/~\w+(\?from=\d+&to=\d+)?", place) for place in places), places
     with check("the back button retraces those steps"):
         for selector, text in (("#content", "Latest"), ("#result tr", "Patient/p20"), ("#result tr", "Patient/p00")):
             browser.driver.back()
             browser.wait(selector, text)
         assert browser.script("return document.getElementById('query').value") == "family=Ní Bhriain&_sort=_id"
+    with check("after a reload, such an address leads nowhere"):
+        browser.driver.refresh()
+        browser.wait("#result", "This address has expired")
     with check("decimals keep their digits, and a deletion is part of the history"):
         browser.open(node, "/#/fhir/Observation/o")
         browser.wait("#content", "This version is a deletion")

@@ -52,6 +52,9 @@ static const unsigned char members_js[] = {
 static const unsigned char lists_js[] = {
 #embed "page/lists.js"
 };
+static const unsigned char places_js[] = {
+#embed "page/places.js"
+};
 static const unsigned char placement_js[] = {
 #embed "page/placement.js"
 };
@@ -109,6 +112,7 @@ static const console_asset assets[] = {
     ASSET("backups.js", SCRIPT, backups_js),
     ASSET("members.js", SCRIPT, members_js),
     ASSET("lists.js", SCRIPT, lists_js),
+    ASSET("places.js", SCRIPT, places_js),
     ASSET("placement.js", SCRIPT, placement_js),
     ASSET("keyspaces.js", SCRIPT, keyspaces_js),
     ASSET("shards.js", SCRIPT, shards_js),

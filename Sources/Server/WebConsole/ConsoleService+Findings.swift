@@ -22,10 +22,12 @@ extension ConsoleService {
         func isOfDeath(_ finding: Finding) -> Bool {
             finding.check == .members && finding.member.map(dead.contains) == true
         }
-        let ordered: [Finding] = report.findings.filter(isOfDeath) + report.findings.filter { !isOfDeath($0) }
+        let ordered: [Finding] =
+            report.findings.filter(isOfDeath) + report.findings.filter { !isOfDeath($0) }
         let findings = ordered.map { finding -> JSONValue in
             [
-                "check": .string(finding.check.rawValue), "severity": .string(finding.severity.rawValue),
+                "check": .string(finding.check.rawValue),
+                "severity": .string(finding.severity.rawValue),
                 "summary": .string(finding.summary), "action": .string(finding.action),
                 "runbook": .string(finding.runbook.path),
             ]
@@ -35,9 +37,12 @@ extension ConsoleService {
         }
         var flags = JSONObject()
         for member in facts.members {
-            flags["\(NodeID(member.id))"] = member.flags.map { .array($0.names.map { .string($0) }) } ?? .null
+            flags["\(NodeID(member.id))"] =
+                member.flags.map { .array($0.names.map { .string($0) }) } ?? .null
         }
-        return .json(["findings": .array(findings), "unchecked": .array(gaps), "flags": .object(flags)])
+        return .json([
+            "findings": .array(findings), "unchecked": .array(gaps), "flags": .object(flags),
+        ])
     }
 
     private func survey(_ context: RequestContext) async throws -> Survey {
@@ -46,13 +51,17 @@ extension ConsoleService {
             forwarding: HTTPRequestOrigin(peer: nil, requestID: context.requestID), keyspace: nil,
             credentials: admission?.identity.map(Credentials.forwarded) ?? .missing)
         let mayMonitor: Bool = admission?.principal?.privileges.duties.contains(.monitor) ?? true
-        let listed: [Etcdserverpb_Member] = try await store.zones(context).get().members.map { seat in
+        let listed: [Etcdserverpb_Member] = try await store.zones(context).get().members.map {
+            seat in
             var wire = Etcdserverpb_Member()
-            (wire.id, wire.name, wire.isLearner) = (seat.member.id.rawValue, seat.member.name, seat.member.isLearner)
+            (wire.id, wire.name, wire.isLearner) = (
+                seat.member.id.rawValue, seat.member.name, seat.member.isLearner
+            )
             (wire.peerUrls, wire.clientUrls) = (seat.member.peerURLs, seat.member.clientURLs)
             return wire
         }
-        let contacts = await Survey.concurrently(Array(listed.indices)) { index -> Fact<MemberContact> in
+        let contacts = await Survey.concurrently(Array(listed.indices)) {
+            index -> Fact<MemberContact> in
             let node = NodeID(listed[index].id)
             guard let client = sources.connections(node) else {
                 return .failure(Unavailable("this member has no connection to it"))
@@ -60,10 +69,12 @@ extension ConsoleService {
             let withheld: [String: String] = PeerChannel.withheld(
                 atLevel: node == store.member ? .six : store.clusterLevel, mayMonitor: mayMonitor)
             return await MemberContact.open(
-                listed[index].peerUrls.first ?? "", PeerChannel(client: client, metadata: metadata, withheld: withheld),
+                listed[index].peerUrls.first ?? "",
+                PeerChannel(client: client, metadata: metadata, withheld: withheld),
                 until: .now + Self.surveyTimeout)
         }
         return await Survey(
-            of: listed, through: contacts.sorted { $0.key < $1.key }.map(\.value), timeout: Self.surveyTimeout)
+            of: listed, through: contacts.sorted { $0.key < $1.key }.map(\.value),
+            timeout: Self.surveyTimeout)
     }
 }

@@ -45,7 +45,9 @@ package struct PeerChannel: MemberChannel {
             ByteBuffer(string: path)
         } decode: { response in
             var body: ByteBuffer = response
-            guard let status: UInt16 = body.readInteger() else { throw Unavailable("its response is empty") }
+            guard let status: UInt16 = body.readInteger() else {
+                throw Unavailable("its response is empty")
+            }
             return (status: Int(status), body: String(buffer: body))
         }
     }
@@ -66,7 +68,8 @@ package struct PeerChannel: MemberChannel {
         if let reason = withheld[path] { return .failure(Unavailable(reason)) }
         do {
             let response: ByteBuffer = try await client.unary(
-                path, try encode(), metadata: metadata, timeout: max(deadline - .now, .milliseconds(1)))
+                path, try encode(), metadata: metadata,
+                timeout: max(deadline - .now, .milliseconds(1)))
             return .success(try decode(response))
         } catch let error as RPCClientError {
             return .failure(Unavailable(error.status.message))

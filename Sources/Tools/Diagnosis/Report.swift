@@ -72,7 +72,8 @@ package struct Report: Encodable, Sendable {
         }
         if !lines.isEmpty { lines.append("") }
         for flag in Set(flags.values.joined()).sorted() {
-            lines.append("\(flag): \(Words.list(flags.filter { $0.value.contains(flag) }.keys.sorted()))")
+            lines.append(
+                "\(flag): \(Words.list(flags.filter { $0.value.contains(flag) }.keys.sorted()))")
         }
         for status in [Outcome.Status.passed, .skipped, .incomplete, .failed] {
             let names = checks.filter { $0.status == status }.map(\.name.rawValue)

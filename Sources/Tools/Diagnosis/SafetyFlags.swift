@@ -44,7 +44,9 @@ extension Examination {
         let open: [String] = facts.members.filter {
             $0.metrics.value != nil && $0.flags?.insecure != false
         }.map(\.name)
-        let (insecure, sandboxes) = (members(where: \.insecure, is: true), members(where: \.sandbox, is: true))
+        let (insecure, sandboxes) = (
+            members(where: \.insecure, is: true), members(where: \.sandbox, is: true)
+        )
         if isOff {
             report(
                 open.isEmpty ? .warning : .critical, nil,
@@ -56,7 +58,9 @@ extension Examination {
             report(
                 .warning, nil,
                 "--insecure is set on \(Words.list(insecure)), which allows peers without certificates",
-                action: "Give the members mutual TLS for peers, and restart them without --insecure.", .tls)
+                action:
+                    "Give the members mutual TLS for peers, and restart them without --insecure.",
+                .tls)
         }
         guard !sandboxes.isEmpty else { return }
         report(

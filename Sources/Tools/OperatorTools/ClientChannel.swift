@@ -33,7 +33,8 @@ struct ClientChannel: MemberChannel {
                 client = try SpineClient(endpoints: [endpoint], settings: settings)
             }
             let contact: MemberContact = try await MemberContact.open(
-                endpoint, ClientChannel(client: client, http: http), header: greeting?.header, until: deadline
+                endpoint, ClientChannel(client: client, http: http), header: greeting?.header,
+                until: deadline
             ).get()
             try require(contact.cluster, toBe: cluster)
             return .success(contact)
@@ -81,7 +82,9 @@ struct ClientChannel: MemberChannel {
         }
     }
 
-    func get(_ path: String, until deadline: ContinuousClock.Instant) async -> Fact<(status: Int, body: String)> {
+    func get(_ path: String, until deadline: ContinuousClock.Instant) async -> Fact<
+        (status: Int, body: String)
+    > {
         await http.get(path, until: deadline)
     }
 }

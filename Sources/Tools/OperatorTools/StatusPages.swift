@@ -56,10 +56,13 @@ struct StatusPages: Sendable {
 
 extension SafetyFlags {
     /// Returns the flags of the member at `endpoint`, or nil if its release has none.
-    package static func fetch(from endpoint: String, settings: SpineClient.Settings) async -> Fact<SafetyFlags?> {
+    package static func fetch(from endpoint: String, settings: SpineClient.Settings) async -> Fact<
+        SafetyFlags?
+    > {
         do {
             let pages = try StatusPages(endpoint: endpoint, settings: settings)
-            return await pages.get("/metrics", until: .now + settings.timeout).text.parsed.map(SafetyFlags.init)
+            return await pages.get("/metrics", until: .now + settings.timeout).text.parsed.map(
+                SafetyFlags.init)
         } catch {
             return .failure(Unavailable(describing: error))
         }

@@ -44,22 +44,26 @@ extension Survey {
                 given: given, contacts)
         }
         var survey = await Survey(of: listed, through: chosen, timeout: settings.timeout)
-        for contact in contacts.values { await (contact.value?.channel as? ClientChannel)?.client.close() }
+        for contact in contacts.values {
+            await (contact.value?.channel as? ClientChannel)?.client.close()
+        }
 
-        if source == nil { survey.memberListFailure = ours.first?.members.reason ?? "no member responded" }
+        if source == nil {
+            survey.memberListFailure = ours.first?.members.reason ?? "no member responded"
+        }
         survey.strayEndpoints = given.compactMap { endpoint in
-                let reason: String? =
-                    switch contacts[endpoint] {
-                    case .failure(let error)? where !advertised.contains(endpoint): error.reason
-                    case .success(let contact)? where contact.cluster != cluster:
-                        "it belongs to another cluster, \(String(contact.cluster, radix: 16))"
-                    case .success(let contact)?
-                    where !listed.contains(where: { $0.id == contact.member }):
-                        "it is not in the cluster's member list"
-                    default: nil
-                    }
-                return reason.map { (endpoint, $0) }
-            }
+            let reason: String? =
+                switch contacts[endpoint] {
+                case .failure(let error)? where !advertised.contains(endpoint): error.reason
+                case .success(let contact)? where contact.cluster != cluster:
+                    "it belongs to another cluster, \(String(contact.cluster, radix: 16))"
+                case .success(let contact)?
+                where !listed.contains(where: { $0.id == contact.member }):
+                    "it is not in the cluster's member list"
+                default: nil
+                }
+            return reason.map { (endpoint, $0) }
+        }
         return survey
     }
 

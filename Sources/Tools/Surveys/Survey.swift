@@ -18,8 +18,11 @@ package struct Survey: Sendable {
     /// Fetches the details of all members at once.
     ///
     /// - Parameter contacts: one for each of `listed`.
-    package init(of listed: [Etcdserverpb_Member], through contacts: [Fact<MemberContact>], timeout: Duration) async {
-        let details = await Self.concurrently(Array(listed.indices)) { index -> Fact<MemberDetails> in
+    package init(
+        of listed: [Etcdserverpb_Member], through contacts: [Fact<MemberContact>], timeout: Duration
+    ) async {
+        let details = await Self.concurrently(Array(listed.indices)) {
+            index -> Fact<MemberDetails> in
             switch contacts[index] {
             case .failure(let error): return .failure(error)
             case .success(let contact):

@@ -1,4 +1,4 @@
-// The FHIR explorer: its search form, and the choice of a view for the part of the URL after "#/BASE/".
+// The FHIR explorer: its search form, and the choice of a view for the part of the URL after "#/BASE/" (places.js).
 //
 //   Type?parameters             a page of a search
 //   Type/id                     the latest version, with the history
@@ -7,6 +7,7 @@
 
 import { getText } from "./api.js";
 import { byId, h, muted, notice, update } from "./dom.js";
+import { forgetPlaces, placeOf, resolve } from "./places.js";
 import { resourceView } from "./resource.js";
 import { readableQuery, searchTarget, searchView } from "./search.js";
 
@@ -32,11 +33,13 @@ export function showBases({ cluster, place }) {
   if (byId("base").value !== place.base) byId("base").value = place.base;
 }
 
-export async function showExplorer(wanted, target, movesFocus) {
+export async function showExplorer(wanted, place, movesFocus) {
+  const target = resolve(place);
   if (wanted !== base) forgetCapabilities();
   base = wanted;
   const own = ++navigation;
   const result = byId("result");
+  if (target === null) return result.replaceChildren(muted("This address has expired, because the page was reloaded or you signed out. Search again."));
   if (target === "") return result.replaceChildren(muted("Search for resources, or enter _id=… to open one. Leave the parameters empty to list a type."));
   const [, type, id, version, query = ""] = TARGET.exec(target) ?? [];
   if (type && !id) [byId("type").value, byId("query").value] = [type, readableQuery(query)];
@@ -62,6 +65,7 @@ function forgetCapabilities() {
 
 export function closeExplorer() {
   navigation++;
+  forgetPlaces();
   forgetCapabilities();
   byId("result").replaceChildren();
   byId("search").reset();
@@ -91,6 +95,6 @@ byId("base").addEventListener("change", () => (location.hash = `#/${byId("base")
 byId("search").addEventListener("submit", (event) => {
   event.preventDefault();
   const target = searchTarget(byId("type").value, byId("query").value);
-  if (location.hash === `#/${base}/${target}`) showExplorer(base, target, false);
-  else location.hash = `#/${base}/${target}`;
+  if (location.hash === placeOf(base, target)) showExplorer(base, target, false);
+  else location.hash = placeOf(base, target);
 });

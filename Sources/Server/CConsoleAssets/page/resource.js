@@ -5,6 +5,7 @@ import { differences } from "./diff.js";
 import { badge, h, muted, name, notice, table, update } from "./dom.js";
 import { count, plural, time } from "./format.js";
 import { get, list, stringify, write } from "./json.js";
+import { placeOf } from "./places.js";
 import { summary } from "./summary.js";
 
 const HISTORY_PAGE = 20;
@@ -76,7 +77,7 @@ function source(base, resource) {
   write(resource, (...piece) => pieces.push(piece));
   if (pieces.length > TOKENS_MAX) return h("pre", {}, pieces.map(([text]) => text).join(""));
   return h("pre", {}, pieces.map(([text, kind, member, value]) => {
-    if (member === "reference" && LOCAL_REFERENCE.test(value)) return h("a", { href: `#/${base}/${value}` }, text);
+    if (member === "reference" && LOCAL_REFERENCE.test(value)) return h("a", { href: placeOf(base, value) }, text);
     return kind === "name" || kind === "literal" ? h("span", { class: kind }, text) : text;
   }));
 }
@@ -103,7 +104,7 @@ function comparison(from, before, to, after) {
 
 /** `from` is null unless versions are being compared. */
 function historyPanel(history, from, shown) {
-  const base = `#/${history.base}/${history.path}`;
+  const base = placeOf(history.base, history.path);
   const [rows, problem] = [h("div"), h("div", { role: "alert" })];
   const older = h("button", { type: "button" }, "Load older versions");
   const selects = { from: h("select", { id: "from" }), to: h("select", { id: "to" }) };

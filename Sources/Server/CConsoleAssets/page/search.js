@@ -4,6 +4,7 @@ import { getResource } from "./api.js";
 import { badge, h, muted, name, notice, table } from "./dom.js";
 import { plural, time } from "./format.js";
 import { get, list } from "./json.js";
+import { placeOf } from "./places.js";
 import { summary } from "./summary.js";
 
 function decoded(text) {
@@ -47,8 +48,8 @@ export async function searchView(base, type, query) {
       rows.length ? table("Search results", ["Resource", "Summary", "#Version", "#Last updated (UTC)"], rows, "wide")
         : muted(next ? "This page ended before a match was found. The search continues on the next page." : "No resources to show.")),
     (next || !isFirst) && h("nav", { class: "pages", "aria-label": "Pages" },
-      !isFirst && h("a", { href: `#/${base}/${type}?${withoutPage(query)}` }, "First page"),
-      next && h("a", { href: `#/${base}/${type}?${next}`, rel: "next" }, "Next page")),
+      !isFirst && h("a", { href: placeOf(base, `${type}?${withoutPage(query)}`) }, "First page"),
+      next && h("a", { href: placeOf(base, `${type}?${next}`), rel: "next" }, "Next page")),
   ];
 }
 
@@ -56,7 +57,7 @@ function row(base, entry) {
   const resource = get(entry, "resource");
   const path = `${get(resource, "resourceType")}/${get(resource, "id")}`;
   return [
-    [h("a", { href: `#/${base}/${path}` }, path), get(entry, "search", "mode") === "include" && [" ", badge("info", "Included")]],
+    [h("a", { href: placeOf(base, path) }, path), get(entry, "search", "mode") === "include" && [" ", badge("info", "Included")]],
     name(summary(resource)), get(resource, "meta", "versionId"), time(get(resource, "meta", "lastUpdated")),
   ];
 }

@@ -40,9 +40,11 @@ struct StatusCommand: AsyncParsableCommand {
             for (url, (endpoint, status)) in zip(urls, statuses) {
                 switch status {
                 case .success(let node):
-                    let flags: Fact<SafetyFlags?> = await SafetyFlags.fetch(from: url, settings: settings)
+                    let flags: Fact<SafetyFlags?> = await SafetyFlags.fetch(
+                        from: url, settings: settings)
                     if let reason = flags.reason {
-                        complain(escaped("warning: the flags of \(endpoint) are unknown: \(reason)"))
+                        complain(
+                            escaped("warning: the flags of \(endpoint) are unknown: \(reason)"))
                     }
                     rows.append(
                         Row(
@@ -50,7 +52,8 @@ struct StatusCommand: AsyncParsableCommand {
                             cluster: hexadecimal(node.clusterID), version: node.version,
                             leader: node.isLeader, term: node.raftTerm, index: node.raftIndex,
                             applied: node.raftAppliedIndex, revision: node.revision,
-                            bytes: node.databaseBytes, authentication: isSecured, flags: flags.value??.names))
+                            bytes: node.databaseBytes, authentication: isSecured,
+                            flags: flags.value??.names))
                 case .failure(let error) where error.code == .refused && !isAnyUp: throw error
                 case .failure(let error):
                     rows.append(Row(endpoint: endpoint, error: error.message))
@@ -67,11 +70,15 @@ struct StatusCommand: AsyncParsableCommand {
                         row.endpoint, row.member ?? "", row.version ?? "",
                         row.leader == true ? "yes" : "no", "\(row.term ?? 0)",
                         "\(row.index ?? 0)", "\(row.applied ?? 0)", "\(row.revision ?? 0)",
-                        "\(row.bytes ?? 0)", row.flags.map { $0.isEmpty ? "none" : $0.joined(separator: ",") } ?? "unknown",
+                        "\(row.bytes ?? 0)",
+                        row.flags.map { $0.isEmpty ? "none" : $0.joined(separator: ",") }
+                            ?? "unknown",
                     ]
                 }, json: rows)
             if isSecured == false {
-                let isOpen: Bool = rows.contains { $0.error == nil && $0.flags?.contains("--insecure") != false }
+                let isOpen: Bool = rows.contains {
+                    $0.error == nil && $0.flags?.contains("--insecure") != false
+                }
                 let callers: String = isOpen ? "any client" : "any program on a member's host"
                 complain(
                     "warning: authentication is off, so \(callers) may read and change every record (spinectl auth enable)"
