@@ -215,6 +215,22 @@ extension Policy {
         #expect(try restored.roles == Policy.example().roles && restored.auditedReads == [.fhir])
     }
 
+    @Test(arguments: [false, true], [false, true])
+    func aBaseKeepsItsAuditSettingButARestoreNeverReducesOne(reads: Bool, writes: Bool) throws {
+        let base = try #require(KeyspaceID(name: "fhir-a"))
+        func audits(_ policy: Policy) -> [Bool] {
+            [policy.auditsReads(of: base), policy.auditsWrites(of: base)]
+        }
+        var (backup, running, new) = (try Policy.example(), try Policy.example(), Policy())
+        #expect(audits(new) == [true, true] && !new.auditsReads(of: .default))
+        try backup.apply(.setAuditing(base, reads: reads, writes: writes))
+        #expect(try Policy(decoding: backup.encoded) == backup)
+        #expect(backup.encoded.first == (reads || writes ? 1 : 3))
+        try new.apply(.restore(backup, rootPasswordHash: [3], tokenKey: [9]))
+        try running.apply(.restore(backup, rootPasswordHash: nil, tokenKey: [9]))
+        #expect(audits(new) == [reads, writes] && audits(running) == [true, true])
+    }
+
     @Test func anApprovalCountsOnceForAnotherPersonUntilItExpires() throws {
         var rule = try Policy.example().twoPerson
         let (now, digest) = (UTCTime(microseconds: 1_000_000), Bytes(repeating: 5, count: 32))

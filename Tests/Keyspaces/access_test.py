@@ -69,7 +69,7 @@ def test_a_mistyped_keyspace_is_rejected(site):
     site.refuses("audit", "set", "all", "--keyspace", "prescription", saying="prescription")
     site.refuses("role", "grant-permission", "dispensing", "read", "k", "--keyspace", "prescription", saying="prescription")
     status = site.json("audit", "status")
-    assert status["reads"] == status["writes"] == [RX], status
+    assert status["reads"] == status["writes"] == ["fhir", RX], status
 
 
 def test_the_archive_service_is_not_on_the_client_port(site):
@@ -169,19 +169,20 @@ def test_audit_settings_cover_shards_and_fhir_bases(sites):
 
         eventually("the entries", lambda: len(entries()) >= 2 * len(keys))
         assert entries() == sorted((kind, "people", key) for kind in ("read", "write") for key in keys), entries()
-    with check("a new FHIR base takes the audit setting of fhir, and an existing one keeps its own"):
+    with check("a new FHIR base is audited whatever the setting of fhir, and an existing one keeps its own"):
         site.ok("keyspace", "create", "fhir-old", "--replicas", 1)
+        site.ok("audit", "set", "off", "--keyspace", "fhir-old")
         site.ok("audit", "set", "reads", "--keyspace", "fhir")
         site.ok("keyspace", "create", "fhir-new", "--replicas", 1, user="operator")
         site.refuses("keyspace", "create", "fhir-old", "--replicas", 1, saying="fhir-old")
         status = site.json("audit", "status")
-        assert (set(status["reads"]), set(status["writes"])) == ({RX, "people", "fhir", "fhir-new"}, {RX, "people"}), status
+        assert (set(status["reads"]), set(status["writes"])) == ({RX, "people", "fhir", "fhir-new"}, {RX, "people", "fhir-new"}), status
     with check("a search and the doctor say what is not audited"):
         assert site.json("audit", "status")["unaudited_reads"] == ["default", "fhir-old", OTHER]
         assert "reads are not audited in fhir-old;" in search("--patient", "ada", "--kind", "read").stderr
         assert "not audited" not in search("--keyspace", "people").stderr + search("--kind", "login").stderr
         assert site.json("audit", "search", "--patient", "ada", "--with-coverage") == {
-            "entries": [], "unaudited_reads": ["fhir-old"], "unaudited_writes": ["fhir", "fhir-new", "fhir-old"]}
+            "entries": [], "unaudited_reads": ["fhir-old"], "unaudited_writes": ["fhir", "fhir-old"], "gaps": []}
         assert "some FHIR bases are audited and others are not" in site.run("doctor").stdout
 
 

@@ -30,6 +30,8 @@ package struct LoggedEntries: Sendable {
     /// The cluster no longer has its oldest entries, of which some may have matched.
     package var isTrimmed: Bool
     package var survey = AuditSurvey()
+    /// Those in the period of the search.
+    package var gaps: [AuditGap] = []
 
     package init(_ entries: [LoggedEntry], isTrimmed: Bool) {
         (self.entries, self.isTrimmed) = (entries, isTrimmed)

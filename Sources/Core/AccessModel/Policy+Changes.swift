@@ -152,6 +152,8 @@ extension Policy {
         case .setAuditing(let keyspace, let reads, let writes):
             auditedReads = auditedReads.subtracting([keyspace]).union(reads ? [keyspace] : [])
             auditedWrites = auditedWrites.subtracting([keyspace]).union(writes ? [keyspace] : [])
+            unauditedBases.remove(keyspace)
+            if keyspace.isFHIR, !reads, !writes { unauditedBases.insert(keyspace) }
         case .setAuditBytesKept(let bytes):
             guard Self.auditBytesKeptRange ~= bytes else {
                 throw .invalid("the audit log's size must be from 64 KiB to 64 GiB")
@@ -286,8 +288,19 @@ extension Policy {
         limits.merge(backup.limits.filter { !isEnabled || users[$0.key]?.isLocked == true }) {
             own, _ in own
         }
-        auditedReads.formUnion(backup.auditedReads)
-        auditedWrites.formUnion(backup.auditedWrites)
+        let own: Policy = self
+        for keyspace in backup.auditedReads.union(backup.auditedWrites).union(backup.unauditedBases)
+        {
+            // A new cluster's default is no choice of its operator.
+            let counts: Bool = own.isEnabled || own.hasAuditSetting(keyspace)
+            try perform(
+                .setAuditing(
+                    keyspace,
+                    reads: backup.auditsReads(of: keyspace)
+                        || counts && own.auditsReads(of: keyspace),
+                    writes: backup.auditsWrites(of: keyspace)
+                        || counts && own.auditsWrites(of: keyspace)))
+        }
         auditGroups = max(auditGroups, backup.auditGroups)
         isAuditDurable = isAuditDurable || backup.isAuditDurable
         if backup.recordPolicy == true { recordPolicy = true }

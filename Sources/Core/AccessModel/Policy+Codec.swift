@@ -5,6 +5,7 @@ import RecordModel
 extension Policy {
     private static let version: UInt8 = 1
     private static let versionWithAuditGroups: UInt8 = 2
+    private static let versionWithUnauditedBases: UInt8 = 3
 
     /// The record policy is stored as a role with an invalid name. Older releases therefore keep it in the backups that
     /// they write, and refuse to restore a cluster that would not enforce it.
@@ -14,8 +15,9 @@ extension Policy {
 
     package var encoded: Bytes {
         var writer = ByteWriter()
-        let isExtended: Bool = auditGroups > 0 || isAuditDurable
-        writer.write(isExtended ? Self.versionWithAuditGroups : Self.version)
+        var version = auditGroups > 0 || isAuditDurable ? Self.versionWithAuditGroups : Self.version
+        if !unauditedBases.isEmpty { version = Self.versionWithUnauditedBases }
+        writer.write(version)
         writer.writeVarint(revision)
         writer.write(isEnabled)
         writer.writeLengthPrefixed(tokenKey)
@@ -42,12 +44,8 @@ extension Policy {
             writer.writeVarint(limits.watches)
             writer.writeVarint(limits.bytesInFlight)
         }
-        for keyspaces in [auditedReads, auditedWrites] {
-            writer.writeList(keyspaces.sorted()) {
-                $0.write($1.rawValue)
-                $1.writeName(to: &$0)
-            }
-        }
+        Self.write(auditedReads, into: &writer)
+        Self.write(auditedWrites, into: &writer)
         writer.writeVarint(auditBytesKept)
         writer.write(twoPerson.isEnabled)
         writer.writeNamed(twoPerson.approvers) { $0.writeString($1) }
@@ -55,18 +53,26 @@ extension Policy {
             writer.writeLengthPrefixed(stored.approval.encoded)
             writer.write(stored.isUsed)
         }
-        if isExtended {
+        if version >= Self.versionWithAuditGroups {
             writer.write(UInt8(auditGroups))
             writer.write(isAuditDurable)
         }
+        if version >= Self.versionWithUnauditedBases { Self.write(unauditedBases, into: &writer) }
         return writer.bytes
+    }
+
+    private static func write(_ keyspaces: Set<KeyspaceID>, into writer: inout ByteWriter) {
+        writer.writeList(keyspaces.sorted()) {
+            $0.write($1.rawValue)
+            $1.writeName(to: &$0)
+        }
     }
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         self.init()
         var reader = ByteReader(bytes)
         let version = try reader.read(UInt8.self, "version")
-        guard Self.version...Self.versionWithAuditGroups ~= version else {
+        guard Self.version...Self.versionWithUnauditedBases ~= version else {
             throw .unsupportedVersion(UInt64(version))
         }
         revision = try reader.readVarint("revision")
@@ -116,11 +122,15 @@ extension Policy {
                         decoding: Bytes(try reader.readLengthPrefixed("approval"))),
                     isUsed: try reader.readBool("used")))
         }
-        if version == Self.versionWithAuditGroups {
+        if version >= Self.versionWithAuditGroups {
             let offset = reader.offset
             auditGroups = UInt32(try reader.read(UInt8.self, "auditGroups"))
             isAuditDurable = try reader.readBool("auditDurable")
-            guard auditGroups <= KeyspaceID.auditGroupsMax, auditGroups > 0 || isAuditDurable else {
+            let hasBases: Bool = version >= Self.versionWithUnauditedBases
+            if hasBases { unauditedBases = try Self.readKeyspaces(&reader) }
+            guard auditGroups <= KeyspaceID.auditGroupsMax,
+                hasBases ? !unauditedBases.isEmpty : auditGroups > 0 || isAuditDurable
+            else {
                 throw .invalid(field: "auditGroups", offset: offset)
             }
         }

@@ -71,8 +71,11 @@ package struct Policy: Hashable, Sendable {
     package var roles: [String: [Permission]] = [:]
     /// By actor. The empty name holds the default.
     package var limits: [String: TenantLimits] = [:]
+    /// These three hold the stored settings. Ask `auditsReads` and `auditsWrites`, which add the default.
     package var auditedReads: Set<KeyspaceID> = []
     package var auditedWrites: Set<KeyspaceID> = []
+    /// The FHIR bases whose auditing an operator has turned off. It needs cluster level 6.
+    package var unauditedBases: Set<KeyspaceID> = []
     /// The size above which the oldest blocks of the audit log leave the cluster.
     package var auditBytesKept: UInt64 = 256 << 20
     /// How many groups take the entries of reads and writes; 0 for keyspace `system`.
@@ -90,9 +93,18 @@ package struct Policy: Hashable, Sendable {
 
     package var enforcesRecordPolicy: Bool { isEnabled && recordPolicy == true }
 
-    /// Whether the keyspace's reads or writes are audited.
-    package func audits(_ keyspace: KeyspaceID) -> Bool {
+    package func hasAuditSetting(_ keyspace: KeyspaceID) -> Bool {
         auditedReads.contains(keyspace) || auditedWrites.contains(keyspace)
+            || unauditedBases.contains(keyspace)
+    }
+
+    /// A FHIR base without a setting is audited, with or without authentication.
+    package func auditsReads(of keyspace: KeyspaceID) -> Bool {
+        auditedReads.contains(keyspace) || keyspace.isFHIR && !hasAuditSetting(keyspace)
+    }
+
+    package func auditsWrites(of keyspace: KeyspaceID) -> Bool {
+        auditedWrites.contains(keyspace) || keyspace.isFHIR && !hasAuditSetting(keyspace)
     }
 
     /// Only the names and permissions of one user's roles, which that user may read.

@@ -28,7 +28,24 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         self.verifier = verifier
     }
 
-    private var open: FHIRAdmission { FHIRAdmission(actor: nil, grant: .unrestricted) }
+    /// Without authentication, the audit log knows a caller by its address.
+    private var open: FHIRAdmission {
+        let audits: (reads: Bool, writes: Bool) = access.auditing(of: keyspace)
+        return FHIRAdmission(
+            actor: nil, grant: .unrestricted, auditsReads: audits.reads, auditsWrites: audits.writes
+        )
+    }
+
+    /// A write is recorded after it is applied, so this is the last moment to refuse it.
+    private func unlessAuditIsFull(_ admission: FHIRAdmission, _ request: FHIRAdmissionRequest)
+        -> Result<FHIRAdmission, FHIRDenial>
+    {
+        guard admission.auditsWrites, access.isAuditFull, request.method != "GET" else {
+            return .success(admission)
+        }
+        access.countDenial(AccessDenial.auditUnavailable.code)
+        return .failure(FHIRDenial(.auditUnavailable))
+    }
 
     private func admitWithoutToken(_ request: FHIRAdmissionRequest) -> Result<
         FHIRAdmission, FHIRDenial
@@ -38,7 +55,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
                 FHIRDenial(
                     .forbidden,
                     "Authentication is off, so this base is served only to a member's own host. Run spinectl auth enable there"
-                )) : .success(open)
+                )) : unlessAuditIsFull(open, request)
     }
 
     package func admitAtOnce(_ request: FHIRAdmissionRequest) -> Result<FHIRAdmission, FHIRDenial>?
@@ -119,11 +136,6 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         let (reads, writes) = (
             admitted.auditsReads(of: keyspace), admitted.auditsWrites(of: keyspace)
         )
-        // A write is recorded after it is applied, so this is the last moment to refuse it.
-        if writes, request.method != "GET", access.isAuditFull {
-            access.countDenial(AccessDenial.auditUnavailable.code)
-            return .failure(FHIRDenial(.auditUnavailable))
-        }
         let claims: VerifiedToken? = try? verified?.get()
         let grant: SMARTGrant = claims?.grant ?? SMARTGrant(principal.privileges, in: keyspace)
         let roles: Set<String> = admitted.roles
@@ -141,7 +153,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             auditDetail: detail, ticket: admitted)
         admission.isClusterUser = claims == nil
         admission.policy = standing.enforcesRecordPolicy ? .enforced : .counting
-        return .success(admission)
+        return unlessAuditIsFull(admission, request)
     }
 
     /// A login token has one dot, and a JWT two.
@@ -176,7 +188,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     {
         let standing: AccessController.Standing?
         do { standing = try await access.standing() } catch { return .failure(FHIRDenial(error)) }
-        guard let standing else { return .success(FHIRAdmission(actor: nil, grant: .unrestricted)) }
+        guard let standing else { return .success(open) }
         guard let creator = owners.first else {
             return .failure(
                 FHIRDenial(
@@ -234,7 +246,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             access.record(denied: entry)
         } else if event.isWrite || !access.isAuditFull {
             access.audit.append(entry)
-            guard access.audit.isDurable, await !access.audit.mayRespond() else { return nil }
+            guard access.audit.mustWait, await !access.audit.mayRespond() else { return nil }
             access.countDenial(AccessDenial.auditUnavailable.code)
             return event.isWrite
                 ? FHIRDenial(.unrecorded, "the audit log cannot be written")

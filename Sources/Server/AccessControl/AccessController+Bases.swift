@@ -5,23 +5,31 @@ import RecordModel
 import StoreAPI
 import WireProtocol
 
-/// The audit settings of created FHIR bases.
+/// The audit settings of FHIR bases.
 extension AccessController {
-    /// Gives a keyspace that is about to be created the audit settings of `source`, unless its name has settings. Every
-    /// member has them before it exists, so none of its requests is missed.
+    /// As this member has applied it.
+    package func auditing(of base: KeyspaceID) -> (reads: Bool, writes: Bool) {
+        let snapshot: PolicySnapshot = cache.snapshot
+        return (snapshot.policy.auditsReads(of: base), snapshot.policy.auditsWrites(of: base))
+    }
+
+    /// Audits a keyspace that is about to be created at least as `source` is, unless its name has a setting. Every member
+    /// has that before it exists, so none of its requests is missed, even by a member below cluster level 6.
     func inheritAuditing(for base: KeyspaceID, from source: KeyspaceID, _ context: RequestContext)
         async -> EtcdError?
     {
         do {
             let policy = try await cache.confirm().mapError(Self.beforeWrite).get().policy
-            guard policy.audits(source), !policy.audits(base) else { return nil }
+            guard policy.auditedReads.union(policy.auditedWrites).contains(source),
+                !policy.hasAuditSetting(base)
+            else { return nil }
             let report = try await store.keyspaces(linearizable: true, context)
                 .mapError(Self.beforeWrite).get()
             guard !report.placements.contains(where: { $0.keyspace.whole == base && !$0.isDeleted })
             else { return nil }
             let change = PolicyChange.setAuditing(
-                base, reads: policy.auditedReads.contains(source),
-                writes: policy.auditedWrites.contains(source))
+                base, reads: [source, base].contains(where: policy.auditsReads),
+                writes: [source, base].contains(where: policy.auditsWrites))
             try await apply([change], named: "", context)
             return nil
         } catch {
@@ -42,7 +50,7 @@ extension AccessController {
         let (policy, bases) = (
             self.policy, Set([KeyspaceID.fhir] + created.filter(\.isFHIR).map(\.whole))
         )
-        let audited = policy.isEnabled ? bases.count(where: policy.audits) : 0
+        let audited = bases.subtracting(policy.unauditedBases).count
         return MetricLine.text([
             MetricLine(
                 name: "spine_audit_fhir_bases",

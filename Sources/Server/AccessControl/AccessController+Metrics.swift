@@ -46,6 +46,14 @@ extension AccessController {
                 "spine_audit_queue_limit_bytes",
                 "Queued bytes at which requests that must be audited are refused.",
                 AuditQueue.bytesMax),
+            .gauge(
+                "spine_audit_journal_failed",
+                "1 if this member could not create its audit journal, so that audited requests wait for the log.",
+                audit.journal?.failure != nil),
+            .gauge(
+                "spine_audit_recent_gap",
+                "1 for a day after this member has started and found that it may have lost audit entries.",
+                audit.journal?.remains.gap.map { now.seconds(since: $0.until) < 86_400 } ?? false),
             .counter(
                 "spine_audit_write_failures_total",
                 "Attempts to append to the audit log that failed and were repeated.",

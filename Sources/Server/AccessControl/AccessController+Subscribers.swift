@@ -20,7 +20,7 @@ extension AccessController {
         package func isLocked(subject: String) -> Bool { snapshot.lockedSubjects.contains(subject) }
 
         package func auditsReads(of keyspace: KeyspaceID) -> Bool {
-            snapshot.policy.auditedReads.contains(keyspace)
+            snapshot.policy.auditsReads(of: keyspace)
         }
     }
 

@@ -42,10 +42,12 @@ package final class AccessController: Sendable {
 
     /// - Parameters:
     ///   - summaryPrefix: of the keys in a FHIR base whose records a patient can opt out of.
+    ///   - journal: nil keeps queued audit entries in memory only.
     ///   - connections: to each member's server for forwarded calls.
     package init(
         store: any Store, tokenIdleSeconds: UInt64, summaryPrefix: String,
         network: OriginPolicy.Network = .closed, hasIssuer: Bool = false,
+        journal: AuditJournal? = nil,
         connections: @escaping @Sendable (NodeID) -> RPCClient? = { _ in nil }, logger: Logger
     ) throws(CryptoError) {
         (self.network, self.hasIssuer) = (network, hasIssuer)
@@ -56,7 +58,7 @@ package final class AccessController: Sendable {
         tokens = Tokens(idleSeconds: tokenIdleSeconds)
         passwords = try Passwords()
         auditReplicas = AuditReplicas(store: store, connections: connections, logger: logger)
-        audit = AuditWriter(replicas: auditReplicas, cache: cache, logger: logger)
+        audit = AuditWriter(replicas: auditReplicas, cache: cache, journal: journal, logger: logger)
     }
 
     package var isEnabled: Bool { cache.isEnabled }
@@ -87,9 +89,17 @@ package final class AccessController: Sendable {
     package func start() async {
         cache.onChange { [weak self] in self?.review(under: $0) }
         _ = await cache.reload()
+        if let failure = audit.journal?.failure {
+            logger.error(
+                "audited requests will wait for the audit log; free disk space and restart this member",
+                metadata: ["cause": "\(failure)"])
+        }
+        if let gap = audit.journal?.remains.gap {
+            logger.warning("the audit log has a gap", metadata: ["gap": "\(gap)"])
+        }
         let started = [
             Task { await audit.run() }, Task { await followPolicy() }, Task { await confirmOnce() },
-            Task { await watchExposedKeys() },
+            Task { await watchExposedKeys() }, Task { await watchRemovals() },
         ]
         tasks.withLock { $0 = started }
     }
@@ -97,8 +107,12 @@ package final class AccessController: Sendable {
     /// Call it after the listeners have closed, and before the node stops.
     package func stop() async {
         if await !audit.drain(within: .seconds(2)) {
-            logger.error(
-                "audit entries were lost at shutdown", metadata: ["bytes": "\(audit.queuedBytes)"])
+            logger.warning(
+                "audit entries remain in the journal until this member starts again",
+                metadata: ["bytes": "\(audit.queuedBytes)"])
+        }
+        do { try audit.journal?.close() } catch {
+            logger.error("failed to sync the audit journal", metadata: ["cause": "\(error)"])
         }
         for task in tasks.withLock(\.self) { task.cancel() }
     }
@@ -220,6 +234,6 @@ package final class AccessController: Sendable {
             detail.omission = "this denial names only the first four"
             bounded.detail = detail.text
         }
-        if isAudited, isEnabled { audit.append(denial: bounded) }
+        if isAudited { audit.append(denial: bounded) }
     }
 }

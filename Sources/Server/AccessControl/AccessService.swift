@@ -144,10 +144,21 @@ package struct AccessService: PolicyService {
             else {
                 throw EtcdError.unknownKeyspace(request.keyspace)
             }
+            if keyspace.isFHIR, !request.reads, !request.writes {
+                try await requireLevelSix(context)
+            }
             changes.append(.setAuditing(keyspace, reads: request.reads, writes: request.writes))
         }
         try await controller.apply(changes, named: "", context)
         return Spine_V1_AccessResponse()
+    }
+
+    private func requireLevelSix(_ context: RequestContext) async throws(EtcdError) {
+        guard await store.awaitLevel(.six, context) else {
+            throw .precondition(
+                "turning off the auditing of a FHIR base needs cluster level 6 (spinectl upgrade status)"
+            )
+        }
     }
 
     private func submit(_ bytes: Bytes) async throws -> Spine_V1_AccessResponse {
@@ -172,6 +183,7 @@ package struct AccessService: PolicyService {
             throw EtcdError.precondition(
                 "the backup's audit settings need cluster level 3 (spinectl upgrade status)")
         }
+        if !backup.unauditedBases.isEmpty { try await requireLevelSix(context) }
         if backup.recordPolicy == true {
             try await controller.requireLevelFour(for: "the backup's record policy", context)
         }

@@ -51,10 +51,10 @@ package final class Admission: RPCCallObserver, RevertAuthority {
     }
 
     package func auditsReads(of keyspace: KeyspaceID) -> Bool {
-        snapshot.policy.auditedReads.contains(keyspace)
+        snapshot.policy.auditsReads(of: keyspace)
     }
     package func auditsWrites(of keyspace: KeyspaceID) -> Bool {
-        snapshot.policy.auditedWrites.contains(keyspace)
+        snapshot.policy.auditsWrites(of: keyspace)
     }
 
     var enforcesRecordPolicy: Bool { snapshot.enforcesRecordPolicy }

@@ -439,7 +439,7 @@ extension EntryPoint {
         if request.hasGroups, request.groups < policy.auditGroups { return true }
         if request.hasDurable, !request.durable, policy.isAuditDurable { return true }
         guard let keyspace = KeyspaceID(name: request.keyspace) else { return false }
-        return !request.reads && policy.auditedReads.contains(keyspace)
-            || !request.writes && policy.auditedWrites.contains(keyspace)
+        return !request.reads && policy.auditsReads(of: keyspace)
+            || !request.writes && policy.auditsWrites(of: keyspace)
     }
 }

@@ -47,8 +47,11 @@ private struct GuardedMethod: Sendable {
         case .unary(let handle):
             return .unary { message, call, reply in
                 // `SecuredStore` refuses such a call if authentication is enabled before it gets there.
+                // One for a FHIR base is always admitted, since its audit entry needs the ticket.
                 guard
                     controller.isEnabled || controller.needsAuthentication(isRemote: call.isRemote)
+                        || entry.requirement == .keys
+                            && (try? call.metadata.keyspace())?.isFHIR == true
                 else { return handle(message, call, reply) }
                 admit(message, call, isStream: false) { result in
                     switch result {

@@ -18,7 +18,12 @@ extension SecuredStore {
     func authorized(reading ranges: [KeyRange], _ context: RequestContext) throws(NodeError)
         -> RequestContext
     {
-        guard controller.isEnabled else { return context }
+        guard controller.isEnabled else {
+            do { try auditAnonymous(reading: ranges, context) } catch {
+                throw denied(error, ranges, context)
+            }
+            return context
+        }
         let admission = context.ticket as? Admission
         let isFeed = admission?.isStream == true && admission?.entry.name == Self.feed
         do throws(AccessDenial) {
@@ -53,6 +58,7 @@ extension SecuredStore {
                 throw .secretKeys
             }
             guard case .keys(let principal, let admission, let snapshot) = authority else {
+                try auditAnonymous(reading: ranges, context)
                 return nil
             }
             let (privileges, keyspace) = (principal.privileges, context.keyspace)
@@ -67,12 +73,9 @@ extension SecuredStore {
             let watch = isWatch ? try controller.tenants.watch(by: principal) : nil
             let override = controller.countBypass(
                 reading: ranges, in: keyspace, by: principal)
-            if snapshot.policy.auditedReads.contains(keyspace) || override != nil {
+            if snapshot.policy.auditsReads(of: keyspace) || override != nil {
                 guard !controller.audit.isFull else { throw .auditUnavailable }
-                var entry = AuditEntry(
-                    .read, actor: principal.name, operation: admission.entry.name, context)
-                (entry.keys, entry.detail) = (ranges, override ?? "")
-                controller.audit.append(entry)
+                record(reading: ranges, admission, override: override, context)
             }
             return watch
         } catch {
@@ -81,25 +84,50 @@ extension SecuredStore {
         }
     }
 
-    package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {
-        guard case .keys(let principal, let admission, _)? = try? authority(context) else { return }
-        let override = controller.countBypass(
-            reading: [.everything], returning: keys().map(KeyRange.key), in: context.keyspace,
-            by: principal)
-        guard admission.auditsReads(of: context.keyspace) || override != nil else { return }
+    func record(
+        reading ranges: [KeyRange], _ admission: Admission, override: String? = nil,
+        _ context: RequestContext
+    ) {
         var entry = AuditEntry(
-            .read, actor: principal.name, operation: admission.entry.name, context)
-        (entry.keys, entry.detail) = (keys().map(KeyRange.key), override ?? "")
+            .read, actor: admission.principal?.name, operation: admission.entry.name, context)
+        (entry.keys, entry.detail) = (ranges, override ?? "")
         controller.audit.append(entry)
-        admission.auditsScans.store(true, ordering: .releasing)
     }
 
-    /// In durable mode, a read that may be audited waits for the entries so far, which include its own.
-    func waitsForAudit(reading keyspace: KeyspaceID) -> Bool {
+    private func auditAnonymous(reading ranges: [KeyRange], _ context: RequestContext)
+        throws(AccessDenial)
+    {
+        guard !ranges.isEmpty, let admission = anonymousAccess(context),
+            controller.policy.auditsReads(of: context.keyspace)
+        else { return }
+        guard !controller.audit.isFull else { throw .auditUnavailable }
+        record(reading: ranges, admission, context)
+    }
+
+    package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {
+        var (ticket, override): (Admission?, String?) = (anonymousAccess(context), nil)
+        if case .keys(let principal, let admission, _)? = try? authority(context) {
+            ticket = admission
+            override = controller.countBypass(
+                reading: [.everything], returning: keys().map(KeyRange.key), in: context.keyspace,
+                by: principal)
+        }
+        guard let ticket, ticket.auditsReads(of: context.keyspace) || override != nil else {
+            return
+        }
+        record(reading: keys().map(KeyRange.key), ticket, override: override, context)
+        ticket.auditsScans.store(true, ordering: .releasing)
+    }
+
+    private func mayAudit(reading keyspace: KeyspaceID) -> Bool {
         let snapshot: PolicySnapshot = controller.cache.snapshot
-        return snapshot.policy.isAuditDurable
-            && (snapshot.policy.auditedReads.contains(keyspace)
-                || keyspace.isFHIR && snapshot.enforcesRecordPolicy)
+        return snapshot.policy.auditsReads(of: keyspace)
+            || keyspace.isFHIR && snapshot.enforcesRecordPolicy
+    }
+
+    /// Whether a read that may be audited waits for the entries so far, which include its own.
+    func waitsForAudit(reading keyspace: KeyspaceID) -> Bool {
+        controller.audit.mustWait && mayAudit(reading: keyspace)
     }
 
     func whenAudited(_ completion: @escaping @Sendable (NodeError?) -> Void) {
@@ -114,7 +142,15 @@ extension SecuredStore {
         _ context: RequestContext, needsQuorum: Bool,
         _ completion: @escaping @Sendable (NodeError?) -> Void
     ) {
+        var completion: @Sendable (NodeError?) -> Void = completion
         do throws(AccessDenial) {
+            if anonymousAccess(context) != nil, mayAudit(reading: context.keyspace) {
+                if !context.isReadAuthorized, controller.audit.isFull { throw .auditUnavailable }
+                completion = { [self, completion] in
+                    $0 == nil && controller.audit.mustWait
+                        ? whenAudited(completion) : completion($0)
+                }
+            }
             switch try authority(context) {
             case .open, .method: break
             case .unconfirmed:
@@ -145,7 +181,9 @@ extension SecuredStore {
         completion(nil)
     }
 
-    private var isOpen: Bool { controller.cache.wasConfirmed && !controller.isEnabled }
+    private func needsNoCheck(_ context: RequestContext) -> Bool {
+        controller.cache.wasConfirmed && !controller.isEnabled && anonymousAccess(context) == nil
+    }
 
     /// While authentication is off, anybody may read keyspace `system`. The write that enables it holds the token key,
     /// and may be applied before this member's copy of the policy follows.
@@ -170,7 +208,7 @@ extension SecuredStore {
         } else if case .linearizable = mode, !context.readsWhileClosed {
             checked = { run($0.flatMap(Self.unlessClosed)) }
         }
-        if isOpen { return store.read(mode, context, run: checked) }
+        if needsNoCheck(context) { return store.read(mode, context, run: checked) }
         let needsQuorum =
             switch mode {
             case .linearizable, .reaching, .probe(linearizable: true): true
@@ -194,7 +232,9 @@ extension SecuredStore {
         } else if consistency != .applied {
             checked = { run($0.flatMap { read in Self.unlessClosed(read.0).map { _ in read } }) }
         }
-        if isOpen { return store.read(consistency: consistency, context, run: checked) }
+        if needsNoCheck(context) {
+            return store.read(consistency: consistency, context, run: checked)
+        }
         whenReadable(context, needsQuorum: consistency != .applied) { [store, checked] error in
             if let error { return run(.failure(error)) }
             store.read(consistency: consistency, context, run: checked)
@@ -207,10 +247,11 @@ extension SecuredStore {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
-        guard let admission = context.ticket as? Admission, waitsForAudit(reading: context.keyspace)
+        guard let admission = context.ticket as? Admission, admission.entry.requirement == .keys,
+            mayAudit(reading: context.keyspace)
         else { return store.scan(found, context, body, completion: completion) }
         store.scan(found, context, body) { [self] result in
-            guard admission.auditsScans.load(ordering: .acquiring) else {
+            guard admission.auditsScans.load(ordering: .acquiring), controller.audit.mustWait else {
                 return completion(result)
             }
             whenAudited { completion($0.map(Result.failure) ?? result) }

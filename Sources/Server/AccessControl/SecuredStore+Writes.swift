@@ -29,10 +29,16 @@ extension SecuredStore {
     ) {
         var authored = context
         do throws(AccessDenial) {
-            switch try authority(context) {
+            let authority: Authority = try authority(context)
+            var completion: ProposalCompletion = completion
+            if let admission = anonymousAccess(context), let access = body.access {
+                completion = try auditing(
+                    body, access, admission, controller.cache.snapshot, context, completion)
+            }
+            switch authority {
             case .open: executor(context, completion)
             case .unconfirmed:
-                whenConfirmedOpen { error in
+                whenConfirmedOpen { [completion] error in
                     if let error {
                         return completion(.failure(AccessController.beforeWrite(error)))
                     }
@@ -68,7 +74,7 @@ extension SecuredStore {
         _ context: RequestContext
     ) {
         switch try? authority(context) {
-        case .open: store.submit(together: commands, context)
+        case .open where anonymousAccess(context) == nil: store.submit(together: commands, context)
         case .keys(let principal, let admission, let snapshot):
             var authored = context
             authored.actor = principal.name
@@ -87,7 +93,7 @@ extension SecuredStore {
                 }
             }
             store.submit(together: batch, authored)
-        case .unconfirmed, .method, nil:
+        case .open, .unconfirmed, .method, nil:
             for (body, completion) in commands { submit(body, context, completion: completion) }
         }
     }
@@ -115,47 +121,55 @@ extension SecuredStore {
             let readOverride = controller.countBypass(
                 reading: access.reads, in: keyspace,
                 by: principal)
-            let isAudited: Bool =
-                override != nil
-                || snapshot.policy.auditedWrites.contains(keyspace)
-                    && !(access.writes.isEmpty && access.leases.isEmpty)
-            // A write can return or compare values.
-            let auditsReads: Bool =
-                readOverride != nil
-                || snapshot.policy.auditedReads.contains(keyspace) && !access.reads.isEmpty
-                    && !(access.writes.isEmpty && body.checks.isEmpty)
-            if isAudited || auditsReads, controller.audit.isFull { throw .auditUnavailable }
-            if auditsReads {
-                var read = AuditEntry(
-                    .read, actor: principal.name, operation: admission.entry.name, context)
-                (read.keys, read.detail) = (access.reads, readOverride ?? "")
-                controller.audit.append(read)
-            }
+            let audited: ProposalCompletion = try auditing(
+                body, access, admission, snapshot, overrides: (override, readOverride), context,
+                completion)
             let mustCheck =
                 !access.leases.isEmpty && !principal.privileges.writable(in: keyspace).isEverything
             var permitted = Permitted(
-                completion: completion, uncheckedLeases: mustCheck ? access.leases : [])
-            let waits: Bool = snapshot.policy.isAuditDurable && (isAudited || auditsReads)
-            guard isAudited || waits || reservation != nil else { return permitted }
-            var entry =
-                isAudited
-                ? AuditEntry(
-                    .write, actor: principal.name, operation: admission.entry.name, context) : nil
-            entry?.detail = override ?? ""
-            permitted.completion = { [controller, entry] result in
-                reservation?.release()
-                if let entry { controller.audit.append(entry.completed(access, result)) }
-                guard waits else { return completion(result) }
-                // The write may have been applied, so it must not look refused.
-                controller.audit.whenAccessesAreDurable {
-                    completion($0 ? result : .failure(.outcomeUnknown))
-                }
+                completion: audited, uncheckedLeases: mustCheck ? access.leases : [])
+            guard let reservation else { return permitted }
+            permitted.completion = { result in
+                reservation.release()
+                audited(result)
             }
             return permitted
         } catch {
             completion(
                 .failure(denied(error, (access?.writes ?? []) + (access?.reads ?? []), context)))
             return nil
+        }
+    }
+
+    /// Audits what the command reads, and returns a completion that audits its outcome first.
+    private func auditing(
+        _ body: Command.Body, _ access: KeyAccess, _ admission: Admission,
+        _ snapshot: PolicySnapshot,
+        overrides: (write: String?, read: String?) = (nil, nil), _ context: RequestContext,
+        _ completion: @escaping ProposalCompletion
+    ) throws(AccessDenial) -> ProposalCompletion {
+        let auditsWrites: Bool =
+            overrides.write != nil
+            || snapshot.policy.auditsWrites(of: context.keyspace)
+                && !(access.writes.isEmpty && access.leases.isEmpty)
+        // A write can return or compare values.
+        let auditsReads: Bool =
+            overrides.read != nil
+            || snapshot.policy.auditsReads(of: context.keyspace) && !access.reads.isEmpty
+                && !(access.writes.isEmpty && body.checks.isEmpty)
+        guard auditsWrites || auditsReads else { return completion }
+        guard !controller.audit.isFull else { throw .auditUnavailable }
+        if auditsReads {
+            record(reading: access.reads, admission, override: overrides.read, context)
+        }
+        var entry = AuditEntry(
+            .write, actor: admission.principal?.name, operation: admission.entry.name, context)
+        entry.detail = overrides.write ?? ""
+        return { [audit = controller.audit, entry] result in
+            if auditsWrites { audit.append(entry.completed(access, result)) }
+            guard audit.mustWait else { return completion(result) }
+            // The write may have been applied, so it must not look refused.
+            audit.whenAccessesAreDurable { completion($0 ? result : .failure(.outcomeUnknown)) }
         }
     }
 

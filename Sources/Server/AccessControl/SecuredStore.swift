@@ -59,6 +59,14 @@ package final class SecuredStore: Store {
         }
     }
 
+    /// The ticket of a key-value request to a FHIR base while authentication is off. It is audited by its address.
+    func anonymousAccess(_ context: RequestContext) -> Admission? {
+        guard context.keyspace.isFHIR, let admission = context.ticket as? Admission,
+            admission.principal == nil, admission.entry.requirement == .keys
+        else { return nil }
+        return admission
+    }
+
     /// An authenticated request whose method has the authority.
     func isForDuty(_ context: RequestContext) -> Bool {
         guard let admission = context.ticket as? Admission, case .duty = admission.entry.requirement
@@ -139,7 +147,9 @@ package final class SecuredStore: Store {
     ) -> any WatchSession {
         let admission = context.ticket as? Admission
         // The controller ends such a stream when authentication is enabled.
-        if admission != nil, admission?.principal == nil, context.keyspace != .system {
+        if admission != nil, admission?.principal == nil, context.keyspace != .system,
+            !context.keyspace.isFHIR
+        {
             return store.watch(subscriber, needsLeader: needsLeader, context)
         }
         let watch = SecuredWatch(subscriber, keyspace: context.keyspace, cache: controller.cache) {

@@ -4,6 +4,7 @@ import Cryptography
 import Logging
 import NHSRecords
 import NodeRuntime
+import Primitives
 import RPC
 import SpineClient
 import StoreAPI
@@ -48,9 +49,13 @@ struct AccessOptions: ParsableArguments {
         let network: OriginPolicy.Network =
             node.configuration.isInsecure
             ? .open : verifiesClients && !hasIssuer ? .certified : .closed
+        let journal = AuditJournal(
+            directory: node.configuration.dataDirectory, member: node.id,
+            cipher: node.journalCipher,
+            crashedRun: node.crashedRun, now: UTCTime(microseconds: store.clockMicroseconds))
         let access = try AccessController(
             store: store, tokenIdleSeconds: authTokenTtl, summaryPrefix: NHSService.summaryPrefix,
-            network: network, hasIssuer: hasIssuer,
+            network: network, hasIssuer: hasIssuer, journal: journal,
             connections: { node.forwarding.client(of: $0, isLasting: false) }, logger: logger)
         await access.start()
         node.decisions.deliver { [weak access] in access?.record(decision: $0, in: $1, $2) }

@@ -148,6 +148,20 @@ extension Examination {
                     "\(member.name) has repaired damaged records of the audit log since it started",
                     action: "Run `spinectl audit verify` with a kept --checkpoint.", .audit)
             }
+            if metrics.value("spine_audit_recent_gap") ?? 0 > 0 {
+                report(
+                    .warning, member.name,
+                    "\(member.name) may have lost audit entries before its last start",
+                    action:
+                        "`spinectl audit verify` gives the period. This warning ends after a day.",
+                    .audit)
+            }
+            if metrics.value("spine_audit_journal_failed") ?? 0 > 0 {
+                report(
+                    .warning, member.name,
+                    "\(member.name) has no audit journal, so its audited requests are slow",
+                    action: "The member's log has the cause. Fix that, and restart it.", .audit)
+            }
             if metrics.value("spine_audit_copy_failing") ?? 0 > 0 {
                 report(
                     .warning, member.name, "\(member.name) fails to copy or trim the audit log",

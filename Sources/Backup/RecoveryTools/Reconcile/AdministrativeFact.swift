@@ -171,8 +171,9 @@ extension AdministrativeFact.State {
         self[.authentication] = policy != nil && isEnabled ? "on" : "off"
         guard let policy else { return }
         self[.recordPolicy] = policy.recordPolicy == true ? "on" : "off"
-        self[.auditing] =
-            "\(policy.auditedReads.sorted().map(\.rawValue)) \(policy.auditedWrites.sorted().map(\.rawValue))"
+        self[.auditing] = [policy.auditedReads, policy.auditedWrites, policy.unauditedBases].map {
+            "\($0.sorted().map(\.rawValue))"
+        }.joined(separator: " ")
         // An entry for a bearer token's subject only locks it out.
         for (name, user) in policy.users where !name.hasPrefix("jwt:") {
             self[.user(name)] = ""

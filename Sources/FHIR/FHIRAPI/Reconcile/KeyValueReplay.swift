@@ -97,7 +97,7 @@ struct KeyValueReplay: ReplayTarget {
     private func audit(
         _ writes: [RecordWrite], of transaction: ReplayedTransaction, outcome: String
     ) async throws {
-        guard context.actor != nil else { return }
+        guard context.actor != nil || context.keyspace.isFHIR else { return }
         var detail = AuditDetail()
         detail[.author] = transaction.author
         var entry = AuditEntry(.write, actor: context.actor, operation: "Reconcile/Replay", context)

@@ -96,7 +96,7 @@ package struct ReconcileService: StoreService {
         guard case .here(let base)? = await bases()?.locate(context.keyspace.name, confirming: true)
         else { throw KeyspaceRouter.notHere }
         let admission = FHIRAdmission(
-            actor: context.actor, grant: .unrestricted, auditsWrites: context.actor != nil,
+            actor: context.actor, grant: .unrestricted, auditsWrites: true,
             ticket: context.actor == nil ? nil : context.ticket)
         let caller = FHIRCaller(
             peer: context.caller.socketAddress, requestID: context.requestID, admission: admission)

@@ -30,6 +30,9 @@ struct AuditEventReport {
         if patientGrant != nil, !gaps.isEmpty {
             gaps = ["Events may be missing: not all of the patient's records could be looked up"]
         }
+        gaps += found.gaps.map {
+            "Events may be missing: the audit log has a gap from \($0.from) until \($0.until)"
+        }
         if found.survey.unresolved > 0 {
             gaps.append(
                 "Events may be missing: the patients of some requests could not be worked out")

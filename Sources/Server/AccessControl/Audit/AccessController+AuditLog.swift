@@ -31,6 +31,7 @@ extension AccessController {
         }
         let problem: AuditVerifier.Problem?
         let isTrimmed: Bool
+        var gaps: [AuditGap] = []
         do {
             // A name that may have been used before starts at the time of its creation.
             let placements = try await store.keyspaces(linearizable: false, .system).get()
@@ -57,13 +58,20 @@ extension AccessController {
             }
             try await reading.read(cluster: auditReplicas.read)
             (problem, isTrimmed) = (reading.problems.first, reading.isTrimmed)
+            reading = AuditReading(
+                verifier, selecting: try AuditSelection(AuditGap.filter(for: filter))
+            ) { _, entries in
+                gaps += entries.compactMap(AuditGap.init).filter { $0.overlaps(filter) }
+                return true
+            }
+            try await reading.read(cluster: auditReplicas.read)
         } catch {
             throw EtcdError(policy: error)
         }
         if let problem { throw EtcdError(14, problem.description) }
         keepNewest()
         var result = LoggedEntries(found, isTrimmed: isTrimmed)
-        result.survey = survey
+        (result.survey, result.gaps) = (survey, gaps)
         return result
     }
 

@@ -1,5 +1,7 @@
 import AccessModel
+import Primitives
 import Synchronization
+import Threading
 
 /// A queue of audit entries that is written one block at a time, and the callers that wait for it.
 final class AuditLane: Sendable {
@@ -14,7 +16,9 @@ final class AuditLane: Sendable {
     }
 
     private struct State {
-        var queue = AuditQueue()
+        var queue: AuditQueue
+        /// Limits the blocks that have only counts of denials.
+        var counting = TokenBucket()
         /// When the oldest entry that is not being written must be.
         var due: ContinuousClock.Instant?
         /// The position of the newest entry of a read or write.
@@ -28,15 +32,36 @@ final class AuditLane: Sendable {
         }
     }
 
-    private let state = Mutex(State())
+    private let state: Mutex<State>
+    /// A read or write is queued that a crash would lose.
+    let hasUnjournalled = Atomic(false)
     private let wakeups = AsyncStream.makeStream(
         of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
-    var queuedBytes: Int { state.withLock { $0.queue.bytes } }
+    /// A copy of the queue's size, which every audited request reads.
+    private let bytes = Atomic(0)
+
+    init(journal: AuditRing? = nil) { state = Mutex(State(queue: AuditQueue(journal: journal))) }
+
+    var queuedBytes: Int { bytes.load(ordering: .relaxed) }
+
+    private func publish(_ queue: borrowing AuditQueue) {
+        bytes.store(queue.bytes, ordering: .relaxed)
+        hasUnjournalled.store(queue.hasUnjournalled, ordering: .relaxed)
+    }
+
+    /// Turns the counts of denials into entries, so that a waiter covers them.
+    func closeCounts() {
+        state.withLock {
+            $0.queue.closeCounts()
+            publish($0.queue)
+        }
+    }
 
     func append(_ entry: AuditEntry, isDenial: Bool) {
         let wakes = state.withLock { state in
             if isDenial { state.queue.append(denial: entry) } else { state.queue.append(entry) }
+            publish(state.queue)
             if entry.isAccess { state.lastAccess = state.queue.queuedThrough }
             guard state.due == nil else { return state.queue.hasFullBlock }
             state.due = .now + Self.batchingDelay
@@ -89,6 +114,7 @@ final class AuditLane: Sendable {
                 guard await write(batch) else { return }
                 let served = state.withLock { state in
                     state.queue.written(batch)
+                    publish(state.queue)
                     return state.removeWaiters { $0.through <= batch.through }
                 }
                 for waiter in served { waiter.completion(true) }
@@ -107,7 +133,18 @@ final class AuditLane: Sendable {
             guard let due = state.due,
                 due <= .now || state.queue.hasFullBlock || !state.waiters.isEmpty
             else { return nil }
-            defer { if state.queue.isEmpty { state.due = nil } }
+            if state.queue.hasOnlyCounts,
+                !state.counting.take(
+                    perSecond: AuditQueue.anonymous.perSecond, burst: AuditQueue.anonymous.burst,
+                    nowNanoseconds: enduringNanoseconds())
+            {
+                state.due = .now + Self.batchingDelay
+                return nil
+            }
+            defer {
+                if state.queue.isEmpty { state.due = nil }
+                publish(state.queue)
+            }
             return state.queue.take()
         }
     }

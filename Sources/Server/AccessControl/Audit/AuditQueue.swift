@@ -13,6 +13,9 @@ struct AuditQueue {
     private static let blockNamesMax = 8_192
     /// Logins and denials of one actor that get an entry each. Further ones are counted by actor and outcome.
     private static let listed = (burst: 100.0, perSecond: 1.0)
+    /// The same for callers without credentials, who must not be able to push other entries out of the log. It also
+    /// limits the blocks that have only counts.
+    static let anonymous = (burst: 100.0, perSecond: 1.0 / 600)
     private static let actorsMax = 10_000
     private static let denialsCountedMax = 100
 
@@ -22,8 +25,11 @@ struct AuditQueue {
         var names = 0
         /// The position of its last entry among all that were ever queued.
         var through: UInt64 = 0
+        /// Its last entry in the journal.
+        var journalled: AuditRing.Mark?
     }
 
+    private let journal: AuditRing?
     private var closed: [Batch] = []
     private var open = Batch()
     private var listing: [[String]: TokenBucket] = [:]
@@ -32,14 +38,20 @@ struct AuditQueue {
     private(set) var bytes = 0
     private(set) var queuedThrough: UInt64 = 0
     private(set) var writtenThrough: UInt64 = 0
+    /// The position of the newest read or write that the journal did not take.
+    private var lastUnjournalled: UInt64 = 0
 
+    init(journal: AuditRing? = nil) { self.journal = journal }
+
+    var hasUnjournalled: Bool { lastUnjournalled > writtenThrough }
+    var hasOnlyCounts: Bool { closed.isEmpty && open.count == 0 && !denialsCounted.isEmpty }
     var isFull: Bool { bytes >= Self.bytesMax }
     var isEmpty: Bool { closed.isEmpty && open.count == 0 && denialsCounted.isEmpty }
     var hasFullBlock: Bool { !closed.isEmpty }
 
     mutating func append(_ entry: AuditEntry) {
         let names = max(entry.keys.count, entry.patients.count)
-        guard names > Self.namesMax else { return encode(entry) }
+        guard names > Self.namesMax else { return append(entry, encoded: nil) }
         func owners(_ keys: [KeyRange]) -> Set<String> {
             let all: [Set<String>] = keys.compactMap { entry.uses[$0.lower]?.patients }
             return Set(all.filter { $0.count <= RecordUse.patientsMax }.joined())
@@ -61,15 +73,21 @@ struct AuditQueue {
                     part.patients.append(other)
                 }
             }
-            encode(part)
+            append(part, encoded: nil)
         }
     }
 
-    private mutating func encode(_ entry: AuditEntry) {
+    /// Appends an entry that needs no splitting.
+    mutating func append(_ entry: AuditEntry, encoded: Bytes?) {
         let before = open.writer.count
-        entry.encode(into: &open.writer)
+        if let encoded { open.writer.writeRaw(encoded) } else { entry.encode(into: &open.writer) }
         bytes += open.writer.count - before
         queuedThrough += 1
+        if let mark = journal?.append(open.writer.bytes[before...]) {
+            open.journalled = mark
+        } else if journal != nil, entry.isAccess {
+            lastUnjournalled = queuedThrough
+        }
         (open.count, open.through) = (open.count + 1, queuedThrough)
         open.names += 1 + entry.keys.count + entry.patients.count
         if open.writer.count >= Self.blockBytes || open.names >= Self.blockNamesMax { close() }
@@ -79,8 +97,11 @@ struct AuditQueue {
     mutating func append(denial entry: AuditEntry) {
         var key = [entry.actor, entry.outcome]
         if listing.count >= Self.actorsMax { listing = [:] }
+        // Anybody can fail to log in under a user's name.
+        let isKnown: Bool = !entry.actor.isEmpty && (entry.kind != .login || entry.outcome == "ok")
+        let limit = isKnown ? Self.listed : Self.anonymous
         let isListed = listing[key, default: TokenBucket()].take(
-            perSecond: Self.listed.perSecond, burst: Self.listed.burst,
+            perSecond: limit.perSecond, burst: limit.burst,
             nowNanoseconds: entry.time.microseconds &* 1_000)
         if isListed, !isFull { return append(entry) }
         var counted = AuditEntry(
@@ -93,10 +114,14 @@ struct AuditQueue {
         denialsCounted[key, default: counted].count += 1
     }
 
+    mutating func closeCounts() {
+        for entry in denialsCounted.values.sorted(by: { $0.time < $1.time }) { append(entry) }
+        denialsCounted = [:]
+    }
+
     mutating func take() -> Batch? {
         if closed.isEmpty {
-            for entry in denialsCounted.values.sorted(by: { $0.time < $1.time }) { append(entry) }
-            denialsCounted = [:]
+            closeCounts()
             close()
         }
         return closed.isEmpty ? nil : closed.removeFirst()
@@ -105,6 +130,7 @@ struct AuditQueue {
     mutating func written(_ batch: Batch) {
         bytes -= batch.writer.count
         writtenThrough = batch.through
+        if let mark = batch.journalled { journal?.release(through: mark) }
     }
 
     private mutating func close() {

@@ -28,26 +28,32 @@ package final class AuditWriter: Sendable {
     let writeFailures = Atomic(0)
     /// Blocks that were meant for an audit group, and went to `system`.
     let divertedBlocks = Atomic(0)
-    private let replicas: AuditReplicas
+    let replicas: AuditReplicas
+    let journal: AuditJournal?
+    let logger: Logger
     private let cache: PolicyCache
-    private let logger: Logger
-    private let (shared, own) = (AuditLane(), AuditLane())
+    private let shared, own: AuditLane
     private let isStopping = Atomic(false)
     private let lastKey = Mutex<SigningKey?>(nil)
-    private var store: any Store { replicas.store }
+    var store: any Store { replicas.store }
 
-    init(replicas: AuditReplicas, cache: PolicyCache, logger: Logger) {
-        (self.replicas, self.cache, self.logger) = (replicas, cache, logger)
+    init(replicas: AuditReplicas, cache: PolicyCache, journal: AuditJournal?, logger: Logger) {
+        (self.replicas, self.cache, self.journal, self.logger) = (replicas, cache, journal, logger)
+        (shared, own) = (AuditLane(journal: journal?.shared), AuditLane(journal: journal?.own))
         replicas.recordRepairs { [weak self] in self?.append($0) }
     }
 
     var isFull: Bool { queuedBytes >= AuditQueue.bytesMax }
     var queuedBytes: Int { shared.queuedBytes + own.queuedBytes }
 
-    /// Queues the entry even if the queue is full: check `isFull` before doing what it records.
+    /// Journals and queues the entry even if the queue is full: check `isFull` before doing what it records, and
+    /// `mustWait` before responding.
     package func append(_ entry: AuditEntry) { enqueue(entry, isDenial: false) }
 
     func append(denial entry: AuditEntry) { enqueue(entry, isDenial: true) }
+
+    /// Its entry keeps the time of the gap's end.
+    func append(_ gap: AuditGap) { shared.append(gap.entry, isDenial: false) }
 
     private func enqueue(_ entry: AuditEntry, isDenial: Bool) {
         var entry = entry
@@ -70,6 +76,7 @@ package final class AuditWriter: Sendable {
     /// Waits for all entries. Other members can no longer be called.
     func drain(within limit: Duration) async -> Bool {
         isStopping.store(true, ordering: .relaxed)
+        shared.closeCounts()
         async let others: Bool = flush(within: limit)
         let accesses: Bool = await Self.flush(own, within: limit)
         return await others && accesses
@@ -91,12 +98,15 @@ package final class AuditWriter: Sendable {
         }
     }
 
-    /// Whether `mayRespond` may wait.
-    package var isDurable: Bool { cache.snapshot.policy.isAuditDurable }
+    /// Whether a response must wait for the entries so far: in durable mode, or if the journal has not taken one.
+    package var mustWait: Bool {
+        shared.hasUnjournalled.load(ordering: .relaxed)
+            || own.hasUnjournalled.load(ordering: .relaxed) || cache.snapshot.policy.isAuditDurable
+    }
 
-    /// In durable mode, waits as `whenAccessesAreDurable`.
+    /// Waits as `whenAccessesAreDurable`, if `mustWait`.
     package func mayRespond() async -> Bool {
-        guard isDurable else { return true }
+        guard mustWait else { return true }
         return await withCheckedContinuation { continuation in
             whenAccessesAreDurable { continuation.resume(returning: $0) }
         }
@@ -107,9 +117,10 @@ package final class AuditWriter: Sendable {
     /// Until the task is cancelled.
     func run() async {
         async let others: Void = shared.run { await self.writeToSystem($0) }
+        async let recovery: Void = recover()
         var groups = Groups()
         await own.run { await write($0, &groups) }
-        await others
+        _ = await (others, recovery)
     }
 
     /// If a group fails with an unknown outcome, two chains may get the batch. Readers drop the second.
@@ -198,7 +209,7 @@ package final class AuditWriter: Sendable {
     /// it is repeated unchanged until its sequence number is known to be taken.
     ///
     /// - Returns: false if the task was cancelled.
-    private func writeToSystem(_ batch: AuditQueue.Batch) async -> Bool {
+    func writeToSystem(_ batch: AuditQueue.Batch) async -> Bool {
         var attempt: (block: AuditBlock, base: AuditRecords, keyIsCurrent: Compare)?
         var failures = 0
         while !Task.isCancelled {

@@ -6,9 +6,10 @@ package enum RejoinMark {
     static let fileName = "rejoin"
 
     /// What `spined` keeps in a data directory, apart from the lock, the reserve and the directories that may be volumes.
-    /// Other files are an operator's, and stay.
+    /// Other files are an operator's, and stay. So do the audit journal, whose entries the successor stores, and the keys
+    /// that it needs.
     private static let ownNames: Set<String> = [
-        "identity", "origin", "addresses", "keys", "peers", "starts", "begun", "promise", "rebuild",
+        "identity", "origin", "addresses", "peers", "starts", "begun", "promise", "rebuild",
         "disputes", "scrub", "restored", "restored-policy", "state.incoming", "state.damaged",
         "state.discarded", "replicas", "restored-keyspaces", RunRecord.fileName,
     ]

@@ -64,6 +64,11 @@ final class DataKeys: Sendable {
         let found = try unlock(in: path, settings, isEncrypted: isEncrypted)
         guard let settings else { return nil }
         if let found {
+            // A member that has rebuilt itself has its predecessor's keyring, and a new log.
+            _ = try found.update { state in
+                defer { state.keyring.firstSegment = nil }
+                return !hasData && state.keyring.firstSegment != nil
+            }
             _ = try found.rotate(to: settings.key)
             return found
         }

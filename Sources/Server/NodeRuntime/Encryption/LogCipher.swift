@@ -26,24 +26,32 @@ final class LogCipher: CommandCipher {
     init(_ keys: DataKeys) { self.keys = keys }
 
     func seal(_ command: Bytes, of entry: EntryName) throws(LogDeviceError) -> Bytes {
+        try seal(command, associated: Self.encoded(entry))
+    }
+
+    func open(_ sealed: Bytes, of entry: EntryName) -> Bytes? {
+        open(sealed, associated: Self.encoded(entry))
+    }
+
+    func seal(_ command: Bytes, associated: Bytes) throws(LogDeviceError) -> Bytes {
         do throws(CryptoError) {
             let run = try takeNonce()
             var prefix = ByteWriter(reserving: DataKeys.labelBytes + 4)
             prefix.writeRaw(run.label)
             prefix.write(run.counter)
             return try run.cipher.seal(
-                command, counter: run.counter, associated: Self.encoded(entry), prefix: prefix.bytes
+                command, counter: run.counter, associated: associated, prefix: prefix.bytes
             )
         } catch {
             throw LogDeviceError(.write, segment: nil, errorNumber: 0, detail: "\(error)")
         }
     }
 
-    func open(_ sealed: Bytes, of entry: EntryName) -> Bytes? {
+    func open(_ sealed: Bytes, associated: Bytes) -> Bytes? {
         var rest = ByteReader(sealed.dropFirst(DataKeys.labelBytes))
         guard let counter = try? rest.read(UInt32.self, "counter") else { return nil }
         return reader(labelled: Bytes(sealed.prefix(DataKeys.labelBytes)))?
-            .open(sealed.suffix(rest.remaining), counter: counter, associated: Self.encoded(entry))
+            .open(sealed.suffix(rest.remaining), counter: counter, associated: associated)
     }
 
     /// Returns the run with a counter that no other caller gets.

@@ -1,6 +1,7 @@
 import Glibc
 import Logging
 import MultiRaft
+import Primitives
 import Synchronization
 import WireProtocol
 
@@ -10,6 +11,8 @@ final class RunRecord: Sendable {
     static let fileName = "runs"
 
     let history: CrashHistory
+    /// When the previous run began, if it has crashed.
+    let crashedRun: UTCTime?
     private let path: String
     private let logger: Logger
     /// Held while the file is written.
@@ -18,12 +21,19 @@ final class RunRecord: Sendable {
     init(directory: String, logger: Logger) throws(ConfigurationError) {
         path = "\(directory)/\(Self.fileName)"
         self.logger = logger
-        var history = CrashHistory()
+        var (history, lasted) = (CrashHistory(), Int64(0))
         // A crash may have torn the file.
         for line in (try DataDirectory.readFile(path) ?? "").split(separator: "\n") {
-            if let seconds = UInt16(line) { history.crashed(afterSeconds: Int(seconds)) }
+            guard let seconds = UInt16(line) else { continue }
+            history.crashed(afterSeconds: Int(seconds))
+            lasted = Int64(seconds)
         }
         self.history = history
+        var status = stat()
+        crashedRun =
+            stat(path, &status) == 0
+            ? UTCTime(microseconds: 0).adding(seconds: Int64(status.st_mtim.tv_sec) - lasted - 1)
+            : nil
     }
 
     func reached(seconds: Int) {

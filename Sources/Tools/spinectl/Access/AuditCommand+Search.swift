@@ -79,6 +79,7 @@ extension AuditCommand {
             var entries: [AuditRow]
             var unauditedReads, unauditedWrites: [String]
             var restored: UTCTime?
+            var gaps: [String]
         }
 
         /// The result of one pass over the log.
@@ -168,7 +169,16 @@ extension AuditCommand {
                 let restored: UTCTime? = [log.restored, filter.patient?.restored].compactMap(\.self)
                     .filter { time in since.map { $0 < time } ?? true }.max()
                 let named = await names.naming(rows, given: given, source)
-                try show(named, try await coverage(for: filter), restored: restored)
+                var gaps: [String] = []
+                _ = try await source.read(
+                    try AuditSelection(AuditGap.filter(for: filter)), warns: false
+                ) { _, entries in
+                    gaps += entries.compactMap(AuditGap.init).filter { $0.overlaps(filter) }.map(
+                        \.description)
+                    return true
+                }
+                try show(named, try await coverage(for: filter), restored: restored, gaps: gaps)
+                for gap in gaps { complain("warning: \(escaped(gap))") }
                 if let restored {
                     complain(
                         "warning: records were restored from a backup at \(restored). Earlier requests are in the audit log of the backup's source: search it with --repository and --identity"
@@ -286,8 +296,9 @@ extension AuditCommand {
             }
         }
 
-        private func show(_ rows: [AuditRow], _ coverage: AuditCoverage?, restored: UTCTime?) throws
-        {
+        private func show(
+            _ rows: [AuditRow], _ coverage: AuditCoverage?, restored: UTCTime?, gaps: [String]
+        ) throws {
             func show(json: some Encodable) throws {
                 try source.access.output.print(
                     columns: [
@@ -301,7 +312,7 @@ extension AuditCommand {
                 try show(
                     json: Report(
                         entries: rows, unauditedReads: coverage.unauditedReads,
-                        unauditedWrites: coverage.unauditedWrites, restored: restored))
+                        unauditedWrites: coverage.unauditedWrites, restored: restored, gaps: gaps))
             } else {
                 try show(json: rows)
             }

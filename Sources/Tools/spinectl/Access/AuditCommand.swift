@@ -75,8 +75,7 @@ struct AuditCommand: AsyncParsableCommand {
                 var groups: [Group] = []
                 for group in log.groups { groups.append(await Group(group.number, client)) }
                 let report = Report(
-                    enabled: policy.isEnabled, reads: policy.auditedReads.sorted().map(\.name),
-                    writes: policy.auditedWrites.sorted().map(\.name),
+                    enabled: policy.isEnabled, reads: coverage.reads, writes: coverage.writes,
                     unauditedReads: coverage.unauditedReads,
                     unauditedWrites: coverage.unauditedWrites,
                     keepBytes: policy.auditBytesKept,
@@ -92,7 +91,11 @@ struct AuditCommand: AsyncParsableCommand {
                     sequence == 0 ? "nothing" : "through block \(sequence)"
                 }
                 let rows = [
-                    ["auditing", report.enabled ? "on" : "off, because authentication is off"],
+                    [
+                        "auditing",
+                        report.enabled
+                            ? "on" : "FHIR bases only, by address, because authentication is off",
+                    ],
                     ["reads of", names(report.reads)], ["writes of", names(report.writes)],
                     ["unaudited reads", names(report.unauditedReads)],
                     ["unaudited writes", names(report.unauditedWrites)],
@@ -115,7 +118,9 @@ struct AuditCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "set",
             abstract: "Set the keyspace's audit level, or how the log is kept.",
-            examples: ["spinectl audit set all --keyspace fhir"])
+            discussion:
+                "A FHIR base has the level all until you set another, and other keyspaces off.",
+            examples: ["spinectl audit set writes --keyspace default"])
         @OptionGroup var access: AccessOptions
 
         enum Level: String, ExpressibleByArgument, CaseIterable { case off, reads, writes, all }
@@ -193,22 +198,27 @@ struct AuditCommand: AsyncParsableCommand {
             var memberChains: Int
             var firstBlock: UInt64?
             var signer, checkpoint: String?
-            var problems: [String]
+            var problems, gaps: [String]
         }
 
         func run() async throws {
             try source.access.refuseKeyspace()
             try await reportingFailures {
-                let log = try await source.read(nil) { _, _ in true }
+                var gaps: [AuditGap] = []
+                let log = try await source.read(nil) { _, entries in
+                    gaps += entries.compactMap(AuditGap.init)
+                    return true
+                }
                 let report = Report(
                     ok: log.problems.isEmpty, entries: log.entryCount,
                     memberChains: log.chainCount,
                     firstBlock: log.system.first?.sequence, signer: log.system.last?.signer,
                     checkpoint: try log.system.last?.reference(),
-                    problems: log.problems.map(\.description)
+                    problems: log.problems.map(\.description), gaps: gaps.map(\.description)
                 )
                 let rows =
-                    report.problems.map { [escaped($0)] } + [
+                    report.problems.map { [escaped($0)] }
+                    + report.gaps.map { ["gap", escaped($0)] } + [
                         ["audit log", report.ok ? "ok" : "DAMAGED"],
                         ["entries", "\(report.entries)"],
                         ["members' chains", "\(report.memberChains)"],

@@ -43,7 +43,10 @@ struct AuditSource: ParsableArguments {
     /// Passes on each authentic block.
     ///
     /// - Parameter selection: nil reads and verifies the whole log.
-    func read(_ selection: AuditSelection?, _ visit: @escaping AuditReading.Visitor) async throws
+    /// - Parameter warns: false for a further pass.
+    func read(
+        _ selection: AuditSelection?, warns: Bool = true, _ visit: @escaping AuditReading.Visitor
+    ) async throws
         -> AuditReading
     {
         let store = try repository.map {
@@ -52,7 +55,7 @@ struct AuditSource: ParsableArguments {
         var signers = try signer.signers()
         if let store {
             signers = try await Trust(signers: signers, distrusted: try distrust.times())
-                .auditSigners(in: store) { complain("warning: \(escaped($0))") }
+                .auditSigners(in: store) { if warns { complain("warning: \(escaped($0))") } }
         }
         var verifier = AuditVerifier(
             signers: signers, distrusted: try distrust.times(),
@@ -74,7 +77,7 @@ struct AuditSource: ParsableArguments {
                 try await reading.read(cluster: $0.readAudit)
             }
         }
-        for warning in reading.warnings { complain("warning: \(escaped(warning))") }
+        for warning in reading.warnings where warns { complain("warning: \(escaped(warning))") }
         return reading
     }
 

@@ -123,8 +123,8 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
         )
         var request = Spine_V1_SetAuditingRequest()
         request.keyspace = into
-        request.reads = bases.contains(where: policy.auditedReads.contains)
-        request.writes = bases.contains(where: policy.auditedWrites.contains)
+        request.reads = bases.contains(where: policy.auditsReads)
+        request.writes = bases.contains(where: policy.auditsWrites)
         if request.reads || request.writes {
             try await client.changeAccess(MethodPath.Access.setAuditing, request)
         }
