@@ -8,12 +8,12 @@ import statistics
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lib import etcd, fhir, processes, reindexing
+from lib import auth, etcd, fhir, processes, reindexing
 from lib.cluster import ClusterError
 
 from . import fhir_data, load, postgresql, stores
@@ -145,6 +145,9 @@ def running(options: argparse.Namespace, folder: Path, nodes: int) -> Iterator[s
     try:
         store.start()
         wait_indexed(store)
+        # Neither baseline is audited. `bench security` measures what auditing adds.
+        with closing(auth.connect(store.nodes[0].endpoint, None)) as client:
+            auth.set_auditing(client, "fhir", False)
         yield store
     finally:
         store.stop()
@@ -224,11 +227,12 @@ def disk_bytes(folder: Path) -> int:
 
 
 def h2load(options: argparse.Namespace, store: stores.Store, paths: Iterable[str], clients: int,
-           body: bytes | None = None, token: str | None = None, base: str | None = None) -> Figures:
+           body: bytes | None = None, token: str | None = None, base: str | None = None, headers: Iterable[str] = ()) -> Figures:
     """The rate of requests over HTTP/1.1, and the servers' CPU for each, including the compactions that follow."""
     base, urls, content = base or base_url(store), store.cluster.folder / "urls", store.cluster.folder / "body"
     urls.write_text("".join(f"{base}/{path}\n" for path in paths))
     command: list[Any] = ["h2load", "--h1", "-c", str(clients), "-i", urls, "-H", f"accept: {fhir.MEDIA_TYPE}"]
+    command += [word for header in headers for word in ("-H", header)]
     if token:
         command += ["-H", f"authorization: Bearer {token}"]
     if body:

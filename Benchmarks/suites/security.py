@@ -2,16 +2,18 @@
 isolation of a tenant from another's overload."""
 
 import argparse
+import itertools
 import json
 import secrets
 import shutil
 import statistics
+import uuid
 from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
 import grpc
-from lib import auth, fhir, processes
+from lib import auth, demographics, fhir, processes
 from lib.backups import endpoints
 from lib.cluster import ClusterError
 from lib.spinectl import Spinectl
@@ -22,10 +24,12 @@ from .head_to_head import add_keys_option, add_put_options, keys_of
 from .histogram import Histogram
 from .progress import say
 from .results import Results, print_bars, ratio, table
+from .spine_requests import PDS
 
 SHARED = ("quick", "seconds", "rounds")
 READ_CLIENTS = 16
-PATIENTS = 200
+# The ids of the Patients.
+NUMBERS = list(itertools.islice(demographics.numbers("9990000000"), 200))
 TOKEN_FLAGS = ["--auth-token-ttl", "43200"]
 # The arguments of `audit set` for keyspace `fhir`.
 AUDITING: dict[str, list[object]] = {
@@ -50,7 +54,7 @@ class Cluster(stores.Store):
             ctl = Spinectl(binaries)
             ctl.ok("fhir", "keygen", folder / "fhir")
             self.bearer = ctl.ok("fhir", "token", "--signing-key", folder / "fhir" / "signing-key.pem",
-                                 "--scope", "system/*.cruds").stdout.strip()
+                                 "--scope", "system/*.cruds spine/pds.worker").stdout.strip()
             flags += ["--encryption-key-file", folder / "key", "--fhir-jwks", folder / "fhir" / "jwks.json",
                       "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir"]
         super().__init__(folder, server, flags=flags)
@@ -71,13 +75,12 @@ class Cluster(stores.Store):
             self.token = self.users.token("quiet")
         if self.cluster.is_etcd:
             return
-        if self.is_secured:
-            for keyspace in ("default", "fhir"):
-                self.audit(keyspace, "writes")
+        for keyspace in ("default", "fhir"):
+            self.audit(keyspace, "writes" if self.is_secured else "off")
         server = fhir.Server(self.nodes[0].fhir)
-        for number in range(PATIENTS):
-            patient = {"resourceType": "Patient", "id": f"p{number}", "name": [{"family": f"Test{number}"}]}
-            response = server.request("PUT", f"Patient/p{number}", patient,
+        for number in NUMBERS:
+            patient = {"resourceType": "Patient", "id": number, "name": [{"family": f"Test{number}"}]}
+            response = server.request("PUT", f"Patient/{number}", patient,
                                       {"Authorization": f"Bearer {self.bearer}"} if self.bearer else {})
             if response.status != 201:
                 raise ClusterError(f"cannot create a Patient: {response.status}, {response.body[:300]!r}")
@@ -87,8 +90,8 @@ class Cluster(stores.Store):
         return {"token": self.token} if self.token else {}
 
     def audit(self, keyspace: str, *words: object) -> None:
-        assert self.users
-        self.users.ctl("root").ok("audit", "set", *endpoints(self.cluster), "--keyspace", keyspace, *words)
+        ctl = self.users.ctl("root") if self.users else Spinectl(self.binaries)
+        ctl.ok("audit", "set", *endpoints(self.cluster), "--keyspace", keyspace, *words)
 
     def verify_authentication(self) -> None:
         client = auth.connect(self.leader().endpoint, None)
@@ -134,9 +137,10 @@ def put_figures(options: argparse.Namespace, cluster: Cluster, seed: int) -> dic
             "cores_used_by_others": figures["cores_used_by_others"]}
 
 
-def read_figures(options: argparse.Namespace, cluster: Cluster) -> dict[str, float]:
-    return h2load(options, cluster, [f"Patient/p{number}" for number in range(PATIENTS)], READ_CLIENTS,
-                  token=cluster.bearer, base=cluster.leader("fhir").fhir)
+def read_figures(options: argparse.Namespace, cluster: Cluster, is_pds: bool = False) -> dict[str, float]:
+    base = cluster.leader("fhir").fhir
+    return h2load(options, cluster, [f"Patient/{number}" for number in NUMBERS], READ_CLIENTS, token=cluster.bearer,
+                  base=base.removesuffix("/fhir") + PDS if is_pds else base, headers=[f"x-request-id: {uuid.uuid4()}"] if is_pds else [])
 
 
 def isolation(options: argparse.Namespace, cluster: Cluster, users: auth.Users) -> dict[str, float]:
@@ -192,6 +196,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
             for name, words in AUDITING.items():
                 secured.audit("fhir", *words)
                 rounds[f"FHIR read, {name}"].append(read_figures(options, secured))
+                if "--durable" not in words:
+                    rounds[f"PDS read, {name}"].append(read_figures(options, secured, is_pds=True))
         secured.audit("fhir", "writes", "--no-durable")
         assert secured.users
         say("Two tenants")
@@ -211,5 +217,6 @@ def run(options: argparse.Namespace, results: Results) -> None:
     print_bars([*((f"CPU: {ours} over {baseline}", ratio(means[ours]["cpu_us"], means[baseline]["cpu_us"]), "<=", limit)
                   for ours, baseline, limit in (("put, on", "put, etcd", 0.45), ("put, on", "put, off", 1.25),
                                                 ("FHIR read, on", "FHIR read, off", 1.25),
-                                                ("FHIR read, reads audited", "FHIR read, on", 1.15))),
+                                                ("FHIR read, reads audited", "FHIR read, on", 1.15),
+                                                ("PDS read, reads audited", "PDS read, on", 1.25))),
                 ("quiet tenant's p99, beside over alone", tenants["beside_us"] / tenants["alone_us"], "<=", 2)])

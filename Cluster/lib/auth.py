@@ -38,6 +38,13 @@ for _method, (_request, _response) in _METHODS.items():
     etcd.MESSAGES[f"{_method}Request"] = _request
     etcd.MESSAGES[f"{_method}Response"] = {1: ("header", "ResponseHeader")} | _response
     etcd.METHODS[_method] = ("Auth", f"{_method}Request")
+etcd.MESSAGES["SetAuditingRequest"] = {1: ("keyspace", "bytes"), 2: ("reads", "int"), 3: ("writes", "int")}
+
+
+def set_auditing(client: Any, keyspace: str, is_on: bool, timeout: float = 60) -> None:
+    """`spinectl audit set all` or `off`, for a caller without that program."""
+    request = etcd.encode("SetAuditingRequest", {"keyspace": keyspace.encode(), "reads": int(is_on), "writes": int(is_on)})
+    client.raw("/spine.v1.Access/SetAuditing", request, timeout).result()
 
 
 def connect(endpoint: str, token: str | None, keyspace: str | None = None) -> Any:
