@@ -113,6 +113,7 @@ extension Spine_V1_Write {
             put.value = Data(value)
             put.contentType = contentType
             put.terms = terms.map(Spine_V1_Term.init)
+            put.removeTerms = write.removesTerms && terms.isEmpty
             put.checksum = RecordChecksum.of(
                 key: write.key, value: value, contentType: contentType.utf8,
                 terms: terms.map { IndexTerm(name: $0.name, value: $0.value) })

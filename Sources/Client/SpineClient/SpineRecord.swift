@@ -49,7 +49,9 @@ public struct SpineWrite: Hashable, Sendable {
     var change: Change
     /// All must hold.
     public var conditions: [SpineCondition]
+    var removesTerms = false
 
+    /// The terms replace the record's. A put without terms fails if the record has some: see ``removingTerms()``.
     public static func put(
         _ key: [UInt8], _ value: [UInt8], contentType: String = "", terms: [SpineTerm] = [],
         if conditions: [SpineCondition] = []
@@ -61,6 +63,13 @@ public struct SpineWrite: Hashable, Sendable {
 
     public static func delete(_ key: [UInt8], if conditions: [SpineCondition] = []) -> SpineWrite {
         SpineWrite(key: key, change: .delete, conditions: conditions)
+    }
+
+    /// Returns a put that may leave its record without terms, so that no query finds it any more.
+    public func removingTerms() -> SpineWrite {
+        var write = self
+        write.removesTerms = true
+        return write
     }
 }
 

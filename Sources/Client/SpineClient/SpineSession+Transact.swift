@@ -112,7 +112,13 @@ extension SpineSession {
             return records.sorted { $0.key.lexicographicallyPrecedes($1.key) }
         }
 
-        /// Replaces the whole record, including its content type and terms.
+        /// Lets the put that this scope has made of the key leave the record without terms.
+        public mutating func allowRemovingTerms(of key: [UInt8]) {
+            writes[key]?.removesTerms = true
+        }
+
+        /// Replaces the whole record, including its content type and terms. Without terms, the transaction fails if the
+        /// record has some, unless ``allowRemovingTerms(of:)`` follows.
         public mutating func put(
             _ key: [UInt8], _ value: [UInt8], contentType: String = "", terms: [SpineTerm] = []
         ) {

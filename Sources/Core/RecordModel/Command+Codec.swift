@@ -13,6 +13,7 @@ extension Command {
         writer.write(id.node.rawValue)
         writer.writeVarint(id.incarnation)
         writer.writeVarint(id.sequence)
+        if body.guardsTerms { writer.write(BodyTag.levelSix) }
         if let actor {
             writer.write(BodyTag.actor)
             writer.writeLengthPrefixed(actor.utf8)
@@ -91,6 +92,7 @@ extension Command {
             at += 1
         }
         guard at < bytes.count else { return .first }
+        if bytes[at] == BodyTag.levelSix { return ClusterLevel.six.semantics }
         var body = at
         if bytes[at] == BodyTag.actor, at + 1 < bytes.count {
             // The name's length is below 256, so it equals the first byte of its varint.
@@ -144,6 +146,8 @@ extension Command {
             sequence: try reader.readVarint("id.sequence"))
         var at = reader.offset
         var tag = try reader.read(UInt8.self, "body")
+        let isLevelSix = tag == BodyTag.levelSix
+        if isLevelSix { tag = try reader.read(UInt8.self, "body") }
         if tag == BodyTag.actor {
             actor = try reader.readActor()
             at = reader.offset
@@ -205,6 +209,7 @@ extension Command {
         default:
             throw .invalid(field: "body", offset: at)
         }
+        guard isLevelSix == body.guardsTerms else { throw .invalid(field: "level", offset: at) }
         try reader.expectEnd()
     }
 
@@ -229,6 +234,8 @@ extension Command {
         static let transfer: UInt8 = 18
         static let transaction: UInt8 = 19
         static let checkedWrite: UInt8 = 20
+        /// Not a body: it precedes a command that has a put with `guardsTerms`.
+        static let levelSix: UInt8 = 21
     }
 }
 

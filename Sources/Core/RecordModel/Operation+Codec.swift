@@ -130,7 +130,8 @@ extension PutRequest {
         static let hasLease: UInt8 = 1 << 3
         static let hasTerms: UInt8 = 1 << 4
         static let hasChecksum: UInt8 = 1 << 5
-        static let all: UInt8 = 0b11_1111
+        static let guardsTerms: UInt8 = 1 << 6
+        static let all: UInt8 = 0b111_1111
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -141,6 +142,7 @@ extension PutRequest {
         if lease != 0 { flags |= Flag.hasLease }
         if !terms.isEmpty { flags |= Flag.hasTerms }
         if checksum != nil { flags |= Flag.hasChecksum }
+        if guardsTerms { flags |= Flag.guardsTerms }
         writer.write(flags)
         writer.writeLengthPrefixed(key)
         writer.writeLengthPrefixed(value)
@@ -168,6 +170,7 @@ extension PutRequest {
             wantsPrevious: flags & Flag.wantsPrevious != 0,
             ignoresValue: flags & Flag.ignoresValue != 0,
             ignoresLease: flags & Flag.ignoresLease != 0, terms: terms, checksum: checksum)
+        guardsTerms = flags & Flag.guardsTerms != 0
     }
 }
 

@@ -31,13 +31,16 @@ extension RecordWrite {
         static let put: UInt8 = 1
         static let delete: UInt8 = 2
         static let putWithChecksum: UInt8 = 3
+        /// Added to a put's tag.
+        static let guardsTerms: UInt8 = 4
     }
 
     func encode(into writer: inout ByteWriter) {
         writer.writeLengthPrefixed(key)
         switch change {
         case .put(let value, let contentType, let terms):
-            writer.write(checksum == nil ? Tag.put : Tag.putWithChecksum)
+            let tag = checksum == nil ? Tag.put : Tag.putWithChecksum
+            writer.write(guardsTerms ? tag | Tag.guardsTerms : tag)
             writer.writeLengthPrefixed(value)
             writer.writeLengthPrefixed(contentType)
             writer.writeTerms(terms)
@@ -54,15 +57,15 @@ extension RecordWrite {
         let tag = try reader.read(UInt8.self, "write.change")
         let change: Change
         var checksum: UInt32?
-        switch tag {
+        switch tag & ~Tag.guardsTerms {
         case Tag.put, Tag.putWithChecksum:
             let value = Bytes(try reader.readLengthPrefixed("write.value"))
             let contentType = Bytes(try reader.readLengthPrefixed("write.contentType"))
             change = .put(value: value, contentType: contentType, terms: try reader.readTerms())
-            if tag == Tag.putWithChecksum {
+            if tag & ~Tag.guardsTerms == Tag.putWithChecksum {
                 checksum = try reader.read(UInt32.self, "write.checksum")
             }
-        case Tag.delete: change = .delete
+        case Tag.delete where tag == Tag.delete: change = .delete
         default: throw .invalid(field: "write.change", offset: at)
         }
         // A tag and one byte at least.
@@ -70,6 +73,7 @@ extension RecordWrite {
         var conditions: [RecordCondition] = []
         for _ in 0..<count { conditions.append(try RecordCondition(decoding: &reader)) }
         self.init(key: key, change: change, conditions: conditions, checksum: checksum)
+        guardsTerms = tag & Tag.guardsTerms != 0
     }
 }
 

@@ -27,6 +27,8 @@ package struct RecordWrite: Hashable, Sendable {
     package var conditions: [RecordCondition]
     /// Of a put: what its writer has summed the record up to (`RecordChecksum`), where it has.
     package var checksum: UInt32?
+    /// Of a put, as `PutRequest.guardsTerms`.
+    package var guardsTerms = false
 
     package init(
         key: Bytes, change: Change, conditions: [RecordCondition] = [], checksum: UInt32? = nil

@@ -13,6 +13,8 @@ package struct PutRequest: Hashable, Sendable {
     package var terms: [IndexTerm]
     /// What its writer has summed the record up to (`RecordChecksum`). A plain etcd put has none.
     package var checksum: UInt32?
+    /// Its writer has not mentioned terms, so it must not remove any. Only at cluster level 6 and above.
+    package var guardsTerms = false
 
     package init(
         key: Bytes, value: Bytes, lease: Int64 = 0, wantsPrevious: Bool = false,

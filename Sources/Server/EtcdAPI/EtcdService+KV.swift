@@ -205,7 +205,8 @@ extension EtcdService {
         _ operation: Operation, to keyspace: KeyspaceID, _ call: ServiceCall,
         _ answer: @escaping @Sendable (CommandOutcome, OperationResult) -> Bool
     ) {
-        store.submit(.operation(operation), call.context(keyspace)) { result in
+        let guarded = store.clusterLevel >= .six ? operation.guardingTerms() : operation
+        store.submit(.operation(guarded), call.context(keyspace)) { result in
             // Not `valueOrFail`, which is not specialised across modules.
             let outcome: CommandOutcome
             switch result {

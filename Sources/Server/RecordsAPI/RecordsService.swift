@@ -104,7 +104,13 @@ package struct RecordsService: StoreService {
     }
 
     func command(of wire: Spine_V1_WriteRequest) throws(EtcdError) -> Command.Body {
-        let batch = try RecordBatch(wire, limits)
+        var batch = try RecordBatch(wire, limits)
+        if store.clusterLevel >= .six {
+            for (index, write) in wire.writes.enumerated() {
+                guard case .put(let put) = write.change else { continue }
+                batch.writes[index].guardsTerms = put.terms.isEmpty && !put.removeTerms
+            }
+        }
         return .write(batch, wire.hasToken ? try SessionToken(wire.token) : nil)
     }
 

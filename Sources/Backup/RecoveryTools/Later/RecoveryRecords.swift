@@ -101,7 +101,15 @@ extension SpineSession: RecoveryWrites {
                 terms: record.terms.map { SpineTerm(name: $0.name, value: $0.value) }, if: condition
             )
         }
-        guard case .conflict = try await write(sent) else { return true }
+        let outcome: SpineWriteOutcome
+        do {
+            outcome = try await write(sent)
+        } catch {
+            guard error.code == .invalidArgument else { throw error }
+            // A record may have gained its terms later. Not sent at first, because release 0.5.0 refuses the field.
+            outcome = try await write(sent.map { $0.removingTerms() })
+        }
+        guard case .conflict = outcome else { return true }
         return false
     }
 }

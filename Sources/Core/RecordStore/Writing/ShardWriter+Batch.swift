@@ -8,6 +8,8 @@ extension ShardWriter {
         var outcome: BatchAnswer.Outcome
         /// Nothing unless the outcome is `written`.
         var changes: [Change] = []
+        /// The key of a put with `guardsTerms` that would remove its record's terms.
+        var droppingTerms: Bytes?
 
         struct Change {
             var key: Bytes
@@ -16,7 +18,7 @@ extension ShardWriter {
         }
     }
 
-    /// Refuses a batch whose conditions and checks take too many steps.
+    /// Refuses a batch whose conditions and checks take too many steps, or that would drop terms unasked.
     func planWithinLimit(_ batch: RecordBatch, at timestamp: HybridTimestamp)
         throws(RecordReadFailure) -> PlannedBatch
     {
@@ -26,8 +28,11 @@ extension ShardWriter {
         let planned = try reading { () throws(RecordStoreError) in
             try plan(batch, at: timestamp, within: budget)
         }
-        guard budget?.isExceeded == true else { return planned }
-        throw .refused(.lookupTooCostly(limit: limits.lookupStepsMax))
+        if budget?.isExceeded == true {
+            throw .refused(.lookupTooCostly(limit: limits.lookupStepsMax))
+        }
+        if let key = planned.droppingTerms { throw .refused(.dropsTerms(of: key)) }
+        return planned
     }
 
     func plan(
@@ -38,6 +43,7 @@ extension ShardWriter {
         var room = limits.changeBytesMax
         var receipts: [WriteReceipt] = []
         var changes: [PlannedBatch.Change] = []
+        var droppingTerms: Bytes?
         for (place, write) in batch.writes.enumerated() {
             let previous = try before.newest(write.key)
             let old = previous?.record
@@ -59,6 +65,9 @@ extension ShardWriter {
                     PlannedBatch.Change(key: write.key, kind: .deletion, previous: previous))
                 room -= Self.changeBytes(write.key, old, nil)
             case .put(let value, let contentType, let terms):
+                if write.guardsTerms, terms.isEmpty, old?.terms.isEmpty == false {
+                    droppingTerms = droppingTerms ?? write.key
+                }
                 let record = Record(
                     key: write.key, value: value,
                     createRevision: old?.createRevision ?? revision, modRevision: revision,
@@ -83,7 +92,8 @@ extension ShardWriter {
                         write: batch.writes.count + index, condition: 0,
                         modRevision: wrong.modRevision, holder: before.named(wrong.key))))
         }
-        return PlannedBatch(outcome: .written(receipts), changes: changes)
+        return PlannedBatch(
+            outcome: .written(receipts), changes: changes, droppingTerms: droppingTerms)
     }
 
     /// What the batch's answer says, if `perform` is called next.

@@ -356,6 +356,12 @@ final class ShardWriter {
         if request.ignoresValue || request.ignoresLease, case nil = previous {
             throw .refused(.keyNotFound)
         }
+        var (terms, checksum) = (request.terms.sortedWithoutDuplicates(), request.checksum)
+        if request.guardsTerms, terms.isEmpty, previous?.record.terms.isEmpty == false {
+            // Terms stay right for as long as the value does.
+            guard request.ignoresValue else { throw .refused(.dropsTerms(of: request.key)) }
+            (terms, checksum) = (previous?.record.terms ?? [], previous?.record.checksum)
+        }
         let revision = nextRevision
         let previousLease = previous?.record.lease ?? 0
         let lease = request.ignoresLease ? previousLease : request.lease
@@ -364,10 +370,10 @@ final class ShardWriter {
             value: request.ignoresValue ? previous?.record.value ?? [] : request.value,
             createRevision: previous?.record.createRevision ?? revision, modRevision: revision,
             version: (previous?.record.version ?? 0) + 1, lease: lease, timestamp: timestamp,
-            terms: request.terms.sortedWithoutDuplicates(),
+            terms: terms,
             // It speaks of the value, and stays with it.
             contentType: request.ignoresValue ? previous?.record.contentType ?? [] : [],
-            checksum: request.checksum)
+            checksum: checksum)
         try change(request.key, to: .put(record), at: timestamp, over: previous)
         moveKey(request.key, from: previousLease, to: lease, names: request.lease != 0)
         guard request.wantsPrevious, let replaced = previous?.record else { return nil }

@@ -381,6 +381,12 @@ package nonisolated struct Etcdserverpb_SnapshotRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// Not in etcd. Export keyspace `default` although other keyspaces hold records.
+  package var onlyKeyspace: Bool = false
+
+  /// Not in etcd. Export clear text although the cluster is encrypted at rest.
+  package var allowUnencrypted: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1049,18 +1055,34 @@ nonisolated extension Etcdserverpb_HashKVResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Etcdserverpb_SnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{4}i\u{f}only_keyspace\0\u{3}allow_unencrypted\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1001: try { try decoder.decodeSingularBoolField(value: &self.onlyKeyspace) }()
+      case 1002: try { try decoder.decodeSingularBoolField(value: &self.allowUnencrypted) }()
+      default: break
+      }
+    }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.onlyKeyspace != false {
+      try visitor.visitSingularBoolField(value: self.onlyKeyspace, fieldNumber: 1001)
+    }
+    if self.allowUnencrypted != false {
+      try visitor.visitSingularBoolField(value: self.allowUnencrypted, fieldNumber: 1002)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Etcdserverpb_SnapshotRequest, rhs: Etcdserverpb_SnapshotRequest) -> Bool {
+    if lhs.onlyKeyspace != rhs.onlyKeyspace {return false}
+    if lhs.allowUnencrypted != rhs.allowUnencrypted {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -775,7 +775,7 @@ package nonisolated struct Spine_V1_Put: Sendable {
   /// Up to 255 characters of printable ASCII.
   package var contentType: String = String()
 
-  /// Replace those of the version before. Up to 1024.
+  /// Replace those of the version before. Up to 1024. A put without terms is refused if the record has some.
   package var terms: [Spine_V1_Term] = []
 
   /// By which whoever reads the record can hold it against what its writer had in hand. CRC-32C (RFC 3720,
@@ -791,6 +791,9 @@ package nonisolated struct Spine_V1_Put: Sendable {
   package var hasChecksum: Bool {self._checksum != nil}
   /// Clears the value of `checksum`. Subsequent reads from it will return its default value.
   package mutating func clearChecksum() {self._checksum = nil}
+
+  /// Lets a put without terms remove those of the version before.
+  package var removeTerms: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2890,7 +2893,7 @@ nonisolated extension Spine_V1_Condition: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Spine_V1_Put: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Put"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}value\0\u{3}content_type\0\u{1}terms\0\u{1}checksum\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}value\0\u{3}content_type\0\u{1}terms\0\u{1}checksum\0\u{3}remove_terms\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2902,6 +2905,7 @@ nonisolated extension Spine_V1_Put: SwiftProtobuf.Message, SwiftProtobuf._Messag
       case 2: try { try decoder.decodeSingularStringField(value: &self.contentType) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.terms) }()
       case 4: try { try decoder.decodeSingularFixed32Field(value: &self._checksum) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.removeTerms) }()
       default: break
       }
     }
@@ -2924,6 +2928,9 @@ nonisolated extension Spine_V1_Put: SwiftProtobuf.Message, SwiftProtobuf._Messag
     try { if let v = self._checksum {
       try visitor.visitSingularFixed32Field(value: v, fieldNumber: 4)
     } }()
+    if self.removeTerms != false {
+      try visitor.visitSingularBoolField(value: self.removeTerms, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2932,6 +2939,7 @@ nonisolated extension Spine_V1_Put: SwiftProtobuf.Message, SwiftProtobuf._Messag
     if lhs.contentType != rhs.contentType {return false}
     if lhs.terms != rhs.terms {return false}
     if lhs._checksum != rhs._checksum {return false}
+    if lhs.removeTerms != rhs.removeTerms {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

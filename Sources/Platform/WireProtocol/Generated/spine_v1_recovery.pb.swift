@@ -45,6 +45,9 @@ package nonisolated struct Spine_V1_CreateSnapshotRequest: Sendable {
   /// From cluster level 5, send those rows with the postings, also without with_index.
   package var withPostings: Bool = false
 
+  /// The client will store the rows in clear text. Fail if the cluster is encrypted at rest.
+  package var unlessEncrypted: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -525,7 +528,7 @@ fileprivate nonisolated let _protobuf_package = "spine.v1"
 
 nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0\u{3}with_index\0\u{3}with_postings\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0\u{3}with_index\0\u{3}with_postings\0\u{3}unless_encrypted\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -538,6 +541,7 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
       case 3: try { try decoder.decodeSingularBoolField(value: &self.withMetadata) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.withIndex) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.withPostings) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.unlessEncrypted) }()
       default: break
       }
     }
@@ -559,6 +563,9 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if self.withPostings != false {
       try visitor.visitSingularBoolField(value: self.withPostings, fieldNumber: 5)
     }
+    if self.unlessEncrypted != false {
+      try visitor.visitSingularBoolField(value: self.unlessEncrypted, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -568,6 +575,7 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if lhs.withMetadata != rhs.withMetadata {return false}
     if lhs.withIndex != rhs.withIndex {return false}
     if lhs.withPostings != rhs.withPostings {return false}
+    if lhs.unlessEncrypted != rhs.unlessEncrypted {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
