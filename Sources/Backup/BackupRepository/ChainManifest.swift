@@ -80,6 +80,8 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         package var isStalled: Bool?
         /// True if a restore has filled the group, and this part of a segment has all its rows. The last gap is that restore's.
         package var isRestored: Bool?
+        /// The group's own value of the manifest's `settled`. Only on its way from a replica to the coordinator.
+        package var settled: UTCTime?
 
         var needsVersion3: Bool {
             ancestors != nil || covered != nil || isStalled != nil || isRestored != nil
@@ -134,6 +136,9 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     /// By `ShardMap.identity`: the backups up to here have every version of the keyspace up to this time, and that includes
     /// each write acknowledged before `covered`. nil below cluster level 4, and without shards.
     package var moments: [String: UTCTime]?
+    /// Of a segment: the backups up to here have every version with a timestamp up to this one, however late it commits,
+    /// except in the groups that state their own `covered`. Release 0.5.0 does not write it.
+    package var settled: UTCTime?
     /// `SealedDetails` as an age file, in base64.
     package var sealed: String
 

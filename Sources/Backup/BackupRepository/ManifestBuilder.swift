@@ -47,6 +47,8 @@ package struct ManifestBuilder: Sendable {
     /// As in `ChainManifest`.
     package var settings = ""
     package var splitBytes: [String: UInt64] = [:]
+    /// Of each group of a segment that is not behind.
+    private var settledParts: [UTCTime?] = []
     /// From level 4, a segment stores its unchanged groups compactly.
     package var clusterLevel = ClusterLevel.three
     /// Fewer unchanged groups stay readable, since they take only about 3 KB.
@@ -126,6 +128,8 @@ package struct ManifestBuilder: Sendable {
             ChainManifest.Ancestor(identity: $0.identity, revision: $0.archived.revision.rawValue)
         }
         part.details.metadata.shardMap = entry.map
+        let settled = part.keyspace.settled.take()
+        if part.keyspace.covered == nil, !part.isClosed { settledParts.append(settled) }
         parts.append(part)
     }
 
@@ -151,6 +155,13 @@ package struct ManifestBuilder: Sendable {
         let shards = parts.compactMap { part in part.keyspace.shardOf.map { ($0, part.moment) } }
         guard clusterLevel >= .four, !shards.isEmpty else { return nil }
         return Dictionary(shards) { $0 == $1 ? $0 : nil }.compactMapValues(\.self)
+    }
+
+    /// A keyspace that is created after the cut may date its writes by a clock that is behind the coordinator's.
+    private func settled(cut: UTCTime?) -> UTCTime? {
+        guard let cut, !settledParts.isEmpty, !settledParts.contains(nil) else { return nil }
+        let skew = Int64(TransactionLimits.skewMax)
+        return settledParts.compactMap(\.self).reduce(cut.adding(microseconds: -skew), min)
     }
 
     /// The manifest, still without a place in the chain.
@@ -182,6 +193,7 @@ package struct ManifestBuilder: Sendable {
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,
             policy: users?.summary, settings: settings.isEmpty ? nil : settings,
             splitBytes: splitBytes.isEmpty ? nil : splitBytes, moments: moments,
+            settled: settled(cut: covered),
             sealed: try sealed.sealed(to: policy.recipients, inRuns: version >= 4))
     }
 

@@ -21,6 +21,13 @@ extension SpineClient {
         return status
     }
 
+    /// Asks for segments that prove the archive complete up to now.
+    package func settleArchive() async throws(SpineError) {
+        _ = try await callWhereImplemented(
+            MethodPath.Backup.status, Spine_V1_BackupRequest.with { $0.settles = true },
+            Spine_V1_BackupStatus.self)
+    }
+
     /// False if the resource is not at `modRevision`, which is also the result of a repeated call.
     package func reinstate(row: [UInt8], over modRevision: Int64) async throws(SpineError) -> Bool {
         var request = Spine_V1_ReinstateRequest()

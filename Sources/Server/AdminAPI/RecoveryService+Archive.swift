@@ -51,8 +51,9 @@ extension RecoveryService {
             MethodPath.Archive.documents: unary(Spine_V1_ArchiveDocumentsRequest.self) {
                 request, call throws(EtcdError) in try listDocuments(request, call)
             },
-            MethodPath.Archive.wake: unary(Spine_V1_ArchivePositionRequest.self) { _, call in
+            MethodPath.Archive.wake: unary(Spine_V1_ArchivePositionRequest.self) { request, call in
                 scheduler.wokenAt.withLock { $0 = .now }
+                if request.settles { scheduler.settleAskedAt.withLock { $0 = .now } }
                 call.succeed(Spine_V1_ArchiveHoldResponse())
             },
         ]

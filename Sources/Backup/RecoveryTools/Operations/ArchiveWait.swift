@@ -3,19 +3,14 @@ import SpineClient
 import WireProtocol
 
 extension SpineClient {
-    /// Waits until the repository has a recovery point and every write through a time.
+    /// Waits until the repository has a recovery point and every write that has been acknowledged so far.
     ///
-    /// - Parameters:
-    ///   - goal: chooses that time, given the cluster's present time. It is called once.
-    ///   - obstacle: is called before each pause, and ends the wait by returning a reason.
+    /// - Parameter obstacle: is called before each pause, and ends the wait by returning a reason.
     /// - Returns: the reason if the repository will not get them.
-    func awaitArchive(
-        through goal: (UTCTime) -> UTCTime = { $0 },
-        unless obstacle: (Spine_V1_BackupStatus) -> String?
-    ) async throws -> String? {
+    func awaitArchive(unless obstacle: (Spine_V1_BackupStatus) -> String?) async throws -> String? {
         var status = try await changeBackups(MethodPath.Backup.status)
         // Members other than the archiver know its progress only to within a second.
-        let end: UTCTime = goal(UTCTime(microseconds: status.nowUs)).adding(seconds: 1)
+        let end: UTCTime = UTCTime(microseconds: status.nowUs).adding(seconds: 1)
         while status.hasSettings, !status.paused {
             if status.lastPointUs > 0, status.archivedThroughUs >= end.microseconds { return nil }
             if let reason = obstacle(status) { return reason }

@@ -3,79 +3,73 @@ import Primitives
 import SpineClient
 import WireProtocol
 
-/// A write of a period can be missing from a segment that ends after the period. Its timestamp comes from its leader's
-/// clock, which may be a second behind the archiver's, and it is archived only once it has committed.
-package struct LateWrites {
-    private static let skewSeconds: Int64 = 1
-    /// An archive that reaches this far beyond the period is taken to have all its writes.
-    private static let settlingSeconds: Int64 = 10
-    private static let archivePatience: Duration = .seconds(30)
+/// An archive that ends after a period, but may lack writes of it. A write is dated when its leader appends it, and
+/// archived only once it has committed, which can take any time. Only a manifest's `settled` rules that out.
+package struct LateWrites: CustomStringConvertible, Encodable, Sendable {
+    /// nil if the archive's release states no such time.
+    package let settled: UTCTime?
+    /// Why the archive does not get further.
+    var cause: String?
 
-    private let periodEnd: UTCTime
-    private let archiveEnd: UTCTime
-
-    private var settled: UTCTime { periodEnd.adding(seconds: Self.settlingSeconds) }
-
-    /// nil unless the archive ends just after the period.
+    /// nil if the archive has every write up to the period's end, or does not reach that end at all.
     package init?(through periodEnd: UTCTime, in chain: Chain) {
-        guard let archiveEnd = chain.spans.map(\.end).max() else { return nil }
-        (self.periodEnd, self.archiveEnd) = (periodEnd, archiveEnd)
-        guard periodEnd <= archiveEnd, archiveEnd < settled else { return nil }
+        let reaching: [Chain.Span] = chain.spans.filter { $0.end >= periodEnd }
+        settled = reaching.filter { $0.start <= periodEnd }.compactMap(\.settled).max()
+        guard !reaching.isEmpty, settled.map({ $0 < periodEnd }) ?? true else { return nil }
     }
 
-    package func warn(_ workspace: Workspace, cause: String? = nil) {
-        workspace.warn(
-            "the backups end at \(archiveEnd), so soon after --to that they may lack the period's last writes"
-                + (cause.map { " (\($0))" } ?? "")
-                + "; run this command again when they reach \(settled)")
-    }
-
-    /// - Returns: the time that the archive must reach, and why it has not.
-    fileprivate func awaitArchive(_ client: SpineClient) async throws -> (
-        needed: UTCTime, obstacle: String?
-    ) {
-        let deadline: ContinuousClock.Instant = .now + Self.archivePatience
-        let earliest: UTCTime = periodEnd.adding(seconds: Self.skewSeconds)
-        var needed: UTCTime = min(settled, max(earliest, .now))
-        do {
-            let obstacle: String? = try await client.awaitArchive { now in
-                needed = min(settled, max(earliest, now))
-                return needed
-            } unless: { status in
-                guard status.alarm.isEmpty else { return CSV.escaped(status.alarm) }
-                return .now < deadline ? nil : "no segment came in time"
-            }
-            return (needed, obstacle)
-        } catch let error as SpineError {
-            return (needed, "the archive's progress cannot be read: \(error)")
-        }
+    package var description: String {
+        "the backups may lack the period's last writes" + (cause.map { " (\($0))" } ?? "")
+            + (settled.map {
+                "; they are complete only through \($0). Run this command again when the archive has continued, or end the period there"
+            } ?? "; no segment states through which time they are complete")
     }
 }
 
 extension RevertOperation {
-    /// If the archive ends just after the period, waits until it has every write so far, or warns that it may not.
+    /// Each is at least one segment. Two suffice unless a group commits nothing, or has a transaction in doubt.
+    private static let roundsMax = 12
+    /// Of a round, if the cluster raises no alarm.
+    private static let roundPatience: Duration = .seconds(120)
+
+    /// Waits until the archive has every write of the period.
+    ///
+    /// - Returns: also what may be missing, if the archive does not get there.
     func chainWithLateWrites(from backups: BackupReader, on connection: any ClusterAccess)
-        async throws -> Chain
+        async throws -> (Chain, LateWrites?)
     {
         let reader = BackupReader(
             backups.location, trust: backups.trust, identities: backups.identities,
             workspace: backups.workspace.withoutRepeats())
-        func read() async throws -> Chain {
-            try await reader.chain(for: Chain.Period(from: period.lowerBound, to: nil))
-                .focused(on: scope.keyspace.map { [$0] })
+        var (rounds, obstacle): (Int, String?) = (0, nil)
+        while true {
+            let chain: Chain = try await reader.chain(
+                for: Chain.Period(from: period.lowerBound, to: nil)
+            ).focused(on: scope.keyspace.map { [$0] })
+            // A restored cluster has no write that the archive lacks.
+            guard !isRestoredCluster, var late = LateWrites(through: period.upperBound, in: chain)
+            else { return (chain, nil) }
+            if rounds == Self.roundsMax {
+                obstacle = "a keyspace commits no writes, or has a transaction in doubt"
+            }
+            late.cause = obstacle
+            guard obstacle == nil, late.settled != nil || rounds == 0 else { return (chain, late) }
+            obstacle = try await connection.run(keyspace: "default", Self.awaitSegment)
+            rounds += 1
         }
-        var chain: Chain = try await read()
-        guard awaitsLateWrites, !isRestoredCluster,
-            let first = LateWrites(through: period.upperBound, in: chain)
-        else { return chain }
-        let wait = try await connection.run(keyspace: "default") {
-            try await first.awaitArchive($0)
+    }
+
+    /// - Returns: the reason if none comes.
+    private static func awaitSegment(_ client: SpineClient) async throws -> String? {
+        let deadline: ContinuousClock.Instant = .now + roundPatience
+        do {
+            try await client.settleArchive()
+            return try await client.awaitArchive { status in
+                guard status.alarm.isEmpty else { return CSV.escaped(status.alarm) }
+                return .now < deadline ? nil : "no segment came in time"
+            }
+        } catch let error as SpineError {
+            return "the archive's progress cannot be read: \(error)"
         }
-        if wait.obstacle == nil { chain = try await read() }
-        if !chain.spans.contains(where: { $0.end >= wait.needed }) {
-            LateWrites(through: period.upperBound, in: chain)?
-                .warn(backups.workspace, cause: wait.obstacle)
-        }
-        return chain
     }
 }

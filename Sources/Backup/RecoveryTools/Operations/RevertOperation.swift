@@ -41,6 +41,8 @@ package struct RevertOperation {
         package var duplicates: Int
         /// The records that are not written, and that a person must check.
         package var review: Int
+        /// nil if the archive has every write of the period.
+        package var lateWrites: LateWrites?
 
         package var written: Int { restored + deleted + amended }
     }
@@ -52,8 +54,6 @@ package struct RevertOperation {
     package var holding = HoldPolicy()
     /// False for a plan's exclusions, which have been looked up in the archive already.
     package var resolvesExclusions = true
-    /// False if a reconciliation follows, which waits for the archive and lists what the revert has missed.
-    var awaitsLateWrites = true
     /// Only these writes of the period are undone; nil for all that `scope` selects.
     package var exclusions: Exclusions?
     /// Gets every record that is kept, amended or to be reviewed.
@@ -78,7 +78,8 @@ package struct RevertOperation {
         -> Result
     {
         let (identities, workspace) = (backups.identities, backups.workspace)
-        let chain = try await chainWithLateWrites(from: backups, on: connection)
+        let (chain, late) = try await chainWithLateWrites(from: backups, on: connection)
+        if let late { workspace.warn(late.description) }
         var resolved = self
         if resolvesExclusions {
             resolved.holding.exclusions = try await holding.exclusions.resolved(
@@ -86,7 +87,7 @@ package struct RevertOperation {
         }
         let (archive, source) = try await ArchiveWalk.open(
             covering: period, in: chain, identities, workspace)
-        return try await connection.run(keyspace: "default") { records in
+        var result: Result = try await connection.run(keyspace: "default") { records in
             let cluster = try await cluster(records, source)
             let keyspaces = try await RevertedKeyspaces(
                 undoing: period, selection: scope, plan: archive, source: source,
@@ -104,6 +105,8 @@ package struct RevertOperation {
                     plan, in: Array(clients.keys), chain, backups, connection)
             }
         }
+        result.lateWrites = late
+        return result
     }
 
     private static func display(_ key: Bytes) -> String {

@@ -35,6 +35,8 @@ extension RecoveryPlan {
         // A run repeats a step that it has not recorded.
         restore.acceptsFinished = true
         restore.resolvesExclusions = false
+        // The plan has recorded the operator's choice.
+        restore.allowsUnencrypted = !needsEncryption
         // Release 0.4.0 may have begun this restore, whose ID depends on its holds.
         if formatVersion == 1 { restore.protection = .firstHolds }
         // One excluded transaction does not show that its author's tokens are stolen.
@@ -51,7 +53,6 @@ extension RecoveryPlan {
         let end: UTCTime = formatVersion == 1 ? to : until
         var revert = RevertOperation(undoing: min(from, end)...end, scope: scope)
         revert.resolvesExclusions = false
-        revert.awaitsLateWrites = !steps.contains(.reconcile)
         if formatVersion == 1 {
             revert.actors = actors
             if steps.contains(.replay) { revert.holding.exclusions = unheld }

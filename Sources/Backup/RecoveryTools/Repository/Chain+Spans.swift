@@ -17,6 +17,8 @@ extension Chain {
 
         /// No record changed, and no keyspace was deleted, between this time and the point's cut.
         package var start: UTCTime
+        /// The span provably has every write with a timestamp up to this one; nil if no segment states such a time.
+        var settled: UTCTime?
     }
 
     /// One for each point that can be restored, oldest first.
@@ -65,6 +67,9 @@ extension Chain {
             else { break }
             span.end = max(span.end, entry.complete)
             span.lastCut = max(span.lastCut, entry.covered)
+            if let settled = entry.settled, entry.complete == entry.covered {
+                span.settled = max(span.settled ?? settled, settled)
+            }
             signer = entry.signer
             span.following = first..<index + 1
         }

@@ -52,6 +52,7 @@ package struct Chain: Sendable {
         package var policy: ArchivedPolicy.Summary?
         /// As in `ChainManifest`.
         var moments: [String: UTCTime]?
+        var settled: UTCTime?
         /// The manifest before it is missing or invalid.
         package var followsBreak = false
         /// The manifests before it were pruned, and older ones were kept.
@@ -260,7 +261,7 @@ package struct Chain: Sendable {
             uncompressedBytes: packs.reduce(0) { $0 + $1.uncompressedBytes },
             isAgreed: manifest.keyspaces.allSatisfy {
                 $0.isAgreed || $0.afterRevision > 0 && $0.rowCount == 0
-            }, policy: manifest.policy, moments: manifest.moments)
+            }, policy: manifest.policy, moments: manifest.moments, settled: manifest.settled)
         for archived in manifest.keyspaces.compactMap(\.documents) {
             entry.documents += archived.count
             entry.lostDocuments += archived.lost

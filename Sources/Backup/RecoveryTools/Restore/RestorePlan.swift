@@ -155,6 +155,13 @@ package struct RestorePlan: Sendable {
             point.covered >= target
             ? 0 : (segments.firstIndex { $0.complete >= target } ?? segments.count - 1) + 1
         count = max(count, needed)
+        // A slow commit can be several segments late, but precedes the first that is settled beyond the target.
+        for index in count..<max(count, segments.count) {
+            let before = index > 0 ? segments[index - 1] : segments[index]
+            guard let settled = before.settled, settled < target || before.complete < before.covered
+            else { break }
+            if segments[index].firstWrite.map({ $0 <= target }) == true { count = index + 1 }
+        }
         while count < segments.count,
             segments[count].complete < target
                 || segments[count].firstWrite.map({ $0 <= target }) == true

@@ -133,9 +133,9 @@ package struct ArchiveClient: Sendable {
         return try DocumentPage(decoding: Bytes(response.encoded))
     }
 
-    func wake(_ coordinator: NodeID) async throws(Failure) {
+    func wake(_ coordinator: NodeID, settles: Bool) async throws(Failure) {
         let _: Spine_V1_ArchiveHoldResponse = try await call(
-            MethodPath.Archive.wake, Spine_V1_ArchivePositionRequest(),
+            MethodPath.Archive.wake, Spine_V1_ArchivePositionRequest.with { $0.settles = settles },
             ArchiveGroup(id: .system, created: nil, holders: [coordinator]))
     }
 

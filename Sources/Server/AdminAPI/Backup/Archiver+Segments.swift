@@ -145,9 +145,10 @@ extension Archiver {
         archived(covered)
         let positions = Dictionary(moved.map { ($0.identity, $0) }) { $1 }
         let released = !stalls.isEmpty && isShortOfSpace ? Set(stalls.map(\.id)) : []
+        // A renewal's entry also moves an idle group's `settled` forward.
+        let renewsBefore = max(.now - Self.holdRenewal, settleAskedAt())
         holds = holds.filter {
-            positions[$0.key]?.revision == $0.value.revision
-                && .now - $0.value.at < Self.holdRenewal
+            positions[$0.key]?.revision == $0.value.revision && $0.value.at > renewsBefore
         }
         // Not awaited, because a group may have stalled since. A late move only keeps more history.
         for group in groups where holds[group.identity] == nil {

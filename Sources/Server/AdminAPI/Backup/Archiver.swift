@@ -43,6 +43,7 @@ struct Archiver {
     let logger: Logger
     let archived: @Sendable (UTCTime) -> Void
     let wokenAt: @Sendable () -> ContinuousClock.Instant
+    let settleAskedAt: @Sendable () -> ContinuousClock.Instant
     var store: any Store { source.store }
     var context: RequestContext { source.context }
 
@@ -90,11 +91,13 @@ struct Archiver {
     /// - Parameters:
     ///   - archived: told each time through which the archive is complete.
     ///   - wokenAt: when somebody last asked for segments.
+    ///   - settleAskedAt: when somebody last asked for segments that prove the archive complete.
     init(
         _ records: BackupRecords, _ settings: BackupSettings, store: any Store,
         archive: ArchiveClient, uploader: GroupUploader, context: RequestContext,
         logger: Logger, archived: @escaping @Sendable (UTCTime) -> Void,
-        wokenAt: @escaping @Sendable () -> ContinuousClock.Instant
+        wokenAt: @escaping @Sendable () -> ContinuousClock.Instant,
+        settleAskedAt: @escaping @Sendable () -> ContinuousClock.Instant
     ) async throws {
         let repository = try uploader.repository(at: settings.repository)
         source = ArchiveSource(
@@ -105,7 +108,7 @@ struct Archiver {
         self.settings = settings
         self.logger = logger
         self.archived = archived
-        self.wokenAt = wokenAt
+        (self.wokenAt, self.settleAskedAt) = (wokenAt, settleAskedAt)
         chain = ChainWriter(store: repository)
         storedProgress = records.progress
         progress = records.progress ?? BackupProgress(repository: settings.repository)

@@ -31,6 +31,7 @@ package final class BackupScheduler: Sendable {
     let archive: ArchiveClient
     /// When a member last asked this one for segments.
     let wokenAt = Mutex(ContinuousClock.now)
+    let settleAskedAt = Mutex(ContinuousClock.now)
     let uploader: GroupUploader
     let pointSizes = PointSizes()
     let surveyor = RepositorySurveyor()
@@ -114,6 +115,8 @@ package final class BackupScheduler: Sendable {
                         self.state.withLock { $0.archivedThrough = time }
                     } wokenAt: {
                         self.wokenAt.withLock(\.self)
+                    } settleAskedAt: {
+                        self.settleAskedAt.withLock(\.self)
                     }
                     state.withLock { $0.startFailure = nil }
                     await TaskScope.run { await archiver.run() }
@@ -128,7 +131,7 @@ package final class BackupScheduler: Sendable {
     }
 
     /// Somebody waits for the archive, so the coordinator must not skip idle segments. Returns at once.
-    func wakeCoordinator() {
+    func wakeCoordinator(settles: Bool = false) {
         guard store.clusterLevel >= .three, let leader = store.status(of: .system)?.leaderNode
         else { return }
         let isDue = state.withLock { state in
@@ -137,7 +140,9 @@ package final class BackupScheduler: Sendable {
             return true
         }
         // If it is lost, the next call repeats it.
-        if isDue { Task { [archive] in try? await archive.wake(leader) } }
+        if isDue || settles {
+            Task { [archive] in try? await archive.wake(leader, settles: settles) }
+        }
     }
 
     // MARK: Status

@@ -27,9 +27,9 @@ package struct BackupService: StoreService {
 
     package var methods: [String: RPCMethod] {
         [
-            MethodPath.Backup.status: method(Spine_V1_BackupRequest.self) { _, context in
+            MethodPath.Backup.status: method(Spine_V1_BackupRequest.self) { request, context in
                 let status = try await status(context)
-                if status.hasSettings { scheduler.wakeCoordinator() }
+                if status.hasSettings { scheduler.wakeCoordinator(settles: request.settles) }
                 return status
             },
             MethodPath.Backup.enable: method(Spine_V1_BackupSettings.self, audited: "backup enable")

@@ -244,9 +244,15 @@ final class GroupUploader: Sendable {
             reader.keyspace.name, done.point, after: after,
             newest: UTCTime(microseconds: reader.newestTimestamp.microseconds), metadata: metadata,
             hasAllLeases: hasAllLeases)
-        let part = try await writer.finish(
+        var part = try await writer.finish(
             head, rowCount: done.count, digest: done.digest,
             agreeing: changes.agreement?.agreeing ?? 0, voters: changes.agreement?.voters ?? 0)
+        if !request.isPoint, done.nextTimestamp == nil {
+            // Later entries have later timestamps, and a prepared transaction commits after its prepare.
+            let prepared: [UInt64] = reader.transactionStatus.prepared.map(\.time)
+            part.keyspace.settled = UTCTime(
+                microseconds: prepared.reduce(reader.newestTimestamp.microseconds, min))
+        }
         return counting(
             try await documents.completing(part),
             nextWrite: done.nextTimestamp.map { UTCTime(microseconds: $0.microseconds) })

@@ -103,8 +103,10 @@ struct BackupImpactCommand: AsyncParsableCommand {
             target.target, point: target.point, excluding: excluded)
         if let from, let to {
             undoing = .revert(from...to, only: nil)
-            LateWrites(through: to, in: chain.focused(on: scope.keyspace.map { [$0] }))?
-                .warn(backups.workspace)
+            let focused = chain.focused(on: scope.keyspace.map { [$0] })
+            if let late = LateWrites(through: to, in: focused) {
+                backups.workspace.warn(late.description)
+            }
         }
         return try await ImpactOperation(undoing, scope: scope).run(
             in: chain, identities: backups.identities, workspace: backups.workspace)

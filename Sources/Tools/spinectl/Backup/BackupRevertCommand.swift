@@ -82,10 +82,15 @@ struct BackupRevertCommand: AsyncParsableCommand {
             (revert.actors, revert.holding) = (actors.names, holding.policy)
             (revert.isDryRun, revert.expectedHash) = (dryRun, expectedHash)
             (revert.isRestoredCluster, revert.limit) = (restoredCluster, Int(clamping: limit))
-            try print(
-                try await revert.run(
-                    from: try await trust.reader(at: repository.location), on: repository.connection
-                ))
+            let result = try await revert.run(
+                from: try await trust.reader(at: repository.location), on: repository.connection)
+            try print(result)
+            guard dryRun || result.lateWrites?.settled == nil else {
+                throw BackupProblem(
+                    .unreachable,
+                    "the archived writes of the period are undone, but others may remain; see the warning"
+                )
+            }
         }
     }
 
