@@ -107,6 +107,26 @@ extension SpineClient {
         }
     }
 
+    /// Streams the client's keyspace from one endpoint, as the bytes of an etcd snapshot file.
+    package func exportEtcdSnapshot(allowsUnencrypted: Bool, _ receive: (Data) throws -> Void)
+        async throws
+    {
+        var request = Etcdserverpb_SnapshotRequest()
+        (request.onlyKeyspace, request.allowUnencrypted) = (true, allowsUnencrypted)
+        let connection = connection(first)
+        do {
+            var (next, messages) = try await connection.stream(
+                MethodPath.Maintenance.snapshot, try encode(request), metadata: metadata,
+                loginTimeout: timeout)
+            while let message = next {
+                try receive(try Etcdserverpb_SnapshotResponse(answer: message).blob)
+                next = try await messages.next()
+            }
+        } catch let error as RPCClientError {
+            throw SpineError(error, endpoint: connection.endpoint, .harmless)
+        }
+    }
+
     /// Returns the endpoint's failure, or nil if the stream was complete.
     private func streamSnapshot(
         _ request: Spine_V1_CreateSnapshotRequest, from index: Int,

@@ -1,3 +1,4 @@
+import AccessControl
 import BoltFile
 import Cryptography
 import struct Foundation.Data
@@ -8,6 +9,7 @@ import RecordModel
 import RecordStore
 import Routing
 import StoreAPI
+import Transfers
 import WireProtocol
 
 /// `etcdserverpb.Maintenance.Snapshot`: a keyspace as a database file that stock etcd restores
@@ -21,14 +23,25 @@ extension RecoveryService {
         case tooLarge
     }
 
-    func saveSnapshot(_ call: RPCCallContext, _ writer: RPCStreamWriter) {
-        let context: RequestContext
-        do throws(EtcdError) {
-            context = try store.authorize(reading: [.everything], try call.request())
-        } catch {
-            return writer.finish(Self.status(error))
+    func saveSnapshot(
+        _ request: Etcdserverpb_SnapshotRequest, _ call: RPCCallContext, _ writer: RPCStreamWriter
+    ) throws(EtcdError) {
+        let context = try store.authorize(reading: [.everything], try call.request())
+        guard request.allowUnencrypted || !isEncrypted() else {
+            throw .precondition(
+                "the cluster is encrypted at rest, and an etcd snapshot is clear text; use spinectl backup create "
+                    + "--recipient, or spinectl backup export-etcd --allow-unencrypted")
         }
+        // A client that has named another keyspace does not expect the whole cluster.
+        let mustBeWhole = context.keyspace == .default && !request.onlyKeyspace
         begin(writer) {
+            do throws(NodeError) {
+                if mustBeWhole, let refusal = try await refusalForOtherKeyspaces() {
+                    return .success { writer.finish(Self.status(refusal)) }
+                }
+            } catch {
+                return .failure(error)
+            }
             // All that was acknowledged before the call, where a quorum can tell; without one the
             // last members of a cluster give what they have, as etcd's always do.
             var found = await store.value(.linearizable, context) { reader in reader }
@@ -40,6 +53,30 @@ extension RecoveryService {
             case .failure(let error): return .failure(error)
             }
         }
+    }
+
+    /// nil unless another keyspace has been written. One that no majority confirms as unwritten counts too, apart from
+    /// `fhir`: the last member of a cluster must still give a snapshot.
+    private func refusalForOtherKeyspaces() async throws(NodeError) -> EtcdError? {
+        var context = RequestContext.system.with(.fhir)
+        context.readsWhileClosed = true
+        var fhir = await archive.store.value(.linearizable, context) { $0.revision }
+        var isConfirmed = true
+        if case .failure = fhir {
+            fhir = await archive.store.value(.serializable, context) { $0.revision }
+            isConfirmed = false
+        }
+        let created = try await archive.created(linearizable: isConfirmed).concurrentMap {
+            (try? await archive.position(of: $0))?.revision == Revision.initial.rawValue
+                ? nil : $0.id.whole.name
+        }
+        let names = Set(created.compactMap(\.self) + (try fhir.get() > .initial ? ["fhir"] : []))
+        guard !names.isEmpty else { return nil }
+        let listed = names.sorted().prefix(20).joined(separator: ", ")
+        return .precondition(
+            "an etcd snapshot holds only keyspace default, and would lack the records of "
+                + "\(listed)\(names.count > 20 ? " and more" : ""); back up the cluster with spinectl backup create, "
+                + "or export one keyspace with spinectl backup export-etcd")
     }
 
     private func writeDatabase(of reader: RecordReader, to writer: RPCStreamWriter) {

@@ -30,6 +30,8 @@ package struct RecoveryService: StoreService {
     /// The largest database of etcd that is made of a keyspace.
     let etcdSnapshotBytesMax: Int
     let archive: ArchiveClient
+    /// Whether this member or its cluster is encrypted at rest.
+    package var isEncrypted: @Sendable () -> Bool = { false }
     private let logger: Logger
     private let running: SnapshotCount
 
@@ -76,8 +78,12 @@ package struct RecoveryService: StoreService {
                     writer.finish(Self.status(error))
                 }
             },
-            MethodPath.Maintenance.snapshot: .serverStreaming { _, context, writer in
-                saveSnapshot(context, writer)
+            MethodPath.Maintenance.snapshot: .serverStreaming { message, context, writer in
+                do throws(EtcdError) {
+                    try saveSnapshot(try messageLimits.decode(message), context, writer)
+                } catch {
+                    writer.finish(Self.status(error))
+                }
             },
         ]
         return streams.merging(restoreMethods) { first, _ in first }
@@ -93,6 +99,9 @@ package struct RecoveryService: StoreService {
     ) {
         guard !(request.stale && request.confirm) else {
             return writer.finish(Self.status(.malformed("a stale stream cannot be confirmed")))
+        }
+        if request.unlessEncrypted, isEncrypted() {
+            return writer.finish(Self.status(.precondition(ClusterSettings.clearPointRefusal)))
         }
         var context = RequestContext(call, keyspace: .system)
         context.readsWhileClosed = true

@@ -32,6 +32,8 @@ package struct ClusterRoster: Hashable, Sendable {
     package var revision: UInt64
     /// Members that have been heard: each has a data directory.
     package var started: [NodeID]
+    /// The sender has an encryption key. From cluster level 6.
+    package var isEncrypted = false
 
     package init(
         cluster: ClusterID, idleGroups: UInt32, founders: [NodeID], membership: Membership,
@@ -78,7 +80,7 @@ extension MembershipTraffic {
             writer.write(UInt8(1))
             writer.write(PeerFrame.version)
         case .roster(let roster):
-            writer.write(UInt8(2))
+            writer.write(UInt8(roster.isEncrypted ? 8 : 2))
             writer.write(roster.cluster.rawValue)
             writer.write(roster.idleGroups)
             writer.write(roster.revision)
@@ -109,12 +111,13 @@ extension MembershipTraffic {
 
     init(from reader: inout ByteReader) throws(DecodingFailure) {
         let at = reader.offset
-        switch try reader.read(UInt8.self, "subject") {
+        let subject = try reader.read(UInt8.self, "subject")
+        switch subject {
         case 1:
             let version = UInt64(try reader.read(UInt16.self, "version"))
             guard version == UInt64(PeerFrame.version) else { throw .unsupportedVersion(version) }
             self = .rosterWanted
-        case 2:
+        case 2, 8:
             let cluster = ClusterID(try reader.read("cluster"))
             let idleGroups = try reader.read(UInt32.self, "idle groups")
             let revision = try reader.read(UInt64.self, "revision")
@@ -128,11 +131,11 @@ extension MembershipTraffic {
             let founders = try readNodes()
             let started = try readNodes()
             guard !founders.isEmpty else { throw .invalid(field: "founders", offset: at) }
-            self = .roster(
-                ClusterRoster(
-                    cluster: cluster, idleGroups: idleGroups, founders: founders,
-                    membership: try Membership(from: &reader), revision: revision,
-                    started: started))
+            var roster = ClusterRoster(
+                cluster: cluster, idleGroups: idleGroups, founders: founders,
+                membership: try Membership(from: &reader), revision: revision, started: started)
+            roster.isEncrypted = subject == 8
+            self = .roster(roster)
         case 3:
             guard let refusal = PeerRefusal(rawValue: try reader.read("refusal")) else {
                 throw .invalid(field: "refusal", offset: at)

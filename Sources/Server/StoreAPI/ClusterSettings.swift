@@ -125,6 +125,8 @@ package struct ClusterSettings: Hashable, Sendable {
 
     package var isEmpty: Bool { self == ClusterSettings() }
     package var isEncrypted: Bool { self[.encryption] == "on" }
+    package static let clearPointRefusal =
+        "the cluster is encrypted at rest, and this recovery point would be clear text; seal it with --recipient, or add --allow-unencrypted"
     /// The settings that do not have their default.
     package var chosen: [Name] { Name.allCases.filter { self[$0] != $0.defaultValue } }
 

@@ -44,7 +44,8 @@ struct ClientListeners {
             node.forwarding.client(of: $0, isLasting: false)
         }
         archive.settings = { follower.forBackup }
-        let recovery = RecoveryService(store: store, archive: archive, logger: logger)
+        var recovery = RecoveryService(store: store, archive: archive, logger: logger)
+        recovery.isEncrypted = { follower.used.isEncrypted || follower.forBackup.isEncrypted }
         // Its callers are members, each of which has its own limit.
         let exports = RecoveryService(store: direct, streamsMax: .max, logger: logger)
         let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger)

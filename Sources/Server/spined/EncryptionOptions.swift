@@ -26,9 +26,12 @@ struct EncryptionOptions: ParsableArguments {
     var encryptionKeyTimeout = KeySource.timeoutSecondsDefault
     @Option(help: "Limit on re-encrypting tables after a rotation or conversion.")
     var encryptionRewriteBytesPerSecond = EncryptionSettings.rewriteBytesPerSecondDefault
+    @Flag(help: "Start without a key although the cluster is encrypted at rest.")
+    var allowUnencrypted = false
 
     /// Reads the key. Returns nil without encryption.
     func apply(to configuration: inout NodeConfiguration) async throws -> KeyReloads? {
+        configuration.allowsUnencrypted = allowUnencrypted
         let source = try KeySource(
             file: encryptionKeyFile, command: encryptionKeyCommand,
             timeoutSeconds: encryptionKeyTimeout)

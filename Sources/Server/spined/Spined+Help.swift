@@ -16,7 +16,7 @@ extension Spined {
         ),
         OptionSection(
             "Access", "insecure auth-token-ttl disable-console console-hosts host-whitelist"),
-        OptionSection("Encryption", "encryption-*"),
+        OptionSection("Encryption", "encryption-* allow-unencrypted"),
         OptionSection(
             "FHIR token",
             "fhir-jwks* fhir-issuer* fhir-audience fhir-authorization-endpoint fhir-token-endpoint fhir-smart-capabilities"

@@ -278,6 +278,7 @@ struct Spined: AsyncParsableCommand {
             format.say("stopping: \(why)", level: .critical)
             _exit(1)
         }
+        try node.requireKey()
         try await node.start()
         let reloading = keyReloads?.deliver(to: node)
         defer { reloading?.cancel() }
@@ -312,6 +313,11 @@ struct Spined: AsyncParsableCommand {
         }
         let started: AccessController? = try await manager.catchingUp(isJoining: isJoining) {
             await node.caughtUp()
+            do { try node.requireKey() } catch {
+                // The stop flushes the setting, so that the next start is refused before it replicates.
+                await node.stop()
+                throw error
+            }
             return try await accessOptions.start(
                 node: node, store: store, verifiesClients: !clientSecurity.trustedCaFile.isEmpty,
                 hasIssuer: verifier != nil, logger: logger)

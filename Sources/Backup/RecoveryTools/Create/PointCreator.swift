@@ -26,6 +26,10 @@ package struct PointCreator {
     /// Without credentials; nil if authentication is off.
     package private(set) var policy: Policy?
     package private(set) var settings = ClusterSettings()
+    /// A sink that stores clear text may take the records of an encrypted cluster.
+    package var allowsUnencrypted = false
+
+    private var refusesEncrypted: Bool { !(sink is RepositorySink) && !allowsUnencrypted }
 
     package init(sink: any PointSink, workspace: Workspace) {
         self.sink = sink
@@ -38,6 +42,7 @@ package struct PointCreator {
     {
         var request = Spine_V1_CreateSnapshotRequest()
         (request.stale, request.confirm, request.withMetadata) = (isStale, isConfirmed, true)
+        request.unlessEncrypted = refusesEncrypted
         let (sink, workspace) = (sink, workspace)
         // Release 0.4.0 refuses a clear-text point with an index, so that waits for cluster level 5.
         (request.withIndex, request.withPostings) = (sink is RepositorySink, true)
@@ -136,8 +141,7 @@ package struct PointCreator {
         return try await workspace.withDirectory { scratch in
             let node = try StoppedNode(path: path, scratch: scratch, encryption: encryption)
             defer { node.close() }
-            try await copy(node)
-            if encryption != nil { settings.values[.encryption] = "on" }
+            try await copy(node, hasKey: encryption != nil)
             node.warnings.forEach(workspace.warn)
             return node.unconfirmedEntries
         }
@@ -162,7 +166,7 @@ package struct PointCreator {
         }
     }
 
-    private mutating func copy(_ node: StoppedNode) async throws {
+    private mutating func copy(_ node: StoppedNode, hasKey: Bool) async throws {
         let all = try node.readers(of: try node.keyspaces())
         let maps = try node.shardMaps(in: all[0])
         let placements = try node.placements(in: all[0]).filter { placement in
@@ -178,6 +182,10 @@ package struct PointCreator {
             throw BackupProblem(.missing, "this storage member has no replica of any keyspace")
         }
         settings = try ClusterSettings(reading: all[0])
+        if hasKey { settings.values[.encryption] = "on" }
+        if settings.isEncrypted, refusesEncrypted {
+            throw BackupProblem(.refused, ClusterSettings.clearPointRefusal)
+        }
         let servesAny = readers.contains { $0.keyspace != .system && !$0.restoreProgress.isClosed }
         for name in ["default", "fhir"] + placements.map(\.name)
         where !readers.contains(where: { $0.keyspace.name == name }) {

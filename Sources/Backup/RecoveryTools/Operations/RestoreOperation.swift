@@ -60,6 +60,8 @@ package struct RestoreOperation {
     /// Unless this is empty, the restore is offline and does not use the cluster.
     package var dataDirectories: [String] = []
     package var encryption: EncryptionSettings?
+    /// The backup of an encrypted cluster may be restored without encryption.
+    package var allowsUnencrypted = false
     /// The URL of the bucket to fill, in place of the backup's.
     package var documentBucket: String?
 
@@ -87,7 +89,9 @@ package struct RestoreOperation {
                 source, connection, shared, locking: subjects, workspace)
         } else {
             try await OfflineRestore(source, administrator: administrator, workspace: workspace)
-                .run(into: dataDirectories, encryption: encryption)
+                .run(
+                    into: dataDirectories, encryption: encryption,
+                    allowsUnencrypted: allowsUnencrypted)
         }
         if !documents.comeFirst {
             lost = try await documents.restore()
@@ -124,6 +128,7 @@ package struct RestoreOperation {
                     discardsInterrupted: discardsInterrupted, first: first, shared: shared,
                     workspace: workspace)
                 (restore.acceptsFinished, restore.lockedSubjects) = (acceptsFinished, subjects)
+                restore.allowsUnencrypted = allowsUnencrypted
                 guard member == nil else { return try await restore.loadShare() }
                 states = try await restore.run(timeout: .seconds(connection.timeout))
             }

@@ -146,13 +146,8 @@ struct RecoveryTarget {
     }
 
     func requireEncryption() async throws {
-        let name = ClusterSettings.Name.encryption.rawValue
         try await require(
-            { client in
-                try await client.clusterSettings().settings.contains {
-                    $0.name == name && $0.value == "on" && $0.disagreements.isEmpty
-                }
-            },
+            { try await $0.isEncrypted() },
             or:
                 "the backups are of an encrypted cluster, and this one would store the records in clear; start its members with an encryption key, or make the plan with --allow-unencrypted"
         )

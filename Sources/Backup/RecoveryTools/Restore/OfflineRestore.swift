@@ -34,17 +34,18 @@ package struct OfflineRestore {
             + (administrator == nil ? "" : RestoredPolicy.restoreIDSuffix)
     }
 
-    package func run(into paths: [String], encryption: EncryptionSettings? = nil) async throws {
+    package func run(
+        into paths: [String], encryption: EncryptionSettings? = nil, allowsUnencrypted: Bool = false
+    ) async throws {
         guard administrator != nil || source.policy == nil else { throw Administrator.missing }
         let restored = try administrator?.policy(restoring: source.policy)
         let policy = restored?.encoded
-        let scope = try RestoreScope(source)
-        scope.announce(to: workspace)
-        if encryption == nil, scope.settings?.isEncrypted == true {
-            workspace.warn(
-                "\(ClusterSettings.clearTextWarning); to avoid that, restore into a new directory with --encryption-key-file"
-            )
+        let dropsEncryption = encryption == nil && source.settings?.isEncrypted == true
+        guard !dropsEncryption || allowsUnencrypted else {
+            throw ClusterSettings.clearRestoreRefusal(remedy: "give --encryption-key-file")
         }
+        let scope = try RestoreScope(source, dropsEncryption: dropsEncryption)
+        scope.announce(to: workspace)
         var created: [KeyspaceID: Int] = [:]
         for keyspace in scope.keyspaces { created[keyspace.id] = keyspace.replicas }
         let maps = scope.maps

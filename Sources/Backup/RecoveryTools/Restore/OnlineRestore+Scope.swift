@@ -43,21 +43,26 @@ extension OnlineRestore {
         }
     }
 
+    /// Whether an encrypted cluster's records will be stored in clear text. Throws unless that is allowed.
+    func dropsEncryption() async throws -> Bool {
+        guard (renamed?.originalSettings ?? source.settings)?.isEncrypted == true,
+            try await !client.isEncrypted()
+        else { return false }
+        guard allowsUnencrypted else {
+            throw ClusterSettings.clearRestoreRefusal(
+                remedy: "start every member with --encryption-key-file")
+        }
+        return true
+    }
+
     /// For a restore into a cluster that is in use, and keeps its own settings.
     func compare(_ settings: ClusterSettings) async throws {
-        let hasBase = source.keyspaces.contains(where: \.id.isFHIR)
-        guard hasBase || settings.isEncrypted else { return }
+        guard source.keyspaces.contains(where: \.id.isFHIR) else { return }
         for found in try await client.clusterSettings().settings {
             guard let name = ClusterSettings.Name(rawValue: found.name),
                 let value = settings.values[name]
             else { continue }
-            if name == .encryption, settings.isEncrypted,
-                found.value != value || !found.disagreements.isEmpty
-            {
-                workspace.warn(ClusterSettings.clearTextWarning)
-            } else if hasBase, [.timeZone, .baseURL].contains(name) || !name.hasFlag,
-                found.value != value
-            {
+            if [.timeZone, .baseURL].contains(name) || !name.hasFlag, found.value != value {
                 workspace.warn(
                     "the backup has \(found.name) \(name.abbreviating(value)), and this cluster keeps \(name.abbreviating(found.value).debugDescription)"
                 )
@@ -73,11 +78,7 @@ extension OnlineRestore {
             let members = (found?.disagreements ?? []).map(\.member).joined(separator: ", ")
             let isLost = !response.supported && found?.value ?? name.defaultValue != settings[name]
             guard isLost || !members.isEmpty else { continue }
-            if name == .encryption {
-                workspace.warn(
-                    "\(ClusterSettings.clearTextWarning) on \(isLost ? "each member without a key" : members); start the members with --encryption-key-file"
-                )
-            } else if isLost, !name.hasFlag {
+            if isLost, !name.hasFlag {
                 workspace.warn(
                     "settings are restored only at cluster level 4: finish the upgrade, then set \(name.rawValue) again (\(name.abbreviating(settings[name])))"
                 )
@@ -95,6 +96,22 @@ extension OnlineRestore {
 }
 
 extension SpineClient {
+    /// Whether every member has an encryption key.
+    package func isEncrypted() async throws -> Bool {
+        // A new cluster stores its settings a moment after it starts to serve.
+        let deadline: ContinuousClock.Instant = .now + .seconds(5)
+        while true {
+            let found = try await clusterSettings()
+            if !found.supported || found.settings.contains(where: \.stored) || .now >= deadline {
+                return found.settings.contains {
+                    $0.name == ClusterSettings.Name.encryption.rawValue && $0.value == "on"
+                        && $0.disagreements.isEmpty
+                }
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
     /// Closes an empty group, or drops the rows of its unfinished restore and keeps it closed.
     func leaveUnrestored(_ group: String) async throws(SpineError) {
         _ = try await beginRestore(

@@ -31,6 +31,8 @@ package final class OnlineRestore {
     private let shared: SharedRestore?
     /// A restore that is complete already is no error.
     package var acceptsFinished = false
+    /// The backup of an encrypted cluster may go into one without encryption.
+    var allowsUnencrypted = false
     /// The users of tokens to lock before any keyspace opens.
     var lockedSubjects: [String] = []
     /// When the first of the `first` keyspaces opened.
@@ -41,7 +43,7 @@ package final class OnlineRestore {
     var unsentIndexes: [KeyspaceID: GroupBuild] = [:]
     var recordsTime: Duration = .zero
     var id: String { shared?.id ?? source.id }
-    private let renamed: RenamedSource?
+    let renamed: RenamedSource?
     /// It fills groups that an earlier restore has left out, in a cluster that is in use.
     private var isLate = false
     /// The groups to close and the settings to store, before the first row.
@@ -85,7 +87,8 @@ package final class OnlineRestore {
         let all = source.keyspaces.map(\.id)
         let cluster = source.cluster == nil ? nil : try await InterruptedRestore(in: client)
         let late = try await lateGroups(in: cluster)
-        let scope = try RestoreScope(source, only: late)
+        let scope = try RestoreScope(
+            source, only: late, dropsEncryption: try await dropsEncryption())
         (source, shardMaps, isLate) = (scope, scope.maps, late != nil)
         if let cluster, cluster.serves() {
             setup.closed = scope.closed.filter { group in

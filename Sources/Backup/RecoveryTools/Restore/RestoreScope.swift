@@ -18,8 +18,12 @@ final class RestoreScope: RestoreSource {
     var cluster: ClusterID? { source.cluster }
     var policy: Policy? { source.policy }
 
-    /// - Parameter wanted: nil for every group that the source has.
-    init(_ source: any RestoreSource, only wanted: Set<KeyspaceID>? = nil) throws(BackupProblem) {
+    /// - Parameters:
+    ///   - wanted: nil for every group that the source has.
+    ///   - dropsEncryption: leaves out the setting `encryption`, under which members without keys would not start.
+    init(_ source: any RestoreSource, only wanted: Set<KeyspaceID>? = nil, dropsEncryption: Bool)
+        throws(BackupProblem)
+    {
         self.source = source
         keyspaces = source.keyspaces.filter { !$0.isClosed && wanted?.contains($0.id) != false }
         guard !keyspaces.isEmpty else {
@@ -31,6 +35,7 @@ final class RestoreScope: RestoreSource {
         let (filled, wholes) = (Set(keyspaces.map(\.id)), Set(keyspaces.map(\.id.whole)))
         maps = try source.shardMaps().filter { wholes.contains($0.keyspace) }
         var settings = source.settings
+        if dropsEncryption { settings?.values[.encryption] = nil }
         let builtIn: [KeyspaceID] = settings == nil ? [] : [.default, .fhir]
         closed = (builtIn + maps.flatMap(\.groups)).filter { !filled.contains($0) }
         let known: [KeyspaceID] = source.keyspaces.map(\.id) + Array(settings?.notRestored ?? [])
@@ -59,8 +64,12 @@ final class RestoreScope: RestoreSource {
 }
 
 extension ClusterSettings {
-    static let clearTextWarning =
-        "the backup's cluster was encrypted at rest, and this restore stores its records in clear text"
+    static func clearRestoreRefusal(remedy: String) -> BackupProblem {
+        BackupProblem(
+            .refused,
+            "the backup's cluster was encrypted at rest, and this restore would store its records in clear text; "
+                + "\(remedy), or add --allow-unencrypted. Nothing was restored")
+    }
 
     /// - Parameter object: the file or manifest that holds the text.
     init(archived text: String?, in object: String) throws(BackupProblem) {

@@ -98,6 +98,8 @@ package struct NodeConfiguration: Sendable {
     package var isInsecure: Bool = false
     /// Encryption at rest; nil: the data directory is in clear text.
     package var encryption: EncryptionSettings?
+    /// Without a key, it may be a member of an encrypted cluster.
+    package var allowsUnencrypted = false
     package var heartbeatInterval: Duration
     package var electionTimeout: Duration
     /// By how many parts per million clocks may run faster or slower than true time, for leader leases; 0: there

@@ -27,9 +27,13 @@ package enum ClusterJoining {
         }
         let deadline = ContinuousClock.now + patience
         while true {
-            let found = await RosterQuery.ask(
+            let rosters = await RosterQuery.ask(
                 others, security: configuration.peerSecurity?.client, on: eventLoops, logger: logger
-            ).max { $0.revision < $1.revision }
+            )
+            if configuration.refusesEncryptedCluster, rosters.contains(where: \.isEncrypted) {
+                throw .lacksKey
+            }
+            let found = rosters.max { $0.revision < $1.revision }
             if let found, let member = member(of: found, at: own) {
                 guard !found.started.contains(member.node) else { throw hasStarted(member.node) }
                 logger.notice(

@@ -253,13 +253,19 @@ extension MembershipManager {
     /// What whoever asks is told: a joiner, or a member that has lost sight of the others.
     func clusterRoster() -> ClusterRoster {
         let known = roster.current
-        return ClusterRoster(
+        var answer = ClusterRoster(
             cluster: origin.cluster, idleGroups: UInt32(origin.idleGroups),
             founders: origin.founders,
             membership: known.membership, revision: known.revision,
             started: known.membership.members.map(\.node).filter {
                 $0 == id || directories.directory(of: $0) != nil
             })
+        answer.isEncrypted = levels.durable >= .six && configuration.encryption != nil
+        return answer
+    }
+
+    var reachesAllMembers: Bool {
+        reachable.isSuperset(of: roster.current.membership.staying.map(\.node))
     }
 }
 

@@ -29,6 +29,7 @@ struct BackupCommand: AsyncParsableCommand {
                     BackupCreateCommand.self, BackupListCommand.self, BackupVerifyCommand.self,
                     BackupAuditCommand.self, BackupPruneCommand.self, BackupPinCommand.self,
                     BackupUnpinCommand.self, BackupCopyCommand.self, BackupRepairCommand.self,
+                    BackupExportEtcdCommand.self,
                 ]),
             CommandGroup(
                 name: "Restore",

@@ -46,6 +46,9 @@ struct BackupCreateCommand: AsyncParsableCommand {
 
     @OptionGroup var encryption: EncryptionKeyOptions
 
+    @Flag(help: "Write a clear-text point although the cluster is encrypted at rest.")
+    var allowUnencrypted = false
+
     @Argument(help: ArgumentHelp("Where the recovery point goes.", valueName: "dest"))
     var directory: String
 
@@ -93,6 +96,7 @@ struct BackupCreateCommand: AsyncParsableCommand {
                     let sink = try makeSink(
                         stale ? .stale : .manual, signedBy: stale ? nil : client)
                     var creator = PointCreator(sink: sink, workspace: workspace)
+                    creator.allowsUnencrypted = allowUnencrypted
                     do {
                         try await creator.copy(
                             from: client, isStale: stale, isConfirmed: isSealed && !stale)
@@ -113,6 +117,7 @@ struct BackupCreateCommand: AsyncParsableCommand {
             let keys = try await encryption.settings()
             let sink = try makeSink(.dataDirectory, signedBy: nil)
             var creator = PointCreator(sink: sink, workspace: workspace)
+            creator.allowsUnencrypted = allowUnencrypted
             let unconfirmed = try await creator.copy(fromStoppedNode: dataDir, encryption: keys)
             let extra =
                 unconfirmed == 0

@@ -89,6 +89,9 @@ struct BackupRestoreCommand: AsyncParsableCommand {
             valueName: "url"))
     var documentBucket: String?
 
+    @Flag(help: "Restore the backup of an encrypted cluster without encryption.")
+    var allowUnencrypted = false
+
     @OptionGroup var holding: HoldOptions
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
@@ -175,7 +178,7 @@ struct BackupRestoreCommand: AsyncParsableCommand {
             restore.allowsPartialTransactions = allowPartialTransactions
             restore.discardsInterrupted = discardInterrupted
             (restore.dataDirectories, restore.encryption) = (dataDir, keys)
-            restore.documentBucket = documentBucket
+            (restore.documentBucket, restore.allowsUnencrypted) = (documentBucket, allowUnencrypted)
             let workspace = point.trust.workspace
             let backup = try await backup(workspace)
             if case .repository = backup { restore.selection = try selection() }

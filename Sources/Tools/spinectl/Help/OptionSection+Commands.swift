@@ -13,7 +13,8 @@ extension OptionSection {
             "Exclusion", "exclude-actor exclude exclude-transaction exclude-entry exclude-file"),
         OptionSection("Trust", "manifest-sha256 checkpoint distrust trusted-before"),
         OptionSection(
-            "Encryption", "encryption-key-file encryption-key-command encryption-key-timeout"),
+            "Encryption",
+            "encryption-key-file encryption-key-command encryption-key-timeout allow-unencrypted"),
         OptionSection(
             "Source connection",
             "from-cacert from-cert from-key from-credentials from-token-file"),

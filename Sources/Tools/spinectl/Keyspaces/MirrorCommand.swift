@@ -3,9 +3,11 @@ import Foundation
 import OperatorTools
 import Primitives
 import RecordModel
+import RecoveryTools
 import SpineClient
 import Threading
 import Transfers
+import WireProtocol
 
 /// RPCs: `spine.v1.Transfer` at both sides, or etcd's KV, Watch and Lease at the source.
 struct MirrorCommand: AsyncParsableCommand {
@@ -41,9 +43,12 @@ struct MirrorCommand: AsyncParsableCommand {
         @OptionGroup var options: MirrorOptions
         @Flag(help: "Exit once the target has caught up. The mirror stays in place.")
         var untilCaughtUp = false
+        @Flag(help: "Copy from an encrypted cluster into one without encryption.")
+        var allowUnencrypted = false
 
         func run() async throws {
             try options.connection.requireNamedCluster()
+            if !allowUnencrypted, !options.fromEtcd { try await requireEncryption() }
             warnOfAbsoluteLinks(to: options.sourceKeyspace, copiedAs: options.connection.keyspace)
             try await options.run { [untilCaughtUp] sides in
                 var transfer = try sides.mirror.start(
@@ -58,6 +63,31 @@ struct MirrorCommand: AsyncParsableCommand {
                         ended.isOpened ? "the cutover is complete" : "the mirror has been aborted")
                 }
                 print("the target has caught up, at revision \(transfer.cursor.legs[0].revision)")
+            }
+        }
+
+        private func requireEncryption() async throws {
+            try await options.withSource { source, target in
+                let state: String? = try await SpineParty.naming(isSource: true) {
+                    try await Self.encryption(of: source)
+                }
+                guard let state, try await !target.isEncrypted() else { return }
+                throw OperatorError(
+                    "the source \(state), and the target would store its records in clear text; "
+                        + "start the target's members with --encryption-key-file, or add --allow-unencrypted"
+                )
+            }
+        }
+
+        /// nil if the source is known not to be encrypted.
+        private static func encryption(of source: SpineClient) async throws -> String? {
+            do {
+                let settings = try await source.clusterSettings().settings
+                return settings.contains { $0.name == "encryption" && $0.value == "on" }
+                    ? "is encrypted at rest" : nil
+            } catch {
+                guard error.grpcStatus == 7 else { throw error }
+                return "may be encrypted at rest (its user needs the role backup to find out)"
             }
         }
 
