@@ -37,6 +37,7 @@ package final class Node: Sendable {
     private let healing: SelfHealing
     let snapshots: SnapshotManager
     private let reclaimer: SpaceReclaimer
+    private let purger: Purger
     private let rewriter: TableRewriter
     private let integrity: IntegrityChecker
     private let activator: RestoreActivator
@@ -162,11 +163,10 @@ package final class Node: Sendable {
             eventLoops: eventLoops,
             removed: removed)
         rewriter = TableRewriter(context, storage: storage, stateGuard: stateGuard)
+        purger = try Purger(context, storage: storage)
         reclaimer = try SpaceReclaimer(
             context, storage: storage, trimmer: snapshots.trimmer, stateGuard: stateGuard
-        ) { [membership] in
-            membership.reachable.isSuperset(of: roster.current.membership.staying.map(\.node))
-        }
+        ) { [membership] in membership.reachesAllMembers }
         let host = ReplicaHost(
             context, storage: storage, list: recovered.replicas, stateGuard: stateGuard,
             logTasks: replicator.logTasks, reclaimer: reclaimer,
@@ -245,11 +245,13 @@ package final class Node: Sendable {
             transport: transport, roster: membership.roster, levels: level.levels,
             firstToken: firstToken, in: threads.repair)
         replicator.startApply(
-            completions: proposer.completions, watchFeed: watching.feed, in: threads.apply)
+            completions: proposer.completions, watchFeed: watching.feed, purger: purger,
+            in: threads.apply)
         leases.start(clocks: clocks, firstToken: firstToken, in: threads.consensus)
         reads.start(in: threads.apply)
         snapshots.start(
             transport: transport, watchFeed: watching.feed, remover: replicator.remover,
+            purger: purger,
             roster: membership.roster, levels: level.levels, firstToken: firstToken,
             in: threads.repair)
         replicator.startConsensus(
@@ -263,6 +265,11 @@ package final class Node: Sendable {
         await replicator.replayed()
         threads.repair.start("spine-replicas") { [host = placements.host] in host.run() }
         threads.repair.start("spine-reclaim") { [reclaimer] in reclaimer.run() }
+        threads.repair.start("spine-purge") { [purger, snapshots, stateGuard, membership] in
+            purger.run(trimmer: snapshots.trimmer, stateGuard: stateGuard) {
+                membership.reachesAllMembers
+            }
+        }
         threads.repair.start("spine-rewrite") { [rewriter] in rewriter.run() }
         _ = await placements.refresh(linearizable: false)
         rotation?.start(in: threads.repair)
@@ -369,6 +376,7 @@ package final class Node: Sendable {
         // First, because a snapshot that is being installed needs the other threads until it is done.
         placements.host.close()
         reclaimer.close()
+        purger.close()
         rewriter.close()
         storage.engine.cancelCompactRange()
         snapshots.close()

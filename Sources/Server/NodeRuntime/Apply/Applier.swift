@@ -52,6 +52,7 @@ final class Applier: Sendable {
     private let watchFeed: WatchFeed
     private let stateGuard: StateGuard
     private let board: StatusBoard
+    private let purger: Purger?
     private let fatal: @Sendable (String) -> Void
 
     /// - Parameter takeTurn: as for `GroupCommitter`.
@@ -62,6 +63,7 @@ final class Applier: Sendable {
         leases: Mailbox<LeaseEvent>,
         completions: CompletionTable, remover: Remover, own: NodeID, incarnation: UInt64,
         metrics: NodeMetrics, watchFeed: WatchFeed, stateGuard: StateGuard, board: StatusBoard,
+        purger: Purger? = nil,
         repairPatience: UInt64 = 60_000_000_000, fatal: @escaping @Sendable (String) -> Void
     ) {
         self.stores = stores
@@ -79,6 +81,7 @@ final class Applier: Sendable {
         self.watchFeed = watchFeed
         self.stateGuard = stateGuard
         self.board = board
+        self.purger = purger
         self.repairPatience = repairPatience
         self.fatal = fatal
     }
@@ -288,6 +291,7 @@ final class Applier: Sendable {
                 let changes: ShardChanges
                 (applied, changes) = try store.applySome(
                     rest, capturing: watchFeed.isWatched(group))
+                if !changes.expunged.isEmpty { purger?.add(store.keyspace) }
                 // Before any client is answered: what it has been told of is no news to its
                 // watchers.
                 watchFeed.post(changes, of: group)
@@ -314,6 +318,8 @@ final class Applier: Sendable {
         for entry in applied {
             if !entry.auditEvents.isEmpty {
                 AuditLog(logger: stateGuard.logger).applied(entry, in: store.keyspace)
+                // A transfer that is still copying reports its expunges only here.
+                for case .expunged in entry.auditEvents { purger?.add(store.keyspace) }
             }
             switch entry.outcome?.result {
             case .success(.compacted), .success(.retained), .success(.held):

@@ -32,6 +32,8 @@ final class LogTrimmer: Sendable {
     private let hasDamage = Atomic(false)
     /// Segments with lower numbers are to go, however short the log is.
     private let firstKept = Atomic<UInt64>(0)
+    /// Segments with lower numbers are to go even if a follower then needs a snapshot.
+    private let firstKeptForFollowers = Atomic<UInt64>(0)
     private let stateGuard: StateGuard
     private let requests: Mailbox<LogRetention.Request>
     private let retainedBytesMax: @Sendable () -> Int
@@ -73,7 +75,8 @@ final class LogTrimmer: Sendable {
 
     /// Truncates the entries of earlier segments, once neither the state nor a live follower needs them. From any
     /// thread.
-    func releaseSegments(below segment: SegmentNumber) {
+    func releaseSegments(below segment: SegmentNumber, despiteFollowers: Bool = false) {
+        if despiteFollowers { firstKeptForFollowers.max(segment.rawValue, ordering: .relaxed) }
         firstKept.max(segment.rawValue, ordering: .relaxed)
     }
 
@@ -140,6 +143,8 @@ final class LogTrimmer: Sendable {
         guard !spare.isEmpty else { return }
         var surplus = hasDamage ? spare : removable(keeping: bytesKept * Self.followersFactor)
         surplus.merge(adoptions) { max($0, $1) }
+        let overdue = SegmentNumber(firstKeptForFollowers.load(ordering: .relaxed))
+        surplus.merge(log.lastEntries(below: overdue)) { max($0, $1) }
         var persisted = try persistedIndexes(spare)
         let now = monotonicNanoseconds()
         if now >= lastFlush + Self.flushInterval, isHeldUp(spare, persisted) {

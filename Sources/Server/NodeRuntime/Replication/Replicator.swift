@@ -49,7 +49,9 @@ final class Replicator: NodeComponent {
     }
 
     /// Starts the threads that apply entries, read old entries and remove compacted rows.
-    func startApply(completions: CompletionTable, watchFeed: WatchFeed, in threads: ThreadGroup) {
+    func startApply(
+        completions: CompletionTable, watchFeed: WatchFeed, purger: Purger, in threads: ThreadGroup
+    ) {
         let repair = LogRepair(
             log: storage.log, consensus: mailboxes.consensus, metrics: metrics, logger: logger)
         for lane in mailboxes.apply.lanes {
@@ -59,7 +61,7 @@ final class Replicator: NodeComponent {
                 takeTurn: { [turns = mailboxes.turns] in turns.take() },
                 leases: mailboxes.leases, completions: completions, remover: remover, own: id,
                 incarnation: context.incarnation, metrics: metrics, watchFeed: watchFeed,
-                stateGuard: stateGuard, board: board, fatal: context.fatal)
+                stateGuard: stateGuard, board: board, purger: purger, fatal: context.fatal)
             threads.start("spine-apply") { applier.run() }
         }
         mailboxes.prefetches.start(in: threads) { $0.run($1) }

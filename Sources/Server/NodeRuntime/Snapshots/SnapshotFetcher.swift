@@ -3,6 +3,7 @@ import Logging
 import MultiRaft
 import PeerProtocol
 import Primitives
+import RecordModel
 import RecordStore
 import Threading
 import WireProtocol
@@ -42,6 +43,7 @@ final class SnapshotFetcher {
         var needsLog: @Sendable (GroupID, RetentionRequester.Need) -> Void = { _, _ in }
         /// Takes all the groups that cannot catch up for lack of disk space.
         var lacksSpace: @Sendable (Set<GroupID>) -> Void = { _ in }
+        var purger: Purger?
         /// The node cannot go on.
         var fatal: @Sendable (String) -> Void
     }
@@ -303,6 +305,12 @@ final class SnapshotFetcher {
         }
         environment.metrics.snapshotsInstalling.set(1)
         defer { environment.metrics.snapshotsInstalling.set(0) }
+        // The entries that the snapshot stands for may include an expunge. Noted before in case of a crash, and after
+        // because a purge may begin meanwhile.
+        let purger: Purger? =
+            store.keyspace.isFHIR && store.revision > .initial ? environment.purger : nil
+        purger?.add(store.keyspace)
+        defer { purger?.add(store.keyspace) }
         do throws(RecordStoreError) {
             tell(group, try store.install(fetch.incoming))
         } catch {

@@ -30,7 +30,8 @@ final class SnapshotManager: NodeComponent {
     }
 
     func start(
-        transport: PeerTransport, watchFeed: WatchFeed, remover: Remover, roster: PeerRoster,
+        transport: PeerTransport, watchFeed: WatchFeed, remover: Remover, purger: Purger,
+        roster: PeerRoster,
         levels: LevelTracker, firstToken: UInt64, in threads: ThreadGroup
     ) {
         let source = SnapshotSource(
@@ -48,6 +49,7 @@ final class SnapshotManager: NodeComponent {
             admitsSnapshot: { [gauge] in gauge.admitsSnapshot(of: $0, bytes: $1) },
             needsLog: { [logNeeds] in logNeeds.postRegardless(($0, $1)) },
             lacksSpace: { [conditions = context.conditions] in conditions.post(awaitingSpace: $0) },
+            purger: purger,
             fatal: context.fatal)
         let requester = RetentionRequester(
             mailbox: logNeeds, appliedIndex: { [stores] in stores[$0]?.appliedIndex },
