@@ -261,6 +261,11 @@ struct Spined: AsyncParsableCommand {
             configuration.joinsExisting || RejoinMark.exists(in: configuration.dataDirectory)
         let manager = ServiceManager(logger: logger)
         manager.starting("Opening the data directory")
+        try UpgradeCheck(
+            safety: safety, listeners: configuration.clientListeners, fhirListeners: fhirURLs,
+            verifiesClients: !clientSecurity.trustedCaFile.isEmpty,
+            hasIssuer: verifier != nil, epsBase: fhirOptions.epsBase
+        ).run(configuration)
         let joining = try await ClusterJoining.run(
             configuration, eventLoops: eventLoops, logger: logger)
         let (raise, format, directory) = (signals.raise, log.format, configuration.dataDirectory)

@@ -14,6 +14,7 @@ import Synchronization
 ///     DATA-DIR/peers       which data directory each other member has
 ///     DATA-DIR/starts      what tells the last starts apart from those of a copy
 ///     DATA-DIR/begun       the log lists every group of this node (`listsGroups`)
+///     DATA-DIR/upgraded    the last start was by this release (`EarlierDirectory`)
 ///     DATA-DIR/promise     for how long leader leases may count on this member's votes (`VotePromise`)
 ///     DATA-DIR/log/        the replicated log's segments
 ///     DATA-DIR/state/      the RocksDB instance
@@ -198,6 +199,7 @@ final class DataDirectory: Sendable {
             if isRestored { try removeRestoreCheckpoints(in: path) }
             let numbers = try StartNumbers.count(identity.incarnation, path: path)
             try writeIdentity(identity, path: path)
+            try EarlierDirectory.noteStart(of: identity, in: path)
             try makeDirectory("\(path)/log")
             let stateParent = try DataLayout.stateParent(in: path)
             try makeDirectory("\(stateParent)/state")

@@ -27,6 +27,7 @@ package final class FileLogDevice: LogDevice {
 
     private let path: String
     private let reserve: SpaceReserve?
+    private let isReadOnly: Bool
     private let directory: File
     private let open = Mutex<[SegmentNumber: File]>([:])
     private let ahead = Mutex(SpaceAhead())
@@ -40,9 +41,16 @@ package final class FileLogDevice: LogDevice {
     }
 
     /// - Parameter reserve: on the same file system, for when that is full.
-    init(directory path: String, reserve: SpaceReserve?) throws(LogDeviceError) {
-        self.path = path
-        self.reserve = reserve
+    /// - Parameter isReadOnly: drops every change, and takes no lock. The entries of a log that is opened
+    ///   on it can be read, because its recovery writes no other bytes over them.
+    init(directory path: String, reserve: SpaceReserve?, isReadOnly: Bool = false)
+        throws(LogDeviceError)
+    {
+        (self.path, self.reserve, self.isReadOnly) = (path, reserve, isReadOnly)
+        if isReadOnly {
+            directory = try Self.openDirectory(path)
+            return
+        }
         if mkdir(path, 0o700) == 0 {
             try Self.syncDirectory(Self.parent(of: path))
         } else if errno != EEXIST {
@@ -79,6 +87,7 @@ package final class FileLogDevice: LogDevice {
     package func create(
         _ segment: SegmentNumber, bytes: Int, header: UnsafeRawBufferPointer
     ) throws(LogDeviceError) {
+        guard !isReadOnly else { return }
         let final = path(of: segment)
         let temporary = final + Self.unfinishedSuffix
         guard access(final, F_OK) != 0 else {
@@ -141,6 +150,7 @@ package final class FileLogDevice: LogDevice {
     package func write(
         _ segment: SegmentNumber, at offset: Int, _ bytes: UnsafeRawBufferPointer
     ) throws(LogDeviceError) {
+        guard !isReadOnly else { return }
         let file = try file(of: segment, for: .write)
         // The same bytes in the same place, if a part of them was written.
         try withRoom(for: bytes.count) { () throws(LogDeviceError) in
@@ -153,6 +163,7 @@ package final class FileLogDevice: LogDevice {
     /// needed to read the segment back. A lack of space that comes to light only here is a failure: the
     /// pages that had no place may be gone.
     package func sync(_ segment: SegmentNumber) throws(LogDeviceError) {
+        guard !isReadOnly else { return }
         let file = try file(of: segment, for: .sync)
         guard fdatasync(file.descriptor) == 0 else {
             throw Self.failure(.sync, segment, file.path)
@@ -175,6 +186,7 @@ package final class FileLogDevice: LogDevice {
     }
 
     package func remove(_ segment: SegmentNumber) throws(LogDeviceError) {
+        guard !isReadOnly else { return }
         let path = path(of: segment)
         open.withLock { $0[segment] = nil }
         try withRoom(for: 0) { () throws(LogDeviceError) in
@@ -232,7 +244,7 @@ package final class FileLogDevice: LogDevice {
     ) throws(LogDeviceError) -> File {
         if let known = open.withLock({ $0[segment] }) { return known }
         let path = path(of: segment)
-        let descriptor = Glibc.open(path, O_RDWR | O_CLOEXEC)
+        let descriptor = Glibc.open(path, (isReadOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
         guard descriptor >= 0 else { throw Self.failure(operation, segment, path) }
         let file = File(descriptor: descriptor, path: path)
         // Two readers may both have opened it: the first stays, the other is closed.

@@ -7,7 +7,7 @@ import ReplicatedLog
 import RocksDBEngine
 
 /// The records of a node that is not running. Its directory is evidence, and is never written to: the log is replayed
-/// onto a scratch copy, whose table files are symbolic links.
+/// onto a scratch copy of the state, whose table files are symbolic links.
 package final class StoppedNode {
     package let cluster: ClusterID
     package let member: NodeID
@@ -48,6 +48,11 @@ package final class StoppedNode {
             + ReplicaList.read(in: path).live.map(\.keyspace).sorted { $0.name < $1.name }
     }
 
+    /// The encoded policy of users and roles; nil if there has never been one.
+    package func policy(in system: RecordReader) throws -> Bytes? {
+        try system.record(RestoredPolicy.recordKey)?.value
+    }
+
     /// The placements of the created keyspaces that exist, as the node knew them.
     package func placements(in system: RecordReader) throws -> [Placement] {
         try PlacementRecords.read(system).get().placements.filter {
@@ -71,7 +76,7 @@ package final class StoppedNode {
         if try !Dispute.read(in: path, keys: keys).isEmpty {
             warnings.append("this node's records differed from the other members'")
         }
-        try mirror("\(try DataLayout.stateParent(in: path))/state", as: "state")
+        try mirror("\(try DataLayout.stateParent(in: path))/state")
         var settings = RocksDBSettings()
         settings.createIfMissing = false
         settings.cacheBytes = 128 << 20
@@ -99,12 +104,12 @@ package final class StoppedNode {
 
     package func close() { try? engine?.close(flushing: false) }
 
-    private func mirror(_ source: String, as name: String) throws {
+    private func mirror(_ source: String) throws {
         let files = FileManager.default
-        try files.createDirectory(atPath: "\(scratch)/\(name)", withIntermediateDirectories: false)
+        try files.createDirectory(atPath: "\(scratch)/state", withIntermediateDirectories: false)
         for file in try DataLayout.names(in: source)
         where !["lost+found", "reserve"].contains(file) {
-            let (from, to) = ("\(source)/\(file)", "\(scratch)/\(name)/\(file)")
+            let (from, to) = ("\(source)/\(file)", "\(scratch)/state/\(file)")
             if file.hasSuffix(".sst") {
                 try files.createSymbolicLink(atPath: to, withDestinationPath: from)
             } else {
@@ -117,10 +122,7 @@ package final class StoppedNode {
     /// RocksDB has no WAL, so after a crash the newest writes are only in the log. Its uncommitted tail is replayed
     /// too: the leader may have acknowledged those entries before this node learned of it.
     private func replay(onto stores: [RecordStore]) throws {
-        try mirror("\(path)/log", as: "log")
-        let device = try FileLogDevice(
-            directory: "\(scratch)/log", reserve: SpaceReserve(directory: scratch))
-        defer { device.release() }
+        let device = try FileLogDevice(directory: "\(path)/log", reserve: nil, isReadOnly: true)
         let (log, groups, _) = try ReplicatedLog.open(
             device: device,
             identity: LogIdentity(
