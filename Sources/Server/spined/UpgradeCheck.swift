@@ -25,9 +25,7 @@ struct UpgradeCheck {
     private var exposed: [HostPort] {
         // An issuer protects only the FHIR port, and its applications' certificates admit them to no other.
         guard !safety.insecure, hasIssuer || !verifiesClients else { return [] }
-        return (listeners + (hasIssuer ? [] : fhirListeners)).filter {
-            $0.socketPath == nil && !Spine_V1_FHIRPortsResponse.isLoopback($0.host)
-        }
+        return (listeners + (hasIssuer ? [] : fhirListeners)).filter { !$0.isLocal }
     }
 
     /// Blocks, and leaves the directory as it was.
