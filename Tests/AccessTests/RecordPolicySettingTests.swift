@@ -7,7 +7,6 @@ import Testing
 @Suite struct RecordPolicySettingTests {
     private let enable = PolicyChange.enable(tokenKey: [1])
 
-    /// Starts from a cluster that an older release has secured.
     private func policy(after changes: PolicyChange...) throws -> Policy {
         var policy = try Policy.example()
         for change in changes {
@@ -17,12 +16,15 @@ import Testing
         return policy
     }
 
-    @Test func onlyAClusterThatIsFirstSecuredAtLevelFourEnforcesByItself() throws {
-        #expect(try policy(after: .disable, .settleRecordPolicy, enable).enforcesRecordPolicy)
-        #expect(try !policy().enforcesRecordPolicy)
-        #expect(try !policy(after: .settleRecordPolicy, enable).enforcesRecordPolicy)
+    @Test func itIsEnforcedUnlessItWasTurnedOff() throws {
+        var older = try policy()
+        older.recordPolicy = nil
+        #expect(older.enforcesRecordPolicy)
+        try older.apply(.disable)
+        try older.apply(enable)
+        #expect(older.recordPolicy == true)
         #expect(
-            try !policy(after: .settleRecordPolicy, .disable, .settleRecordPolicy, enable)
+            try !policy(after: .setRecordPolicy(isEnforced: false), .disable, enable)
                 .enforcesRecordPolicy)
     }
 

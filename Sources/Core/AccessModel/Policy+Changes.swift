@@ -27,9 +27,6 @@ package enum PolicyChange: Hashable, Sendable {
     case setAuditDurable(Bool)
     case setTwoPersonRule(isEnabled: Bool)
     case setRecordPolicy(isEnforced: Bool)
-    /// Precedes `enable` and `disable` at cluster level 4. Unless the record policy has been set, a cluster that is being
-    /// secured enforces it, and one that was secured at a lower level keeps counting.
-    case settleRecordPolicy
     /// A nil key removes the approver.
     case setApprover(String, key: String?)
     /// Takes users and roles from a backup, and enables authentication.
@@ -75,7 +72,7 @@ extension Policy {
     /// As in etcd, whose clients see the revision in AuthStatus.
     private func raisesRevision(_ change: PolicyChange) -> Bool {
         switch change {
-        case .enable, .settleRecordPolicy: false
+        case .enable: false
         case .disable: isEnabled
         case .grantRole(let user, let role): users[user]?.roles.contains(role) != true
         default: true
@@ -176,7 +173,6 @@ extension Policy {
                 throw .invalid("the record policy needs authentication: enable that first")
             }
             recordPolicy = isOn
-        case .settleRecordPolicy: recordPolicy = recordPolicy ?? !isEnabled
         case .setApprover(let name, let key):
             try Self.check(name: name)
             try twoPerson.setApprover(name, key: key)
@@ -235,7 +231,8 @@ extension Policy {
         if isEnabled { return }
         guard let user = users[Self.rootUser] else { throw .rootUserMissing }
         guard user.roles.contains(Self.root) else { throw .rootRoleMissing }
-        (isEnabled, tokenKey) = (true, key)
+        // A member of release 0.5.0 enforces the record policy only if it is stored.
+        (isEnabled, tokenKey, recordPolicy) = (true, key, recordPolicy ?? true)
     }
 
     private mutating func grant(_ permission: Permission, to role: String) throws(PolicyRefusal) {
@@ -303,7 +300,7 @@ extension Policy {
         }
         auditGroups = max(auditGroups, backup.auditGroups)
         isAuditDurable = isAuditDurable || backup.isAuditDurable
-        if backup.recordPolicy == true { recordPolicy = true }
+        if backup.recordPolicy == true || !isEnabled { recordPolicy = backup.recordPolicy }
         auditBytesKept = max(
             auditBytesKept, min(backup.auditBytesKept, Self.auditBytesKeptRange.upperBound))
         guard let rootPasswordHash else { return }

@@ -83,15 +83,14 @@ package struct Policy: Hashable, Sendable {
     /// An audited read or write responds only once its entry is durable.
     package var isAuditDurable = false
     package var twoPerson = TwoPersonRule()
-    /// Whether the record policy is enforced (docs/reference/record-policy.md). It needs cluster level 4. nil acts as
-    /// false, until `PolicyChange.settleRecordPolicy` chooses a value.
+    /// Whether the record policy is enforced (docs/reference/record-policy.md). nil acts as true.
     package var recordPolicy: Bool?
 
     package init() {}
 
     package func limits(of actor: String) -> TenantLimits { limits[actor] ?? limits[""] ?? .none }
 
-    package var enforcesRecordPolicy: Bool { isEnabled && recordPolicy == true }
+    package var enforcesRecordPolicy: Bool { isEnabled && recordPolicy != false }
 
     package func hasAuditSetting(_ keyspace: KeyspaceID) -> Bool {
         auditedReads.contains(keyspace) || auditedWrites.contains(keyspace)
@@ -140,8 +139,6 @@ package struct Policy: Hashable, Sendable {
     package var withoutCredentials: Policy {
         var policy = self
         (policy.tokenKey, policy.twoPerson) = ([], TwoPersonRule())
-        // Older releases can then restore it.
-        if recordPolicy == false { policy.recordPolicy = nil }
         for name in users.keys {
             policy.users[name]?.passwordHash = []
             policy.users[name]?.isLocked = true

@@ -51,8 +51,7 @@ extension AccessController {
             logger.notice("authentication enabled")
             if !enforcesRecordPolicy {
                 logger.warning(
-                    "the record policy is off; to turn it on, run spinectl auth record-policy on at cluster level 4",
-                    metadata: ["level": "\(store.clusterLevel)"])
+                    "the record policy is off; to turn it on, run spinectl auth record-policy on")
             }
             do { try await rotateExposedKeys() } catch {
                 logger.warning(

@@ -22,8 +22,7 @@ extension AccessController {
                 guard try await cache.confirm().get().modRevision == .none else { break }
                 try await requireLevelTwo(.system)
                 let (root, role) = (Policy.rootUser, BuiltInRole.root.rawValue)
-                let changes: [PolicyChange] =
-                    try await settlingRecordPolicy(isEnabling: true, .system) + [
+                let changes: [PolicyChange] = [
                         .addUser(root, passwordHash: try await passwords.hash(rootPassword)),
                         .grantRole(user: root, role: role),
                         .enable(tokenKey: try Crypto.randomBytes(32)),

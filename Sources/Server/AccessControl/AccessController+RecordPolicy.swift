@@ -7,54 +7,22 @@ import WireProtocol
 
 /// The setting of the record policy, and its effect on key-value requests (docs/reference/record-policy.md).
 extension AccessController {
-    private enum LevelFour {
-        case reached
-        /// By a hold, an older release or `--max-cluster-level`.
-        case prevented
-        /// Nothing is known to prevent it, but a member is unreachable or the level is still being stored.
-        case pending
-    }
-
-    private func levelFour(_ context: RequestContext) async throws(EtcdError) -> LevelFour {
-        if store.clusterLevel >= .four { return .reached }
+    package func reachesLevelFour(_ context: RequestContext) async throws(EtcdError) -> Bool {
+        if store.clusterLevel >= .four { return true }
         let read = await store.upgradeStatus(context)
         let status = try read.mapError { EtcdError(Self.beforeWrite($0)) }.get()
-        if status.level < .four {
-            let offers = status.members.compactMap(\.offered)
-            if status.isHeld || offers.contains(where: { $0 < .four }) { return .prevented }
-            // Waiting for an unreachable member would outlast the client's deadline.
-            if offers.count < status.members.count { return .pending }
-        }
-        return await store.awaitLevel(.four, context) ? .reached : .pending
+        // Waiting for an unreachable member would outlast the client's deadline.
+        let isPrevented: Bool =
+            status.isHeld || status.members.contains { $0.offered ?? .one < .four }
+        if status.level < .four, isPrevented { return false }
+        return await store.awaitLevel(.four, context)
     }
 
-    package func reachesLevelFour(_ context: RequestContext) async throws(EtcdError) -> Bool {
-        try await levelFour(context) == .reached
-    }
-
-    /// An older member would not enforce the policy.
     package func requireLevelFour(for subject: String, _ context: RequestContext)
         async throws(EtcdError)
     {
         guard try await reachesLevelFour(context) else {
             throw .precondition("\(subject) needs cluster level 4 (spinectl upgrade status)")
-        }
-    }
-
-    /// The changes that precede turning authentication on or off. Whether the record policy comes on with it must not
-    /// depend on timing, so authentication stays off while the level is undecided.
-    func settlingRecordPolicy(isEnabling: Bool, _ context: RequestContext)
-        async throws(EtcdError) -> [PolicyChange]
-    {
-        switch try await levelFour(context) {
-        case .reached: return [.settleRecordPolicy]
-        case .prevented: return []
-        case .pending:
-            guard isEnabling, !policy.isEnabled else { return [] }
-            throw .precondition(
-                "authentication was not enabled: the record policy needs cluster level 4, which waits for a member "
-                    + "(spinectl upgrade status). Start or remove that member, or run spinectl upgrade hold "
-                    + "to enable authentication without the policy")
         }
     }
 

@@ -73,12 +73,8 @@ package struct AccessService: PolicyService {
             MethodPath.Access.setTwoPersonRule: change(Spine_V1_SetTwoPersonRuleRequest.self) {
                 [.setTwoPersonRule(isEnabled: $0.enabled)]
             },
-            MethodPath.Access.setRecordPolicy: method(Spine_V1_SetRecordPolicyRequest.self) {
-                request, context in
-                try await controller.requireLevelFour(for: "the record policy", context)
-                try await controller.apply(
-                    [.setRecordPolicy(isEnforced: request.enabled)], named: "", context)
-                return Spine_V1_AccessResponse()
+            MethodPath.Access.setRecordPolicy: change(Spine_V1_SetRecordPolicyRequest.self) {
+                [.setRecordPolicy(isEnforced: $0.enabled)]
             },
             MethodPath.Access.setApprover: change(Spine_V1_SetApproverRequest.self) { request in
                 let key = Signer(parsing: request.publicKey)
@@ -184,19 +180,11 @@ package struct AccessService: PolicyService {
                 "the backup's audit settings need cluster level 3 (spinectl upgrade status)")
         }
         if !backup.unauditedBases.isEmpty { try await requireLevelSix(context) }
-        if backup.recordPolicy == true {
-            try await controller.requireLevelFour(for: "the backup's record policy", context)
-        }
-        let first: [PolicyChange] =
-            backup.isEnabled
-            ? [] : try await controller.settlingRecordPolicy(isEnabling: true, context)
         let hash =
             request.rootPassword.isEmpty
             ? nil : try await controller.passwords.hash(request.rootPassword)
         try await controller.apply(
-            first + [
-                .restore(backup, rootPasswordHash: hash, tokenKey: try Crypto.randomBytes(32))
-            ],
+            [.restore(backup, rootPasswordHash: hash, tokenKey: try Crypto.randomBytes(32))],
             named: "Access/RestorePolicy", context)
         return Spine_V1_AccessResponse()
     }

@@ -129,13 +129,7 @@ package struct AuthService: PolicyService {
         async throws
         -> Etcdserverpb_AuthEnableResponse
     {
-        let first: [PolicyChange] =
-            switch change {
-            case .enable: try await controller.settlingRecordPolicy(isEnabling: true, context)
-            case .disable: try await controller.settlingRecordPolicy(isEnabling: false, context)
-            default: []
-            }
-        try await controller.apply(first + [change], named: operation, context)
+        try await controller.apply([change], named: operation, context)
         return .with { $0.header = header }
     }
 

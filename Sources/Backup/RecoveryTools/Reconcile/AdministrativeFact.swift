@@ -170,7 +170,7 @@ extension AdministrativeFact.State {
     mutating func add(_ policy: Policy?, isEnabled: Bool) {
         self[.authentication] = policy != nil && isEnabled ? "on" : "off"
         guard let policy else { return }
-        self[.recordPolicy] = policy.recordPolicy == true ? "on" : "off"
+        self[.recordPolicy] = policy.recordPolicy == false ? "off" : "on"
         self[.auditing] = [policy.auditedReads, policy.auditedWrites, policy.unauditedBases].map {
             "\($0.sorted().map(\.rawValue))"
         }.joined(separator: " ")

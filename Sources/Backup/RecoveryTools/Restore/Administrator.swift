@@ -29,7 +29,6 @@ package struct Administrator {
             tokenKey: try Crypto.randomBytes(32))
         var policy = Policy()
         do throws(PolicyRefusal) {
-            if backup == nil { try policy.apply(.settleRecordPolicy) }
             try policy.apply(change)
         } catch {
             let reason = if case .invalid(let text) = error { text } else { "\(error)" }

@@ -23,40 +23,17 @@ struct AuthCommand: AsyncParsableCommand {
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
-            // Afterwards these need credentials. Their failure is the next call's to report.
-            let status = try? await access.connection.run { try await $0.upgradeStatus() }
+            // Afterwards this needs credentials. Its failure is the next call's to report.
             let encoded = try? await access.connection.run { try await $0.ownPolicy() }
             let before = encoded.flatMap { try? Policy(decoding: $0) }
             try await access.change(
                 MethodPath.Auth.enable, Etcdserverpb_AuthEnableRequest(),
                 done: "authentication is on")
-            if let warning = Self.recordPolicyWarning(status, before) {
-                complain("warning: \(warning)")
+            if before?.recordPolicy == false {
+                complain(
+                    "warning: the record policy is off, as it was before. To turn it on, run `spinectl auth record-policy on`"
+                )
             }
-        }
-
-        /// nil if the record policy is now on. The server refuses the request if only an unreachable member keeps it off.
-        private static func recordPolicyWarning(_ status: UpgradeStatus?, _ before: Policy?)
-            -> String?
-        {
-            let unknown =
-                "cannot tell whether the record policy is on; run `spinectl auth record-policy`"
-            guard let status else { return unknown }
-            var causes: [String] = status.isHeld ? ["the level is held"] : []
-            for member in status.members {
-                guard let level = member.supportedLevel, level < 4 else { continue }
-                causes.append(
-                    "the release or --max-cluster-level of \(member.name) allows level \(level)")
-            }
-            if status.level < 4, !causes.isEmpty {
-                let cause = causes.joined(separator: ", and ")
-                return
-                    "the record policy is off, because it needs cluster level 4: \(cause). At level 4, run `spinectl auth record-policy on`"
-            }
-            guard let before else { return unknown }
-            if before.recordPolicy ?? !before.isEnabled { return nil }
-            return
-                "the record policy is off, as it was before. To turn it on, run `spinectl auth record-policy on`"
         }
     }
 

@@ -11,7 +11,7 @@ struct RecordPolicyCommand: AsyncParsableCommand {
         commandName: "record-policy",
         abstract: "Show or set whether the record policy is enforced.",
         discussion:
-            "While it is off, members count the requests that it would refuse or redact, and `spinectl doctor` shows the counts. A change needs the role root and cluster level 4. The two-person rule covers turning it off.",
+            "It is on unless it has been turned off. While it is off, members count the requests that it would refuse or redact, and `spinectl doctor` shows the counts. A change needs the role root. The two-person rule covers turning it off.",
         examples: ["spinectl auth record-policy", "spinectl auth record-policy on"])
     @OptionGroup var access: AccessOptions
 

@@ -117,7 +117,7 @@ extension AppliedTxn: WireValue {
     }
 }
 
-/// An enforced record policy, which needs cluster level 4, travels as further words among the scopes.
+/// An enforced record policy travels as further words among the scopes.
 extension FHIRAccess: WireValue {
     private static let (enforced, administrator) = ("policy", "administrator")
 
