@@ -76,6 +76,16 @@ extension EPSClient {
         return id
     }
 
+    /// Renews a subscription for 30 days. A token's subscription holds its events back after that time, until it is renewed.
+    public func renewSubscription(_ id: String) async throws(FHIRError) {
+        let target = "\(Self.subscriptions)/\(try URLText.id(id, "a subscription ID"))"
+        var body: FHIRJSON = try await client.send(Request.facade(.GET, target)).body
+        body["status"] = "requested"
+        var request = Request.facade(.PUT, target, body: body)
+        request.repetition = .guarded
+        _ = try await client.send(request)
+    }
+
     /// Ends a subscription, and drops its pending events.
     public func unsubscribe(_ id: String) async throws(FHIRError) {
         let name = try URLText.id(id, "a subscription ID")

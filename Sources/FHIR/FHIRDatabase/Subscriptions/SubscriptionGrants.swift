@@ -3,6 +3,7 @@ import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
+import Threading
 
 /// The grants that bound a Subscription's notifications, kept in the record terms of each version
 /// (docs/formats/fhir-records.md).
@@ -62,7 +63,15 @@ package enum SubscriptionGrants {
 
     /// The actors of the creator and, if that was another, the last writer.
     package static func owners(of record: Record) -> [String] {
-        Party.allCases.compactMap { $0.access(in: record)?.actor }
+        owners(in: record.terms)
+    }
+
+    static func owners(in terms: [IndexTerm]) -> [String] {
+        Party.allCases.compactMap { party in
+            terms.first { $0.name == party.name }.map {
+                String(decoding: $0.value.drop { $0 != 0x20 }.dropFirst(), as: UTF8.self)
+            }
+        }
     }
 
     /// Whether each owner had a topic's right when it wrote the Subscription.
@@ -92,7 +101,7 @@ package enum SubscriptionGrants {
 }
 
 extension KeptResource {
-    /// Records the writer of a Subscription. A write by the creator renews the creator's grant.
+    /// Records the writer of a Subscription. A write by the creator renews the creator's grant, and its expiry.
     package mutating func addGrants(of writer: FHIRAccess, replacing stored: Record?)
         throws(FHIRFailure)
     {
@@ -108,5 +117,14 @@ extension KeptResource {
             )
         }
         terms = (terms + own + (isCreator ? [] : inherited)).sortedWithoutDuplicates()
+        guard tree["status"] != "off" else { return }
+        let before: SubscriptionExpiry? = stored.flatMap { try? JSONParser.parse($0.value).object }
+            .flatMap { SubscriptionExpiry(in: $0) }
+        var expiry = SubscriptionExpiry(afterSeconds: Int64(wallClockMicroseconds() / 1_000_000))
+        if !isCreator, SubscriptionExpiry.applies(to: inherited), let before {
+            expiry = min(expiry, before)
+        }
+        SubscriptionExpiry.set(
+            SubscriptionExpiry.applies(to: terms) ? expiry : nil, in: &tree, stored: before)
     }
 }

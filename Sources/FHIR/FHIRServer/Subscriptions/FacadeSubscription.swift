@@ -49,7 +49,7 @@ extension ResourceStore.Changes {
         var resource = try KeptResource(
             subscription, type: "Subscription", id: id, method: stored == nil ? .post : .put)
         if !caller.grant.isUnrestricted {
-            try resource.addGrants(of: caller.access, replacing: nil)
+            try resource.addGrants(of: caller.access, replacing: stored?.resource.unscreened.record)
         }
         require(resource.key, at: stored?.resource.version)
         writes.resources.append(resource)

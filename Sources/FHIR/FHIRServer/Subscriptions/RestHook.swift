@@ -57,7 +57,7 @@ struct RestHook: Sendable {
         payload = try Self.payload(
             channel?["payload"] ?? (isRequired ? JSONValue.null : JSONValue?.none),
             among: topic == nil ? Self.payloadTypes : Self.eventPayloadTypes)
-        if subscription["end"] != nil, Self.end(of: subscription) == nil {
+        if subscription["end"] != nil, SubscriptionExpiry.end(of: subscription) == nil {
             throw Self.failure("end", "it must be an instant such as 2030-03-01T09:30:00Z")
         }
         if let topic {
@@ -74,11 +74,6 @@ struct RestHook: Sendable {
         } catch {
             throw Self.failure("criteria", error.diagnostics)
         }
-    }
-
-    /// `Subscription.end`, in microseconds since 1970.
-    static func end(of subscription: JSONObject) -> Int64? {
-        subscription["end"]?.string.flatMap { DateInterval($0) }?.lower
     }
 
     /// - Throws: 422 if the criteria are at fault.

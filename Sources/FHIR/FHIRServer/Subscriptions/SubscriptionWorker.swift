@@ -41,7 +41,7 @@ package struct SubscriptionWorker: Sendable {
 
         static func definition(of subscription: Resource) -> [JSONValue?] {
             let tree = subscription.treeWithSecrets
-            return [tree["criteria"], tree["_criteria"], tree["channel"]]
+            return [tree["criteria"], tree["_criteria"], tree["channel"], tree["extension"]]
         }
 
         func applies(to subscription: Resource) -> Bool {
@@ -118,13 +118,29 @@ package struct SubscriptionWorker: Sendable {
             }
             return .wait(until: nil)
         }
-        let remaining = RestHook.end(of: subscription.tree).map {
-            Duration.microseconds($0) - .seconds(time(nil))
+        let now = Int64(time(nil))
+        let expiry: SubscriptionExpiry? = Self.expiry(of: subscription)
+        // Release 0.5.0 stored none, or whichever the client sent. A day allows for the writer's clock.
+        if replica.storesSubscriptions, SubscriptionExpiry.applies(to: subscription.record.terms),
+            expiry.map({ $0 > SubscriptionExpiry(afterSeconds: now + 86_400) }) != false
+        {
+            var tree = subscription.treeWithSecrets
+            let given = SubscriptionExpiry(afterSeconds: now)
+            SubscriptionExpiry.set(given, in: &tree)
+            if try await replace(subscription, with: tree) {
+                logger.warning(
+                    "a token's FHIR Subscription will stop unless its creator writes it again",
+                    metadata: ["id": "\(id)", "end": "\(given.text)"])
+            }
+            return .proceed
         }
-        if let remaining, remaining <= .zero {
+        let ownEnd: Int64? = SubscriptionExpiry.end(of: subscription.tree)
+        if let ownEnd, ownEnd <= now * 1_000_000, ownEnd < expiry?.microseconds ?? .max {
             try await setStatus("off", of: subscription)
             return .proceed
         }
+        let remaining: Duration? = [ownEnd, expiry?.microseconds].compactMap { $0 }
+            .map { Duration.microseconds($0) - .seconds(now) }.filter { $0 > .zero }.min()
         if let notice = reading.notice {
             try await setStatus("active", adding: notice, of: subscription)
             owesPing = true
@@ -156,6 +172,11 @@ package struct SubscriptionWorker: Sendable {
         return .wait(until: [backoff?.until, saveAt, wakeAt, end].compactMap(\.self).min())
     }
 
+    private static func expiry(of subscription: Resource) -> SubscriptionExpiry? {
+        SubscriptionExpiry.applies(to: subscription.record.terms)
+            ? SubscriptionExpiry(in: subscription.tree) : nil
+    }
+
     /// - Returns: nil if there is no cursor, or the Subscription is held after a recovery.
     private func read(at now: ContinuousClock.Instant) async throws(FHIRFailure) -> Reading? {
         let mode =
@@ -183,6 +204,15 @@ package struct SubscriptionWorker: Sendable {
                     throw FHIRFailure(
                         500, .exception,
                         "The record $subscription/\(id) was overwritten. Set the status to off and then to requested"
+                    )
+                }
+                // The cursor stays, so a renewal loses nothing.
+                if let expiry = Self.expiry(of: subscription),
+                    expiry.microseconds <= Int64(time(nil)) * 1_000_000
+                {
+                    throw FHIRFailure(
+                        403, .forbidden,
+                        "The Subscription expired at \(expiry.text). Notifications wait until its creator writes it again with a valid token"
                     )
                 }
                 var start = cursor.position
@@ -441,16 +471,7 @@ package struct SubscriptionWorker: Sendable {
             }
         }
         guard tree != stored || due != nil else { return }
-        var resource = try KeptResource(.object(tree), type: "Subscription", id: id, method: .put)
-        resource.terms = (resource.terms + SubscriptionGrants.terms(in: subscription.record))
-            .sortedWithoutDuplicates()
-        var txn = TxnRequest(
-            compares: Precondition.version(subscription.record.modRevision).compares(resource.key),
-            success: [.put(resource.put)])
-        if status == "off" { txn.success.append(.deleteRange(SubscriptionCursor.deletion(id))) }
-        let applied = try await replica.db.execute(txn)
-        guard applied.result.succeeded else { return }
-        backoff?.version = applied.revision
+        guard try await replace(subscription, with: tree) else { return }
         var metadata: Logger.Metadata = ["id": "\(id)", "status": "\(status)"]
         // Other causes may quote the criteria.
         metadata["cause"] = error.map {
@@ -459,6 +480,25 @@ package struct SubscriptionWorker: Sendable {
         logger.log(
             level: error == nil ? .info : .warning, "FHIR Subscription status changed",
             metadata: metadata)
+    }
+
+    /// - Returns: false if a client has changed the Subscription meanwhile.
+    private mutating func replace(_ subscription: Resource, with tree: JSONObject)
+        async throws(FHIRFailure) -> Bool
+    {
+        var resource = try KeptResource(.object(tree), type: "Subscription", id: id, method: .put)
+        resource.terms = (resource.terms + SubscriptionGrants.terms(in: subscription.record))
+            .sortedWithoutDuplicates()
+        var txn = TxnRequest(
+            compares: Precondition.version(subscription.record.modRevision).compares(resource.key),
+            success: [.put(resource.put)])
+        if tree["status"] == "off" {
+            txn.success.append(.deleteRange(SubscriptionCursor.deletion(id)))
+        }
+        let applied = try await replica.db.execute(txn)
+        guard applied.result.succeeded else { return false }
+        backoff?.version = applied.revision
+        return true
     }
 
     private mutating func save(by deadline: ContinuousClock.Instant) {
