@@ -143,11 +143,11 @@ extension FHIRClient {
     }
 
     /// The ids on all pages, with `+` before included ones; or the status of a failure.
-    func ids(_ query: String) async throws -> String {
+    func ids(_ query: String, _ headers: [String: String] = [:]) async throws -> String {
         var ids: [String] = []
         var next: String? = query.replacing("|", with: "%7C").replacing(" ", with: "%20")
         while let url = next {
-            let reply = try await get(url)
+            let reply = try await get(url, headers)
             guard reply.status == 200 else { return "\(reply.status)" }
             ids += reply.entries.map {
                 ($0["search"]?["mode"] == "include" ? "+" : "")

@@ -182,7 +182,10 @@ import Testing
             )
             #expect(try await fhir.ids("Observation?label=y") == "503")
             #expect(try await fhir.ids("Observation?lable=y") == "400")
-            #expect(try await fhir.ids("Observation?shoe-size=y") == "o0 o1 o2 outcome")
+            #expect(try await fhir.ids("Observation?shoe-size=y") == "400")
+            #expect(
+                try await fhir.ids("Observation?shoe-size=y", ["Prefer": "handling=lenient"])
+                    == "o0 o1 o2 outcome")
             try fhir.service.apply(
                 TxnRequest(success: [
                     .put(

@@ -16,7 +16,7 @@ import Testing
                 let confined = admin.with("system/Patient.rs?gender=male", actor: "admin")
                 var next: String? = "Patient?_total=accurate&_count=2&shoe=9"
                 while let url = next {
-                    let page = try await admin.get(url)
+                    let page = try await admin.get(url, ["Prefer": "handling=lenient"])
                     #expect(page.body["total"] == 7)
                     next = page.link("next")
                     for link in [next, page.link("previous")].compactMap(\.self) {

@@ -99,7 +99,7 @@ import Testing
         Observation?_sort=patient.organization.name -> 400
         Patient?subject=x -> 400
         Patient?nmae=x&active=true -> 400
-        Patient?shoe-size=x&active=true -> ada outcome
+        Patient?shoe-size=x&active=true -> 400
         Observation?status=http://hl7.org/fhir/observation-status|corrected -> k2
         Observation?code=K&status=final,amended -> k1
         Observation?code:text=pressure -> bp
@@ -278,8 +278,8 @@ import Testing
         #expect(ResourceType.all.map { Parameter.standard(of: $0).count }.max() ?? 0 < 250)
     }
 
-    @Test func unknownParametersAreRejectedIfTheOperatorSaysSo() async throws {
-        try await withIndexedFHIR({ $0.isStrictByDefault = true }) { fhir in
+    @Test func unknownParametersAreRejectedUnlessTheRequestIsLenient() async throws {
+        try await withIndexedFHIR { fhir in
             let reply = try await fhir.get("Patient?shoe=x")
             #expect(reply.status == 400)
             #expect(try await fhir.get("Patient?_count=0&_totalMethod=count").body["total"] == 0)

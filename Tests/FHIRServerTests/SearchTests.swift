@@ -124,10 +124,10 @@ import Testing
 
     @Test func unknownParameterIsRefusedWhenStrictElseLeftOutOfSelf() async throws {
         try await withFHIR { fhir in
-            let strict = try await fhir.get(
-                "Patient?shoe-size=x", ["Prefer": "handling=strict"])
+            let strict = try await fhir.get("Patient?shoe-size=x")
             #expect(strict.status == 400)
-            let lenient = try await fhir.get("Patient?shoe-size=x&gender=male")
+            let lenient = try await fhir.get(
+                "Patient?shoe-size=x&gender=male", ["Prefer": "handling=lenient"])
             #expect(
                 lenient.link("self") == "http://localhost/fhir/Patient?gender=male&_count=20")
         }

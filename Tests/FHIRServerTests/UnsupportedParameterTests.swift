@@ -32,16 +32,16 @@ import Testing
                 "resourceType": "Basic", "subject": ["reference": .string("\(type)?\(criteria)")],
             ]
             var replies = [
-                try await fhir.get("\(type)?\(parameter)"),
+                try await fhir.get("\(type)?\(parameter)", lenient),
                 try await fhir.get("\(type)?\(criteria)", lenient),
                 try await fhir.send(.post, "\(type)/_search", form, bytes: Array(criteria.utf8)),
-                try await fhir.get("\(type)/a?\(parameter)"),
+                try await fhir.get("\(type)/a?\(parameter)", lenient),
                 try await fhir.get("\(type)/a/_history?\(parameter)", lenient),
                 try await fhir.post(type, allergy, ["If-None-Exist": criteria]),
-                try await fhir.post("\(type)?\(parameter)", allergy),
+                try await fhir.post("\(type)?\(parameter)", allergy, lenient),
                 try await fhir.put("\(type)?\(criteria)", allergy, lenient),
                 try await fhir.delete("\(type)?\(criteria)", lenient),
-                try await fhir.delete("\(type)/a?\(parameter)"),
+                try await fhir.delete("\(type)/a?\(parameter)", lenient),
             ]
             let writes = [
                 entry("POST", "Basic", referring), entry("PUT", "\(type)?\(criteria)", allergy),
@@ -59,7 +59,7 @@ import Testing
                     entry("GET", "\(type)?\(parameter)"),
                     entry("POST", "\(type)/_search?\(parameter)"),
                 ]
-                let statuses = try await fhir.post("", bundle(kind, reads)).entries.map {
+                let statuses = try await fhir.post("", bundle(kind, reads), lenient).entries.map {
                     $0["response"]?["status"]?.string
                 }
                 #expect(statuses == ["400 Bad Request", "400 Bad Request"], "\(kind)")
@@ -84,11 +84,12 @@ import Testing
         }
     }
 
-    @Test func anUndefinedParameterIsIgnoredWithAWarning() async throws {
+    @Test func anUndefinedParameterIsIgnoredWithAWarningIfLenient() async throws {
         try await withFHIR { fhir in
             _ = try await fhir.put("Patient/p", patient("p"))
             let name = try #require(HTTPField.Name("Warning"))
-            let reply = try await fhir.get("Patient?shoe-size=9&%22%0A=1")
+            let lenient = ["Prefer": "handling=lenient"]
+            let reply = try await fhir.get("Patient?shoe-size=9&%22%0A=1", lenient)
             #expect(reply.entries.map { $0["search"]?["mode"] } == ["match", "outcome"])
             #expect(
                 reply.headers[name] == "299 - \"Ignored unknown parameters: shoe-size, %22%0A\"")
@@ -96,7 +97,7 @@ import Testing
             let entries = [
                 entry("GET", "Patient?x=1"), entry("PUT", "Patient/p?x=1", patient("p")),
             ]
-            let answers = try await fhir.post("", bundle("transaction", entries)).entries
+            let answers = try await fhir.post("", bundle("transaction", entries), lenient).entries
             let severities = answers.map {
                 $0["response"]?["outcome"]?["issue"]?.array?.first?["severity"]?.string
             }
@@ -127,22 +128,24 @@ import Testing
             if isIndexed { try await fhir.index() }
             try await fhir.store("Patient/p\nPatient/q\nDocumentReference/d")
             let header = try #require(HTTPField.Name("Warning"))
+            let lenient = ["Prefer": "handling=lenient"]
             for item in [
                 "count=1", "format=json", "pretty=true", "summary=true", "total=none",
                 "elements=id",
             ] {
                 let name = item.prefix { $0 != "=" }
                 for path in ["Patient", "Patient/p", "Patient/_history"] {
-                    let warning = try await fhir.get("\(path)?\(item)").headers[header] ?? ""
+                    let warning =
+                        try await fhir.get("\(path)?\(item)", lenient).headers[header] ?? ""
                     #expect(warning.contains("\(name) (did you mean _\(name)?)"), "\(path)")
                 }
-                #expect(try await fhir.ids("Patient?\(item)") == "p q outcome")
+                #expect(try await fhir.ids("Patient?\(item)", lenient) == "p q outcome")
                 try await fhir.expect(
-                    "400 GET Patient?\(item) Prefer:handling=strict\n400 DELETE Patient?_id=p&\(item)"
+                    "400 GET Patient?\(item)\n400 DELETE Patient?_id=p&\(item) Prefer:handling=lenient"
                 )
             }
             for item in ["county=5", "count=Kent", "format=urn:x", "sort=-birthdate", "include=*"] {
-                try await fhir.expect("400 GET Patient?\(item)")
+                try await fhir.expect("400 GET Patient?\(item) Prefer:handling=lenient")
             }
             #expect(try await fhir.ids("DocumentReference?format=json") == "")
         }

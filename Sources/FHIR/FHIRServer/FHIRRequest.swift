@@ -53,8 +53,8 @@ struct Preferences: Sendable {
 
     /// nil: the client didn't say.
     var returning: Returning?
-    /// `handling=strict`: unknown search parameters are refused instead of ignored.
-    var isStrict = false
+    /// Unknown parameters are refused, unless `handling=lenient` asks to ignore them.
+    var isStrict = true
     var isAsync = false
     /// A search reports its plan in `X-Search-Plan`.
     var explains = false
@@ -65,8 +65,7 @@ struct Preferences: Sendable {
 
     init() {}
 
-    init(header: String, isStrictByDefault: Bool = false) {
-        isStrict = isStrictByDefault
+    init(header: String) {
         for part in header.split(whereSeparator: { $0 == "," || $0 == ";" }) {
             switch part.filter({ $0 != " " && $0 != "\"" }) {
             case "return=minimal": returning = .minimal

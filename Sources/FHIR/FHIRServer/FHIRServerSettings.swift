@@ -45,8 +45,6 @@ package struct FHIRServerSettings: Sendable {
     /// nil if requests are neither logged nor traced.
     package var monitor: RequestMonitor?
     package var subscriptions = SubscriptionSettings()
-    /// Reject unknown parameters unless the client asks for `handling=lenient`.
-    package var isStrictByDefault = false
     /// Shared by all bases of a process.
     package let metrics: FHIRMetrics
     package let updates = SettingsUpdates()

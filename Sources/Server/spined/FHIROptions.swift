@@ -12,8 +12,6 @@ import StoreAPI
 
 /// The flags of the FHIR layer (docs/fhir.md). Give every member the same ones.
 struct FHIROptions: ParsableArguments {
-    enum Handling: String, CaseIterable, ExpressibleByArgument { case lenient, strict }
-
     @Option(
         help:
             "Reject invalid FHIR resources (strict), store them with a warning (warn), or do not check (off)."
@@ -70,37 +68,42 @@ struct FHIROptions: ParsableArguments {
     var fhirReferentialIntegrity = false
     @Option(
         help:
-            "For FHIR requests without Prefer: handling, report unknown parameters (lenient) or reject them (strict)."
-    )
-    var fhirHandling = Handling.lenient
+            "Only strict: an unknown FHIR parameter is rejected unless the request has Prefer: handling=lenient.",
+        transform: { text in
+            if text == "strict" { return text }
+            throw ValidationError(
+                "handling is always strict, because an ignored parameter returns other patients' records. Remove the flag; a client may send Prefer: handling=lenient"
+            )
+        })
+    var fhirHandling: String?
     @Option(
         help:
-            "The time zone of FHIR dates that have none, such as Europe/London. (default: the cluster's setting, or UTC)",
+            "The time zone of FHIR dates that have none, such as UTC. (default: the cluster's setting, which is Europe/London in a new cluster)",
         transform: { try FHIROptions.check(.timeZone, $0) })
     var fhirTimeZone: String?
     @Option(
         help:
-            "The FHIR base that holds the patients of PDS. (default: the cluster's setting, or fhir)",
+            "The FHIR base that holds the patients of PDS, in a new cluster. Afterwards the stored setting counts. (default: fhir)",
         transform: FHIROptions.baseName)
     var pdsBase: String?
     @Option(
         help:
-            "The FHIR base that holds the pointers of the NRL. (default: the cluster's setting, or fhir)",
+            "The FHIR base that holds the pointers of the NRL, in a new cluster. Afterwards the stored setting counts. (default: fhir)",
         transform: FHIROptions.baseName)
     var nrlBase: String?
     @Option(
         help:
-            "The FHIR base that holds the prescriptions of EPS. (default: the cluster's setting, or fhir)",
+            "The FHIR base that holds the prescriptions of EPS, in a new cluster. Afterwards the stored setting counts. (default: fhir)",
         transform: FHIROptions.baseName)
     var epsBase: String?
     @Option(
         help:
-            "The FHIR base that holds the Summary Care Records. (default: the cluster's setting, or fhir)",
+            "The FHIR base that holds the Summary Care Records, in a new cluster. Afterwards the stored setting counts. (default: fhir)",
         transform: FHIROptions.baseName)
     var scrBase: String?
     @Option(
         help:
-            "The FHIR base that holds the directory of organisations. (default: the cluster's setting, or fhir)",
+            "The FHIR base that holds the directory of organisations, in a new cluster. Afterwards the stored setting counts. (default: fhir)",
         transform: FHIROptions.baseName)
     var odsBase: String?
     @Option(
@@ -135,7 +138,6 @@ struct FHIROptions: ParsableArguments {
         settings.subscriptions.trustedCAFile = fhirSubscriptionTrustedCaFile
         settings.subscriptions.countPerCallerMax = fhirSubscriptionsPerCaller
         settings.checksReferences = fhirReferentialIntegrity
-        settings.isStrictByDefault = fhirHandling == .strict
         settings.smart = tokens.smartConfiguration
         return settings
     }

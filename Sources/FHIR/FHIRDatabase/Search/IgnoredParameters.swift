@@ -2,8 +2,8 @@ import FHIRCore
 import FHIRSearch
 
 /// Query parameters that an interaction does not use. Those that R4 defines, and near misses of
-/// known ones, are rejected unless they could only shape the response. Others are rejected with
-/// `Prefer: handling=strict` and otherwise ignored with a warning (FHIR R4 "Search", "Handling errors").
+/// known ones, are rejected unless they could only shape the response. Others are ignored with a warning
+/// under `Prefer: handling=lenient`, and otherwise rejected (FHIR R4 "Search", "Handling errors").
 package struct IgnoredParameters: Sendable {
     /// Names, and characters of each name, that a warning shows.
     private static let namesMax = 10

@@ -249,9 +249,7 @@ struct FHIRResponder: Sendable {
         request.ifNoneExist = head.fields[.ifNoneExist]
         // RFC 9110 §13.1.3 has a value that is not a date ignored.
         request.ifModifiedSince = head.fields[.ifModifiedSince].flatMap(HTTPDate.parse)
-        request.prefer = Preferences(
-            header: head.fields[.prefer] ?? "",
-            isStrictByDefault: service.settings.isStrictByDefault)
+        request.prefer = Preferences(header: head.fields[.prefer] ?? "")
         if route.givesTable { request.acceptedTable = TableAcceptance(head.fields[.accept]) }
         if method != .get { request.mergeOverride = head.fields[.mergeOverride] }
         if method != .get, let text = head.fields[.provenance] {

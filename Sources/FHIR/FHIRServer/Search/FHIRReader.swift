@@ -145,10 +145,7 @@ package struct FHIRReader: Sendable {
         where item.name == "_format" && ResourceFormat(parameter: item.value) != .json {
             throw FHIRFailure(406, .notSupported, "Only JSON is served here. Use the FHIR port")
         }
-        var request = FHIRRequest(method: .get, route: route, query: target.query, base: base)
-        // A person who mistypes a parameter must not take the unfiltered result for the matches.
-        request.prefer.isStrict = true
-        return request
+        return FHIRRequest(method: .get, route: route, query: target.query, base: base)
     }
 }
 
