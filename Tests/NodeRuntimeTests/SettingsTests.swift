@@ -25,13 +25,40 @@ import Testing
         #expect(try state(["", ""]).adoptions[.encryption] == nil)
     }
 
-    @Test func flagsOverrideAStoredValueButNeverReplaceIt() throws {
+    @Test func publishedFlagsNeverReplaceAStoredValue() throws {
         let moved = try state(
             stored: "eps-base fhir\nencryption on", ["eps-base fhir-b", "eps-base fhir-b", ""])
         #expect(moved.adoptions[.epsBase] == nil)
         #expect(moved.disagrees("fhir-b", on: .epsBase) && moved.disagrees("off", on: .encryption))
         let backup = moved.forBackup(own: ClusterSettings())
         #expect(backup[.epsBase] == "fhir-b" && backup.isEncrypted)
+    }
+
+    @Test func onlyANewClusterProposesLondon() throws {
+        var cluster = try state([])
+        func zone(_ flags: String = "") throws -> String {
+            cluster.accepted(try #require(ClusterSettings(parsing: flags)), of: NodeID(1))[
+                .timeZone]
+        }
+        #expect(try zone() == "UTC")
+        cluster.revisions[ClusterSettings.newKey] = Revision(2)
+        #expect(try zone() == "Europe/London" && zone("fhir-time-zone UTC") == "UTC")
+    }
+
+    @Test func aBaseFlagCountsOnlyIfItAlreadyOverrodeTheStoredValue() throws {
+        let flags = try #require(ClusterSettings(parsing: "scr-base fhir-b"))
+        for (published, revision, expected) in [
+            ("", 9, "fhir"), ("scr-base fhir-b", 3, "fhir"), ("scr-base fhir-b", 9, "fhir-b"),
+        ] {
+            var cluster = try state(stored: "scr-base fhir", [published])
+            cluster.revisions = [
+                ClusterSettings.Name.scrBase.key: Revision(5),
+                SettingsState.flagsKey(of: NodeID(1)): Revision(Int64(revision)),
+            ]
+            #expect(
+                cluster.value(of: .scrBase, with: cluster.accepted(flags, of: NodeID(1)))
+                    == expected)
+        }
     }
 
     @Test func acceptedTextSurvivesARoundTrip() {

@@ -173,13 +173,19 @@ package final class FHIRBases: FHIRBaseDirectory {
         return found
     }
 
-    private func names(of codes: [String], _ given: DatabaseSettings) async
-        -> Spine_V1_FindPatientsResponse
-    {
-        var (settings, found) = (given, Spine_V1_FindPatientsResponse())
+    /// A database for calls to other bases. It serves no records of its own.
+    package func caller(with given: DatabaseSettings) -> Database {
+        var settings = given
         settings.bases = self
         let records = StoreRecordService(store: store, keyspace: .fhir) { false }
-        let directory = await Database(records: records, settings: settings).directoryForReport()
+        return Database(records: records, settings: settings)
+    }
+
+    private func names(of codes: [String], _ settings: DatabaseSettings) async
+        -> Spine_V1_FindPatientsResponse
+    {
+        var found = Spine_V1_FindPatientsResponse()
+        let directory = await caller(with: settings).directoryForReport()
         for code in codes { found.organisationNames[code] = directory.name(of: code) }
         return found
     }

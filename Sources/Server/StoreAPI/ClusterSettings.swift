@@ -34,6 +34,7 @@ package struct ClusterSettings: Hashable, Sendable {
 
         package static let bases: [Name] = [.pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase]
 
+        /// The value of a cluster or backup that states none.
         package var defaultValue: String {
             switch self {
             case .pdsBase, .nrlBase, .epsBase, .scrBase, .odsBase: KeyspaceID.fhir.name
@@ -105,6 +106,10 @@ package struct ClusterSettings: Hashable, Sendable {
 
     /// The packs of so many documents leave a quarter of a full point's manifest for rows, and for uploads between two checks.
     package static let backedUpDocumentBytesMax = 4 << 40
+    /// A new cluster stores it. Records of a cluster or backup that states no zone were written under UTC.
+    package static let newTimeZone = "Europe/London"
+    /// Present if the cluster began empty, and so may take `newTimeZone`.
+    package static let newKey = Bytes("settings-new".utf8)
     package static let originsPrefix = Bytes("fhir-origins/".utf8)
     /// Present from a restore until the revocations in EPS's base have been copied to `system`.
     package static let revocationsAwaitedKey = Bytes("revoked-awaited".utf8)

@@ -3,14 +3,18 @@ import AdminAPI
 import BearerTokens
 import FHIRAPI
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import Logging
 import NHSAPI
+import NHSRecords
 import NodeRuntime
+import Primitives
 import RecordModel
 import ResourceLimits
 import StoreAPI
 import TransportSecurity
+import WireProtocol
 
 /// The FHIR port, on the node in this process.
 struct FHIRListeners {
@@ -42,6 +46,9 @@ struct FHIRListeners {
         }
         access.auditReplicas.findPatients {
             try await bases.patients(in: $0, matching: $1, given.current)
+        }
+        follower.probeRecords {
+            try await hasRecords(of: $0, in: $1, bases.caller(with: given.current.database))
         }
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
@@ -82,6 +89,27 @@ struct FHIRListeners {
                 await bases.run()
                 _ = await (publishing, watching, reloading, following)
             })
+    }
+
+    private static func hasRecords(
+        of setting: ClusterSettings.Name, in base: String, _ db: Database
+    ) async throws -> Bool {
+        let owner: RecordOwner =
+            switch setting {
+            case .pdsBase: NHSService.pds
+            case .nrlBase: NHSService.nrl
+            case .epsBase: NHSService.eps
+            case .scrBase: NHSService.scr
+            default: NHSService.ods
+            }
+        // A Bundle is EPS's only through one of its Tasks.
+        let prefixes: [Bytes] =
+            setting == .odsBase
+            ? [OrganisationList.headPrefix]
+            : owner.prefixes.filter { $0 != "Bundle/" }.map { Bytes($0.utf8) }
+        do { return try await db.hasRecords(of: owner, under: prefixes, inBase: base) } catch {
+            throw EtcdError.precondition("\(setting.rawValue): \(error.diagnostics)")
+        }
     }
 
     /// Each listener under its own host, and under the hosts that the member advertises to clients.

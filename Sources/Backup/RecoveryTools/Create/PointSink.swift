@@ -92,9 +92,9 @@ package final class DirectorySink: PointSink {
     package func state(_ moments: [String: UTCTime?]) {}
 
     package func finish(policy: Policy?, settings: ClusterSettings) throws -> String {
-        // A point of a cluster with the defaults needs no further hidden file.
+        // Even a default is stated, so that no flag of the restored cluster takes its place.
         let text: Bytes? =
-            settings.chosen.isEmpty && settings.notRestored.isEmpty
+            settings.values.isEmpty && settings.notRestored.isEmpty
             ? nil : Bytes(settings.text.utf8)
         return "\(try opened().finish(policy: policy?.encoded, settings: text))"
     }

@@ -77,6 +77,12 @@ package struct OfflineRestore {
         for directory in directories where directory === first || directory.isComplete {
             if let policy { try directory.setPolicy(policy) }
         }
+        var settings: ClusterSettings? = scope.settings
+        // An etcd snapshot starts a cluster that is new to FHIR.
+        if settings == nil, !scope.keyspaces.contains(where: { $0.id.isFHIR && $0.rowCount > 0 }) {
+            settings = ClusterSettings()
+            settings?.values[.timeZone] = ClusterSettings.newTimeZone
+        }
         if !first.isComplete {
             let engine = try first.openEngine()
             do {
@@ -88,14 +94,14 @@ package struct OfflineRestore {
                 throw error
             }
             try engine.close()
-            try first.complete(created: created, shardMaps: maps, settings: scope.settings)
+            try first.complete(created: created, shardMaps: maps, settings: settings)
         }
         for directory in directories.dropFirst() where !directory.isComplete {
             workspace.note("copying to \(directory.path)")
             try directory.copyKeys(from: first)
             try Self.copy(try first.statePath(), to: try directory.statePath())
             if let policy { try directory.setPolicy(policy) }
-            try directory.complete(created: created, shardMaps: maps, settings: scope.settings)
+            try directory.complete(created: created, shardMaps: maps, settings: settings)
         }
     }
 

@@ -60,7 +60,7 @@ extension OnlineRestore {
         guard source.keyspaces.contains(where: \.id.isFHIR) else { return }
         for found in try await client.clusterSettings().settings {
             guard let name = ClusterSettings.Name(rawValue: found.name),
-                let value = settings.values[name]
+                let value = name == .timeZone ? settings[name] : settings.values[name]
             else { continue }
             if [.timeZone, .baseURL].contains(name) || !name.hasFlag, found.value != value {
                 workspace.warn(
@@ -71,7 +71,6 @@ extension OnlineRestore {
     }
 
     func restore(_ settings: ClusterSettings) async throws {
-        guard !settings.isEmpty else { return }
         let response = try await client.restoreClusterSettings(settings.text)
         for name in ClusterSettings.Name.allCases where settings.values[name] != nil {
             let found = response.settings.first { $0.name == name.rawValue }

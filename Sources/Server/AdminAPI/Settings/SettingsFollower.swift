@@ -29,7 +29,10 @@ package final class SettingsFollower: Sendable {
     let store: any Store
     let check: Check
     let admit: Admit
-    private let flags: ClusterSettings
+    /// This member's flags.
+    let given: ClusterSettings
+    /// nil until the FHIR layer runs.
+    let probe = Mutex<RecordProbe?>(nil)
     private let logger: Logger
     private let state: Mutex<State>
 
@@ -40,7 +43,7 @@ package final class SettingsFollower: Sendable {
     )
         async
     {
-        (self.store, self.flags, self.logger, self.check) = (store, flags, logger, check)
+        (self.store, given, self.logger, self.check) = (store, flags, logger, check)
         self.admit = admit
         var used = ClusterSettings()
         for name in ClusterSettings.Name.allCases where name.hasFlag {
@@ -56,8 +59,14 @@ package final class SettingsFollower: Sendable {
 
     /// The values that this member uses. A setting without a flag is among `values` only if it is stored.
     package var used: ClusterSettings { state.withLock(\.used) }
-    package var forBackup: ClusterSettings { state.withLock { $0.cluster.forBackup(own: flags) } }
+    package var forBackup: ClusterSettings {
+        state.withLock { $0.cluster.forBackup(own: flags(in: $0.cluster)) }
+    }
     package var notRestored: Set<KeyspaceID> { state.withLock(\.cluster.stored.notRestored) }
+
+    private func flags(in cluster: SettingsState) -> ClusterSettings {
+        cluster.accepted(given, of: store.member)
+    }
 
     func read(linearizable: Bool) async throws -> (state: SettingsState, members: [MemberRecord]) {
         let report = try await store.keyspaces(linearizable: false, .system).get()
@@ -84,6 +93,7 @@ package final class SettingsFollower: Sendable {
                     follow(cluster)
                     if used != before { changed(used) }
                     if level >= .four { try await publish(to: cluster) }
+                    try await followMoves(in: cluster)
                     seen = (revision, level)
                 }
                 try await forgetOpened()
@@ -100,6 +110,15 @@ package final class SettingsFollower: Sendable {
 
     private func follow(_ cluster: SettingsState) {
         var next = state.withLock(\.self)
+        let flags = flags(in: cluster)
+        for name in ClusterSettings.Name.bases
+        where cluster.revisions[name.key] != next.cluster.revisions[name.key] {
+            guard let flag = given.values[name], flag != cluster.value(of: name, with: flags)
+            else { continue }
+            logger.warning(
+                "ignoring --\(name.rawValue), because the service's records are in the stored base; remove the flag, or run `spinectl settings set`",
+                metadata: ["flag": "\(flag)", "stored": "\(cluster.stored[name])"])
+        }
         next.cluster = cluster
         for name in ClusterSettings.Name.allCases {
             let (wanted, stored) = (
@@ -137,6 +156,7 @@ package final class SettingsFollower: Sendable {
 
     private func publish(to known: SettingsState) async throws {
         var (cluster, operations) = (known, [Operation]())
+        let flags = flags(in: known)
         if cluster.flags.updateValue(flags, forKey: store.member) != flags {
             operations.append(
                 .put(
@@ -147,7 +167,9 @@ package final class SettingsFollower: Sendable {
         operations += cluster.adoptions.map { $0.putIfAbsent($1) }
         // The record of a member that is not listed would never be read back.
         guard !operations.isEmpty, known.members.contains(store.member) else { return }
-        _ = try await store.write(TxnRequest(success: operations), .system)
+        // A base that was stored meanwhile must not seem older than these flags. Its change brings another attempt.
+        _ = try await store.write(
+            TxnRequest(compares: known.basesUnchanged, success: operations), .system)
     }
 
     /// Takes the keyspaces that serve by now off the list of those that were not restored.

@@ -74,7 +74,8 @@ package struct SettingsService: StoreService {
         for name in ClusterSettings.Name.allCases {
             var setting = Spine_V1_SettingsResponse.Setting()
             (setting.name, setting.stored) = (name.rawValue, state.stored.values[name] != nil)
-            setting.value = isSupported ? state.stored[name] : follower.used[name]
+            let isSettled: Bool = isSupported && (setting.stored || name != .timeZone)
+            setting.value = isSettled ? state.stored[name] : follower.used[name]
             for member in members {
                 guard let flags = state.flags[member.id],
                     case let used = state.value(of: name, with: flags),
@@ -137,15 +138,10 @@ package struct SettingsService: StoreService {
         }
         try await access.requireLevelFour(for: "changing a setting", context)
         try await requireLevel(for: name, value, context)
-        if ClusterSettings.Name.bases.contains(name), let base = KeyspaceID(name: value) {
-            let isPartitioned =
-                try await follower.store.keyspaces(linearizable: true, .system).get().shardMap(
-                    of: base) != nil
-            guard isPartitioned || store.location(of: base) != .unknown else {
-                throw EtcdError.unknownKeyspace(value)
-            }
-        }
-        var result = try await follower.read(linearizable: true).state.stored
+        let before: SettingsState = try await follower.read(linearizable: true).state
+        let isBase: Bool = ClusterSettings.Name.bases.contains(name)
+        if isBase { try await follower.admit(base: value, as: name, in: before) }
+        var result = before.stored
         result.values[name] = value
         do { try await offload { [result] in try follower.admit(name, result) } } catch {
             throw EtcdError.precondition("\(name.rawValue): \(error)")
@@ -167,6 +163,12 @@ package struct SettingsService: StoreService {
         }
         _ = try await store.write(TxnRequest(success: operations), context)
         try await awaitMembers()
+        // A record may have arrived before its member saw the change.
+        do { if isBase { try await follower.admit(base: value, as: name, in: before) } } catch {
+            throw EtcdError.precondition(
+                "the setting was changed, but the check that follows failed: \((error as? EtcdError)?.message ?? "\(error)")"
+            )
+        }
     }
 
     private func restore(_ request: Spine_V1_RestoreSettingsRequest, _ context: RequestContext)
@@ -178,6 +180,8 @@ package struct SettingsService: StoreService {
         else {
             throw EtcdError.malformed("the backup's settings are invalid")
         }
+        // The backup's records were written under UTC, or under a flag that it could not state.
+        settings.values[.timeZone] = settings.values[.timeZone] ?? follower.given[.timeZone]
         for (name, value) in settings.values { settings.values[name] = try checked(name, value) }
         guard try await !archive.servesAnyKeyspace() else {
             throw EtcdError.precondition(

@@ -13,8 +13,37 @@ struct SettingsState: Sendable {
     var flags: [NodeID: ClusterSettings] = [:]
     var members: [NodeID] = []
     var voters: [NodeID] = []
+    /// The `modRevision` of each stored base, of each member's flags, and of `ClusterSettings.newKey`.
+    var revisions: [Bytes: Revision] = [:]
 
     static func flagsKey(of member: NodeID) -> Bytes { flagsPrefix + "\(member)".utf8 }
+
+    /// The flags that a member uses and publishes, of those that it was given.
+    ///
+    /// A flag that overrode a stored base would strand its records, so it gives way. Release 0.5.0 let it override, and
+    /// then the records are in the flag's base: such a flag counts until the setting is stored again.
+    func accepted(_ given: ClusterSettings, of member: NodeID) -> ClusterSettings {
+        var accepted = given
+        if revisions[ClusterSettings.newKey] != nil, stored.values[.timeZone] == nil {
+            accepted.values[.timeZone] = given.values[.timeZone] ?? ClusterSettings.newTimeZone
+        }
+        for name in Name.bases {
+            guard let storedAt = revisions[name.key] else { continue }
+            let wasUsed: Bool =
+                flags[member]?.values[name] == given.values[name]
+                && revisions[Self.flagsKey(of: member)] ?? .none > storedAt
+            if !wasUsed || given[name] == stored[name] { accepted.values[name] = nil }
+        }
+        return accepted
+    }
+
+    var basesUnchanged: [Compare] {
+        Name.bases.map {
+            Compare(
+                range: .key($0.key), relation: .equal,
+                target: .modRevision(revisions[$0.key] ?? .none))
+        }
+    }
 
     /// The value that a member with these flags uses. Only a key turns encryption on.
     func value(of name: Name, with flags: ClusterSettings) -> String {
@@ -68,6 +97,9 @@ struct SettingsState: Sendable {
             state.flags[member] = try system.record(flagsKey(of: member)).flatMap {
                 ClusterSettings(parsing: String(decoding: $0.value, as: UTF8.self))
             }
+        }
+        for key in Name.bases.map(\.key) + members.map(flagsKey) + [ClusterSettings.newKey] {
+            state.revisions[key] = try system.record(key)?.modRevision
         }
         return state
     }

@@ -32,7 +32,12 @@ extension LevelManager {
         }
         // The directories of an offline restore start at level 2 or 4.
         let level = max(offers.min() ?? .one, levels.durable)
-        guard case .success(true) = await write(level: level, isHeld: false, over: state),
+        // Below level 4, a release without stored settings may take over.
+        let isNew: Bool = levels.durable == .one && level >= .four
+        let marks: [Operation] =
+            isNew ? [.put(PutRequest(key: ClusterSettings.newKey, value: []))] : []
+        guard
+            case .success(true) = await write(level: level, isHeld: false, over: state, with: marks),
             !absent.isEmpty
         else { return }
         logger.warning(

@@ -133,10 +133,12 @@ struct LevelManager: NodeComponent {
 
     /// - Returns: false when the level or the membership changed after `state` was read.
     func write(
-        level: ClusterLevel, isHeld: Bool, over state: UpgradeState
+        level: ClusterLevel, isHeld: Bool, over state: UpgradeState,
+        with others: [Operation] = []
     ) async -> Result<Bool, NodeError> {
-        let txn = state.record.replacing(
+        var txn = state.record.replacing(
             level: level, isHeld: isHeld, membershipRevision: state.membershipRevision)
+        txn.success += others
         return await proposer.submit(.operation(.txn(txn)), to: .system).flatMap { outcome in
             guard case .success(.operation(.txn(let result))) = outcome.result else {
                 return .failure(

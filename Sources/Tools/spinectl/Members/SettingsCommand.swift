@@ -154,11 +154,6 @@ struct SettingsSetCommand: AsyncParsableCommand {
             if name == ClusterSettings.Name.epsRefuse.rawValue {
                 warnOfDroppedRules(of: before ?? "")
             }
-            if name.hasSuffix("-base"), let before, before != value {
-                complain(
-                    "warning: no records were moved. The service no longer sees or protects those in \(before), opt-outs included. To go back: spinectl settings set \(name) \(before)"
-                )
-            }
         }
     }
 }

@@ -40,6 +40,8 @@ enum PartitionCallKind: Int {
     case service = 50
     /// Needs cluster level 6.
     case uniqueValues = 60
+    /// Needs cluster level 6.
+    case ownedRecord = 66
 
     var type: any PartitionCall.Type {
         switch self {
@@ -66,6 +68,7 @@ enum PartitionCallKind: Int {
         case .queue: QueueCall.self
         case .notes: NoteCall.self
         case .service: ServiceCall.self
+        case .ownedRecord: OwnedRecordCall.self
         case .review: ReviewCall.self
         case .holds: HoldsCall.self
         case .uniqueValues: UniqueValuesCall.self
