@@ -373,8 +373,16 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: any client may read and change every record"
+          summary: "{{ $labels.cluster }}: authentication is off, so whoever is served may read and change every record"
           runbook_url: docs/operations/alerts.md#spineauthenticationoff
+
+      - alert: SpineProtectionsOff
+        expr: spine_insecure{job="spined"} + spine_sandbox{job="spined"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} runs with --insecure or --sandbox"
+          runbook_url: docs/operations/alerts.md#spineprotectionsoff
 
       - alert: SpineLoginFailures
         expr: sum by (cluster) (increase(spine_auth_denials_total{job="spined", reason="login-failed"}[10m])) > 20

@@ -151,6 +151,8 @@ CASES = [
     Case("SpineCertificateExpiring", 9, 11, *flag(CERTIFICATE, 20 * DAY, 22 * DAY), ONE | {"use": "peer"}),
     critical("SpineCertificateExpiring", 1, 3, *flag(CERTIFICATE, 3 * DAY + 90, 22 * DAY), ONE | {"use": "peer"}),
     critical("SpineAuthenticationOff", 4, 6, *flag("spine_auth_enabled", 0, 1)),
+    *[critical("SpineProtectionsOff", 4, 6, [f"{one} 1x30", f"{other} 0x30"], [f"{one} 0x30", f"{other} 0x30"], ONE)
+      for one, other in (("spine_insecure", "spine_sandbox"), ("spine_sandbox", "spine_insecure"))],
     Case("SpineLoginFailures", 2, 10, [f"{FAILED_LOGINS} 0+3x30"], [f"{FAILED_LOGINS} 500+1x30", f"{NO_ISSUER} 0+99x30"]),
     Case("SpineTokenKeysExpiring", 9, 11, *flag("spine_token_keys_failing", 1, 0)),
     critical("SpineTokenIssuerUnavailable", 4, 7, [f"{NO_ISSUER} 0+5x30"], [f"{NO_ISSUER} 0 5x30", f"{FAILED_LOGINS} 0+5x30"],

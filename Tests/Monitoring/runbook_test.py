@@ -17,8 +17,14 @@ def no_targets(on_call):
         on_call.follow("SpineNotScraped", "etcd_server_id")
 
 
+def sandbox(on_call):
+    with on_call.watching(on_call.clusters.new(nodes=1, sandbox=True)):
+        on_call.follow("SpineProtectionsOff", "--sandbox")
+
+
 # The alerts that each scenario follows.
 SCENARIOS = {
+    sandbox: ["SpineProtectionsOff"],
     no_targets: ["SpineNotScraped"],
     cluster_faults.members: [
         "SpineMemberUnreachable", "SpineMemberDown", "SpineWritesWaitForZone", "SpineZoneRuleOverridden",

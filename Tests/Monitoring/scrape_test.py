@@ -64,7 +64,7 @@ def not_after(certificate):
 
 def watched(clusters):
     """A cluster with backups that has served the load, and its Prometheus."""
-    cluster = clusters.serving(SecuredCluster, flags=["--quota-backend-bytes", str(1 << 30), "--otlp-endpoint", otlp.Receiver().url])
+    cluster = clusters.serving(SecuredCluster, sandbox=False, flags=["--quota-backend-bytes", str(1 << 30), "--otlp-endpoint", otlp.Receiver().url])
     folder = cluster.folder
     cluster.enable_access_control({"service": ["records"]}, two_person=False)
     cluster.ctl("root").ok("backup", "enable", "--repository", folder / "repository", "--archive-interval", "1s",
