@@ -37,17 +37,17 @@ def upgrade_and_roll_back(trial: Trial) -> str:
 
     restart([first], new)
     commands.run_until_accepted(store.spinectl("upgrade", "hold", through=[first]))
-    _expect(store, first, level=1, held=True, supported=[1, 1, 5])
+    _expect(store, first, level=1, held=True, supported=[1, 1, 6])
     restart(rest, new)
-    _expect(store, first, level=1, held=True, supported=[5, 5, 5])
+    _expect(store, first, level=1, held=True, supported=[6, 6, 6])
     restart([first, *rest], old)
     restart([first], new)
-    _expect(store, first, level=1, held=True, supported=[1, 1, 5])
+    _expect(store, first, level=1, held=True, supported=[1, 1, 6])
     restart(rest, new)
-    _expect(store, first, level=1, held=True, supported=[5, 5, 5])
+    _expect(store, first, level=1, held=True, supported=[6, 6, 6])
     commands.run(store.spinectl("upgrade", "finalize"))
-    _expect(store, first, level=5, held=False, supported=[5, 5, 5])
-    return "9 restarts; the level stayed 1 under the hold and the rollback, and is 5 after finalize"
+    _expect(store, first, level=6, held=False, supported=[6, 6, 6])
+    return "9 restarts; the level stayed 1 under the hold and the rollback, and is 6 after finalize"
 
 
 def _expect(store: Spine, upgraded: Member, level: int, held: bool, supported: list[int]) -> None:
