@@ -18,10 +18,9 @@ SHARED = {"image": {**IMAGE, "tag": "sha256:" + "0" * 64, "pullSecrets": ["pull"
           "tolerations": [{"key": "spine", "operator": "Exists"}], "extraEnv": [{"name": "A", "value": "b: 'c'"}],
           "serviceAccount": {"annotations": {"example.org/role": "r"}}, "runAsUser": 1000650000}
 DRILL = {"repository": "s3://backups/spine", "signers": ["ed25519:abc"], "keysSecret": "keys"}
-STRICT, LENIENT = "--fhir-handling=strict", "--fhir-handling=lenient"
 GOOD = {
     "defaults": ("spine", {}),
-    "no protection": ("spine", {"tls": {"enabled": False}, "auth": {"enabled": False},
+    "no protection": ("spine", {"tls": {"enabled": False}, "auth": {"enabled": False}, "insecure": True,
                                 "networkPolicy": {"enabled": False}, "zones": {"source": "podLabel", "minimum": 1}}),
     "every option": ("spine", SHARED | {
         "replicas": 9, "ipv6": True, "logFormat": "json", "backup": BACKUP, "encryption": {"secret": "key"},
@@ -45,6 +44,8 @@ BAD = [
     ("spine", {"backup": BACKUP | {"recipients": ["AGE-SECRET-KEY-1QQ"]}}, "recipients"),
     ("spine", {"backup": BACKUP | {"archiveInterval": "16m"}}, "archiveInterval"),
     ("spine", {"extraArgs": ["--initial-cluster-state=new"]}, "extraArgs"),
+    ("spine", {"extraArgs": ["--insecure"]}, "extraArgs"),
+    ("spine", {"tls": {"enabled": False}}, "insecure=true"), ("spine", {"auth": {"enabled": False}}, "auth.enabled=true"),
     ("spine", {"storageMembers": {"replicas": 56}}, "replicas"),
     ("spine", {"storage": {"size": "900Gi", "initialSize": "1Ti"}}, "cannot shrink"),
     ("spine", {"shutdownDelaySeconds": 170}, "terminationGracePeriodSeconds"),
@@ -57,11 +58,6 @@ BAD = [
 
 def of_kind(objects, kind):
     return [item for item in objects if item["kind"] == kind]
-
-
-def handling_flags(stateful_set):
-    return [word for container in stateful_set["spec"]["template"]["spec"]["containers"]
-            for word in container.get("args", []) if word.startswith("--fhir-handling")]
 
 
 @pytest.mark.parametrize("name", GOOD)
@@ -91,10 +87,14 @@ def test_scripts_pass_shellcheck(folder):
     run("shellcheck", "--external-sources", *place.iterdir(), cwd=folder)
 
 
-def test_new_release_has_strict_fhir_handling():
-    """a new release has strict FHIR handling, unless extraArgs sets it"""
-    assert handling_flags(of_kind(render("spine", {}), "StatefulSet")[0]) == [STRICT]
-    assert handling_flags(of_kind(render("spine", {"extraArgs": [LENIENT]}), "StatefulSet")[0]) == [LENIENT]
+def test_only_the_value_insecure_opens_a_member():
+    """a member gets --insecure only from that value, and a release with client certificates alone does not need it"""
+    certificates_only = {"auth": {"enabled": False}, "tls": {"requireClientCertificates": True}}
+    for values, expected in (({}, False), (certificates_only, False), (GOOD["no protection"][1], True)):
+        (item,) = of_kind(render("spine", values), "StatefulSet")
+        flags = item["spec"]["template"]["spec"]["containers"][0]["args"]
+        assert ("--insecure" in flags) == expected, values
+    assert "--host-whitelist=spine,spine.records,spine.records.svc,spine.records.svc.cluster.local" in flags
 
 
 def test_no_zone_may_hold_a_majority():
@@ -194,11 +194,6 @@ def test_api_server_accepts_the_objects_and_limits_permissions(binaries, folder)
             "delete pods/spine-0": "yes", "patch persistentvolumeclaims/data-spine-8": "yes", "delete pods/other": "no",
             "delete persistentvolumeclaims/data-spine-0": "no", "patch statefulsets/spine": "no",
             "get secrets/spine-auth": "no", "create pods": "no"})
-
-    with check("an upgrade keeps strict FHIR handling, and does not turn it on"):
-        for extra, expected in (([], [STRICT]), ([LENIENT], [LENIENT]), ([], [])):
-            api.helm_upgrade("spine", "default", {"zones": {"source": "podLabel"}, "extraArgs": extra})
-            assert handling_flags(json.loads(run("kubectl", "get", "statefulset/spine", "-o", "json"))) == expected
 
 
 @pytest.mark.parametrize(("metrics", "unavailable", "expected"), [

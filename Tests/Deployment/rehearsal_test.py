@@ -24,14 +24,12 @@ class Life(Story):
         self.expect_waiting([0, 1], "has not reported an empty volume")
 
     def bootstrap(self):
-        """three pods found a cluster in their nodes' zones, and are ready only with authentication on"""
+        """three pods found a cluster in their nodes' zones, which has authentication before the setup Job runs"""
         job = next(pod for pod in self.kubelet.pods.values() if "setup" in pod.containers)
         self.kubelet.held = {job.name}
         job.containers["setup"].send(signal.SIGSTOP)
-        wait("an open cluster", lambda: self.release.ctl("status"))
-        probe = self.release.container(0).spec["readinessProbe"]["exec"]["command"]
-        wait("the probe's refusal", lambda: "authentication is off" in self.release.container(0).execute(*probe)[1])
-        assert not self.release.container(0).ready
+        rows = wait("a cluster", lambda: self.release.ctl("status"))
+        assert [(row["authentication"], row["flags"]) for row in rows] == [(True, [])] * 3, rows
         job.containers["setup"].send(signal.SIGCONT)
         self.writer.start()
         self.expect(3, replaced=[0, 1, 2])
@@ -43,6 +41,7 @@ class Life(Story):
     def secrets(self):
         """spined sees only its own peer key and no root password, encrypts, and gets a renewed peer certificate"""
         container = self.release.container(1)
+        wait("the end of the founding", lambda: "root-password" not in container.execute("ls", "/run/spine")[1])
         _, files = container.execute("find", "-L", "/etc/spine", "/run/spine/peer/", "-type", "f", "!", "-path", "*/..*")
         assert "root-password" not in files and "peers" not in files and "/run/spine/peer/tls.key" in files, files
         assert "\nspine_encryption_enabled 1\n" in container.execute("curl", "-s", "localhost:2381/metrics")[1]

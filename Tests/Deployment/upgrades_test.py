@@ -102,6 +102,10 @@ class Upgrades(Story):
         wait("the refusal", lambda: "no-such-flag" in self.release.log(2))
         self.expect_stops(["spine-2"])
 
+    def open_release(self):
+        """an upgrade that would leave the members open fails, and names the value that accepts it"""
+        assert "insecure=true" in self.refused(auth={"enabled": False}, tls={"requireClientCertificates": False})
+
     def corrected_setting(self):
         """the corrected upgrade repairs that pod, and --wait returns after the last one"""
         self.release.upgrade("--wait", "--timeout=9m", extraArgs=VALUES["extraArgs"])
@@ -209,9 +213,9 @@ class Upgrades(Story):
         self.expect(5)
 
 
-STEPS = [Upgrades.install, Upgrades.member_down, Upgrades.member_back, Upgrades.bad_setting, Upgrades.corrected_setting,
-         Upgrades.grow, Upgrades.add_storage, Upgrades.restart_both, Upgrades.absent_member, Upgrades.storage_volume,
-         Upgrades.fill_storage, Upgrades.remove_storage, Upgrades.crowded_zone, Upgrades.lost_zone]
+STEPS = [Upgrades.install, Upgrades.member_down, Upgrades.member_back, Upgrades.bad_setting, Upgrades.open_release,
+         Upgrades.corrected_setting, Upgrades.grow, Upgrades.add_storage, Upgrades.restart_both, Upgrades.absent_member,
+         Upgrades.storage_volume, Upgrades.fill_storage, Upgrades.remove_storage, Upgrades.crowded_zone, Upgrades.lost_zone]
 
 
 @needs_root

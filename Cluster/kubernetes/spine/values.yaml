@@ -66,6 +66,10 @@ auth:
   # A Secret with root-password and operator-password. Default: NAME-auth.
   secret: ""
 
+# Serve clients and peers without authenticating them (spined --insecure). tls.enabled=false needs it, and so does
+# auth.enabled=false without client certificates.
+insecure: false
+
 encryption:
   # A Secret with key and, during a rotation, previous-key. Empty disables encryption at rest.
   secret: ""
@@ -114,7 +118,6 @@ minReadySeconds: 10
 # text or json.
 logFormat: text
 # More spined flags, such as --auto-compaction-retention=72h.
-# A new release gets --fhir-handling=strict unless that flag is given here.
 extraArgs: []
 extraEnv: []
 extraVolumes: []

@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034
 # Shared by the chart's scripts. The image has no jq, so JSON is read with regular expressions; every value that they
 # extract is a name, a URL or a number.
 
@@ -6,6 +6,9 @@
 FOUNDERS=3
 PODS_MAX=9
 STORAGE_PODS_MAX=55
+# While the first file exists, manage.sh keeps root's password in the second.
+ROOT_REQUEST=/run/spine/needs-root-password
+ROOT_PASSWORD=/run/spine/root-password
 ACCOUNT=/var/run/secrets/kubernetes.io/serviceaccount
 
 log() { echo "${0##*/}: $*" >&2; }
@@ -61,10 +64,10 @@ members_kept() {
     echo "$count"
 }
 
-# Prints the password of `root` or `operator`, without the byte order mark and spaces that an editor may add.
+# password root|operator [DIRECTORY]: prints it without the byte order mark and spaces that an editor may add.
 password() {
     local text
-    text=$(<"/etc/spine/auth/$1-password")
+    text=$(<"${2:-/etc/spine/auth}/$1-password")
     read -r text <<<"${text#$'\xef\xbb\xbf'}"
     echo "${text%$'\r'}"
 }

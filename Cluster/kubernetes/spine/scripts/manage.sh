@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs beside spined. Hands it its own peer certificate, and removes the members that scaling down has made surplus.
+# Runs beside spined. Hands it its own peer certificate, and root's password while it founds the cluster. Removes the
+# members that scaling down has made surplus.
 set -uo pipefail
 # shellcheck source=Cluster/kubernetes/spine/scripts/common.sh
 . "${0%/*}/common.sh"
@@ -30,6 +31,16 @@ install_peer_certificate() {
     [ -z "$previous" ] || rm -r "$previous"
     installed=$digest
     log "installed the peer certificate"
+}
+
+lend_root_password() {
+    if [ ! -e "$ROOT_REQUEST" ]; then
+        rm -f "$ROOT_PASSWORD"
+    elif [ ! -e /etc/spine/root/root-password ]; then
+        log "waiting for root-password in the Secret of auth.secret"
+    else
+        (umask 077 && password root /etc/spine/root >"$ROOT_PASSWORD.next") && mv "$ROOT_PASSWORD.next" "$ROOT_PASSWORD"
+    fi
 }
 
 # remove_surplus STATEFULSET PODS-MAX: removes at most one member, the highest surplus ordinal. The cluster refuses a
@@ -64,6 +75,7 @@ remove_surplus() {
 while true; do
     [ "$SCHEME" = http ] || install_peer_certificate
     if is_founder "$POD_NAME"; then
+        lend_root_password
         remove_surplus "$CLUSTER" "$PODS_MAX"
         remove_surplus "$CLUSTER-storage" "$STORAGE_PODS_MAX"
     fi

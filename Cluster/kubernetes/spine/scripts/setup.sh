@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The setup Job: turns authentication on, and then runs `backup enable` with the given options, if there are any.
-# Every step can be repeated.
+# The setup Job: creates the chart's user, and then runs `backup enable` with the given options, if there are any. It
+# also turns authentication on in a release that was installed without it. Every step can be repeated.
 set -uo pipefail
 # shellcheck source=Cluster/kubernetes/spine/scripts/common.sh
 . "${0%/*}/common.sh"

@@ -11,6 +11,8 @@ set -euo pipefail
 
 DATA=/var/lib/spine/data
 TICKET=/var/lib/spine/ticket
+# On the volume, because a founder may restart before the cluster has created root.
+FOUNDING=/var/lib/spine/founding
 BOOTSTRAP=/api/v1/namespaces/$NAMESPACE/configmaps/$CLUSTER-bootstrap
 ORDINAL=${POD_NAME##*-}
 PEER_URL=$(peer_url "$POD_NAME")
@@ -71,6 +73,7 @@ found() {
         log "not founding a cluster: it was founded before, with another volume"
         return 1
     fi
+    touch "$FOUNDING" && sync "${FOUNDING%/*}" || return 1
     for ((i = 0; i < FOUNDERS; i++)); do initial+=",$CLUSTER-$i=$(peer_url "$CLUSTER-$i")"; done
     cluster_flags=(--initial-cluster-state new --initial-cluster "${initial#,}" --initial-cluster-token "$founders")
     log "founding the cluster"
@@ -161,6 +164,22 @@ if [ -e "$TICKET" ]; then
         until [ -e "$DATA/origin" ]; do sleep 0.1; done
         rm "$TICKET"
     ) &
+fi
+
+# A new cluster serves no client before authentication is on. After that, this container has no password of root.
+if [ -e "$FOUNDING" ] && [ -d /etc/spine/auth ]; then
+    touch "$ROOT_REQUEST"
+    until [ -e "$ROOT_PASSWORD" ]; do
+        log "waiting for root's password from the container \"manager\""
+        pause 1
+    done
+    cluster_flags+=(--initial-root-password-file "$ROOT_PASSWORD")
+    (
+        until bash "${0%/*}/ready.sh" >/dev/null 2>&1; do sleep 1; done
+        rm "$FOUNDING" "$ROOT_REQUEST"
+    ) &
+else
+    rm -f "$FOUNDING" "$ROOT_REQUEST"
 fi
 
 # Release 0.2.0 has no shutdown delay, and must still start after a rollback of the image.

@@ -7,15 +7,6 @@
 {{- $name -}}
 {{- end -}}
 
-{{/* Not empty if the chart passes --fhir-handling=strict: a new release gets it, and an upgrade keeps what it has. */}}
-{{- define "spine.addsStrictHandling" -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "spine.name" .) -}}
-{{- $wasStrict := contains "--fhir-handling=strict" (toJson (dig "spec" "template" "spec" "containers" list $running)) -}}
-{{- if and (or (not $running) $wasStrict) (not (contains "--fhir-handling" (toJson .Values.extraArgs))) -}}
-true
-{{- end -}}
-{{- end -}}
-
 {{- define "spine.releaseLabels" -}}
 app.kubernetes.io/name: spine
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

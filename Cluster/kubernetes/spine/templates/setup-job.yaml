@@ -30,7 +30,7 @@ spec:
 {{- end -}}
 
 {{- if or .Values.auth.enabled .Values.backup.repository -}}
-# Not a hook: `helm install --wait` runs those after the pods are ready, and readiness waits for this Job.
+# Not a hook: `helm install --wait` runs those after the pods are ready, and a pod that joins needs this Job's user.
 apiVersion: batch/v1
 kind: Job
 metadata:

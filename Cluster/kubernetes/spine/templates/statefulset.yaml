@@ -126,8 +126,14 @@ spec:
             {{- if eq .Values.logFormat "json" }}
             - --log-format=json
             {{- end }}
-            {{- if include "spine.addsStrictHandling" . }}
-            - --fhir-handling=strict
+            {{- if not .Values.auth.enabled }}
+            {{- /* Without authentication, a member serves HTTP only under names that it knows. */}}
+            {{- $short := include "spine.name" . }}
+            {{- $service := printf "%s.%s" $short .Release.Namespace }}
+            - --host-whitelist={{ $short }},{{ $service }},{{ $service }}.svc,{{ $service }}.svc.{{ .Values.clusterDomain }}
+            {{- end }}
+            {{- if .Values.insecure }}
+            - --insecure
             {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
@@ -185,10 +191,22 @@ spec:
             {{- if .Values.tls.enabled }}
             - {name: peers, mountPath: /etc/spine/peers, readOnly: true}
             {{- end }}
+            {{- if and $isVoter .Values.auth.enabled }}
+            - {name: root, mountPath: /etc/spine/root, readOnly: true}
+            {{- end }}
       volumes:
         {{- include "spine.scriptVolumes" (list . (list "operator")) | nindent 8 }}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
+        {{- if and $isVoter .Values.auth.enabled }}
+        - name: root
+          secret:
+            secretName: {{ include "spine.authSecret" . | quote }}
+            defaultMode: 288
+            # Only founding needs it.
+            optional: true
+            items: [{key: root-password, path: root-password}]
+        {{- end }}
         {{- if .Values.tls.enabled }}
         - name: server
           secret: {secretName: {{ include "spine.serverSecret" . | quote }}, defaultMode: 288}
@@ -226,6 +244,13 @@ spec:
 {{- end -}}
 {{- end -}}
 
+{{- if not .Values.insecure }}
+{{- if not .Values.tls.enabled }}
+{{- fail "with tls.enabled=false, whoever reaches a peer port can act as a member: to accept that, set insecure=true" }}
+{{- else if not (or .Values.auth.enabled .Values.tls.requireClientCertificates) }}
+{{- fail "with auth.enabled=false, any client may read and change every record: set auth.enabled=true and create its Secret, or set insecure=true" }}
+{{- end }}
+{{- end }}
 {{- include "spine.statefulSet" (list . "member" .Values) }}
 {{- $name := printf "%s-storage" (include "spine.name" .) }}
 {{- $storage := include "spine.storageMembers" . | fromJson }}
