@@ -1,16 +1,6 @@
-# Fixed at the first apply: a new cluster rejects unknown FHIR parameters, and an older one keeps ignoring them.
-resource "terraform_data" "fhir_handling" {
-  input = var.bootstrap ? "strict" : "lenient"
-
-  lifecycle {
-    ignore_changes = [input]
-  }
-}
-
 locals {
   settings = merge({
-    log-format    = "json"
-    fhir-handling = terraform_data.fhir_handling.input
+    log-format = "json"
     # Two failed health checks take 10 s, and the load balancer needs some more to act on them.
     shutdown-delay = "25s"
   }, var.settings)
@@ -42,7 +32,9 @@ locals {
       peer-trusted-ca-file  = "/run/spine-secrets/peer-ca.pem"
       peer-client-cert-auth = true
       encryption-key-file   = "/run/spine-secrets/encryption-key"
-    })
+      }, var.bootstrap && can(local.voters[name]) ? {
+      initial-root-password-file = "/run/spine-secrets/root-password"
+    } : {})
   }
 
   install_packages = templatefile("${path.module}/templates/install-packages.sh.tftpl", {

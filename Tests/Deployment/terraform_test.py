@@ -162,9 +162,11 @@ def test_replacement_keeps_volume_and_interface(events):
 
 
 @with_provider
-def test_later_instance_keeps_strict_fhir_handling(events):
-    """a new cluster has strict FHIR handling, which a later instance keeps"""
-    assert '"fhir-handling": "strict"' in user_data(events, "replace", "n2")
+def test_only_founders_get_the_root_password(events):
+    """the founders create root at their first start, and later instances are not given its password"""
+    key = '\n"initial-root-password-file": '
+    assert [key in item["values"]["user_data"] for item in created(events) if item["type"] == "aws_instance"] == [True] * 3
+    assert key not in user_data(events, "replace", "n2") + user_data(events, "grow", "s1")
 
 
 @with_provider

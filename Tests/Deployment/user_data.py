@@ -137,9 +137,10 @@ def blank_disk(path):
     return path
 
 
-def store_certificates(tls, name):
+def store_certificates(tls, name, has_password=True):
     """Runs the manual's `tar` command."""
     command = re.search(r"tar -C tls .*\\\n.*", (ROOT / "docs" / "operations" / "aws.md").read_text())[0]
+    command = command if has_password else command.replace(" root-password", "")
     run("bash", "-c", f"n={name}; {command}", cwd=tls.parent)
     AWS.archive = (tls / f"{name}.tgz").read_bytes()
 
@@ -204,26 +205,36 @@ def check_user_data(binaries, folder, first, replacement, storage):
     run(binaries / "spinectl", "cert", "create", "--dir", tls, "--member",
         ",".join(f"{name}=https://{address}:2380" for name, address in ADDRESSES.items()))
 
-    def ctl(name, *words):
-        return run(binaries / "spinectl", *words, "--cacert", tls / "ca.pem",
-                   "--endpoints", f"https://{ADDRESSES[name]}:2379")
+    password = secrets.token_hex(24)
+    (tls / "root-password").write_text(f"{password}\n")
+    (folder / "login").write_text(f"root:{password}\n")
 
-    def boot(name, script):
+    def anonymous(name, *words):
+        return binaries / "spinectl", *words, "--cacert", tls / "ca.pem", "--endpoints", f"https://{ADDRESSES[name]}:2379"
+
+    def ctl(name, *words):
+        return run(*anonymous(name, *words), "--credentials", folder / "login")
+
+    def boot(name, script, is_founder=False):
         instances[name] = Instance(binaries, folder, name, script, folder / f"{name}.img")
         run(*instances[name].boot)
-        store_certificates(tls, name)
+        store_certificates(tls, name, has_password=False)
+        if is_founder:
+            assert "has no file root-password" in refusal(*instances[name].fetch_secrets())
+            store_certificates(tls, name)
         instances[name].start()
 
     def member_ids():
         return {row["name"]: row["id"] for row in json.loads(ctl("n1", "member", "list", "--output", "json"))}
 
     instances = {}
-    with check("three instances format their disks and found an encrypted cluster in three zones"):
+    with check("three instances format their disks and found an encrypted cluster in three zones, with authentication"):
         for name, script in first.items():
             blank_disk(folder / f"{name}.img")
-            boot(name, script)
+            boot(name, script, is_founder=True)
         for instance in instances.values():
             instance.wait_ready()
+        assert "needs a user" in refusal(*anonymous("n1", "put", "allergy", "none"))
         ctl("n1", "put", "allergy", "penicillin")
         wait("three zones", lambda: all(f"eu-west-2{zone}" in ctl("n1", "zones") for zone in "abc"))
         assert "\nspine_encryption_enabled 1\n" in run("curl", f"http://{ADDRESSES['n1']}:2381/metrics")

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Puts the member's certificates and its key for encryption at rest into /run/spine-secrets, which is in memory.
+# Puts the member's certificates, its key for encryption at rest and a founder's first password of root into
+# /run/spine-secrets, which is in memory.
 #
 # This runs as root, but from spined's unit, whose HOME and working directory are on the volume that spined writes. The
 # AWS CLI would load its configuration, aliases and Python modules from there. So the environment is dropped, and only
@@ -30,6 +31,19 @@ aws secretsmanager get-secret-value --secret-id "$TLS_SECRET" --query SecretBina
 for file in ca.pem server.pem server-key.pem peer-ca.pem peer.pem peer-key.pem; do
     tar --extract --gzip --to-stdout --file "$new/.archive" "$file" >"$new/$file"
 done
+
+# Renewed certificates come without the password, which only the first start needs.
+if grep --quiet '^"initial-root-password-file":' /etc/spine/spined.yaml; then
+    if tar --list --gzip --file "$new/.archive" root-password >/dev/null 2>&1; then
+        tar --extract --gzip --to-stdout --file "$new/.archive" root-password >"$new/root-password"
+    elif as_spine test -e /var/lib/spine/data/origin; then
+        sed --in-place '/^"initial-root-password-file":/d' /etc/spine/spined.yaml
+        rm --force "$SECRETS/root-password"
+    else
+        echo "$TLS_SECRET has no file root-password, which a new cluster needs; store the secret again with it" >&2
+        exit 1
+    fi
+fi
 
 # The key is kept on the data volume, wrapped by KMS, so that it moves to the next instance.
 if ! as_spine test -e "$WRAPPED"; then

@@ -32,8 +32,8 @@ run "properties" {
   command = plan
 
   assert {
-    condition     = local.settings["fhir-handling"] == "lenient"
-    error_message = "A cluster that exists already must keep its FHIR handling."
+    condition     = !anytrue([for keys in local.configuration : can(keys["initial-root-password-file"]) || can(keys["insecure"])])
+    error_message = "Only founders get root's password, and no member is insecure."
   }
   assert {
     condition = alltrue([for index, name in ["n1", "n2", "n3"] :
