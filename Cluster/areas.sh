@@ -95,6 +95,7 @@ console                   browser apart  Tests/Console/browser_test.py
 console-routes            -       apart  Tests/Console/routes_test.py
 console-cluster           -       apart  Tests/Console/cluster_test.py
 load-balancer             -       apart  Tests/Deployment/balancer_test.py
+by-hand                   -       apart  Tests/Deployment/by_hand_test.py
 charts                    -       apart  Tests/Deployment/charts_test.py
 terraform                 -       online Tests/Deployment/terraform_test.py
 differential              -       online Tests/Differential/differential_test.py

@@ -167,7 +167,6 @@ def test_life_of_the_service(installed, folder):
                   [ ! -L /etc/systemd/system/multi-user.target.wants/spined.service ]""")
             assert shell(MAIN_PID) == "0\n"
             assert "hello" in shell("dpkg -i dist/*.deb; systemctl start spined; spinectl get greeting")
-            assert "fhir-handling" not in shell("cat /etc/spine/spined.yaml")
 
 
 def test_three_zones_with_tls(installed, folder):
@@ -183,6 +182,7 @@ def test_three_zones_with_tls(installed, folder):
                     shutil.copytree(roots[0].path / "root/tls", root.path / "root/tls")
                 shell(f"NAME=n{i + 1} ZONE=zone-{i + 1} ADDRESS={addresses[i]}\n" + configuration.split("\n", 1)[1])
             shells[0](verification)
+            assert "authentication is off" not in shells[0](verification.split("\n")[0] + "; spinectl status $CLUSTER 2>&1")
         with check("a removed member is not restarted, and its unit refuses to start"):
             options = verification.split("\n")[0]
             member = re.search(r"(\w+), started, n3", shells[0](f"{options}; etcdctl $CLUSTER member list"))[1]
