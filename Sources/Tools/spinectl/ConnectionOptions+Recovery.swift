@@ -3,6 +3,7 @@ import Diagnosis
 import OperatorTools
 import RecoveryTools
 import SpineClient
+import Surveys
 
 extension ConnectionOptions: ClusterAccess {
     func client(keyspace: String, as credentials: SpineClient.Credentials?) throws -> SpineClient {
