@@ -9,12 +9,14 @@ import queue
 import socket
 import ssl
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 from Harness.calls import eventually, failure
 from Harness.checks import check
-from Harness.cluster import PARTITIONED, log
+from Harness.cluster import LONG_BASES, PARTITIONED, log
 from Harness.faults import Faults
 from lib import auth, fhir
 from lib.certificates import Authority
@@ -123,7 +125,7 @@ def test_another_host_is_served_only_while_authentication_is_on(clusters, other_
         assert next(watch)["created"]
         users.ctl("root").ok("auth", "disable", "--endpoints", node.client)
         cluster.ok("put", "k", "secret")
-        assert failure(next, watch)[0] == "UNAUTHENTICATED"
+        assert failure(next, watch)[0] == "UNAVAILABLE"
         requests.put(None)
         assert "--insecure" in failure(client.get, b"k")[1]
         assert_refused(node, bearer=login)
@@ -135,6 +137,7 @@ def test_another_host_is_served_only_while_authentication_is_on(clusters, other_
         assert "secret" in outside.ok("get", "k").stdout
 
 
+@pytest.mark.full
 def test_a_member_that_does_not_know_of_authentication_serves_no_other_host(clusters, other_host):
     cluster = exposed(clusters, nodes=3)
     faults = Faults(cluster)
@@ -152,19 +155,43 @@ def test_a_member_that_does_not_know_of_authentication_serves_no_other_host(clus
             cluster.ok(*words, at=first, stdin=PASSWORD)
         for moment in ("cut off", "restarted without a quorum"):
             with check(moment):
-                eventually("503", lambda: not third.running() or port_in_use(third.client_port) and ask(third, "fhir", "fhir/Patient").status == 503)
+                eventually("503", lambda: ask(third, "fhir", "fhir/Patient").status == 503)
                 code, message = failure(remote(third).get, b"k", serializable=True)
                 assert code == "UNAVAILABLE" and "until a quorum confirms" in message
                 assert ask(third, "client", "v3/kv/range").status == 503
             if moment == "cut off":
                 cluster.kill([third])
                 cluster.start([third])
-                eventually("its ports", lambda: "serving" in third.log_tail(3) or port_in_use(third.fhir_port))
+                eventually("its ports", lambda: port_in_use(third.fhir_port))
     with check("once it knows, it serves and forwards for users"):
         login = cluster.ctl(first, environment={"SPINE_USER": "root", "SPINE_PASSWORD": PASSWORD}).ok("auth", "token").stdout.strip()
         for node in cluster.nodes:
             eventually("a search", lambda node=node: ask(node, "fhir", "fhir-one/Patient", bearer=login).status == 200)
             remote(node, login, "one").put(b"k", b"v", timeout=30)
+
+
+@pytest.mark.full
+def test_no_request_slips_through_while_authentication_is_switched(clusters, other_host):
+    cluster = with_password(exposed(clusters, nodes=3)).serve()
+    root, done = as_root(cluster), threading.Event()
+    root.ok("keyspace", "create", "fhir-one", "--replicas", 1)
+
+    def hammer(node):
+        client, seen = remote(node, keyspace="fhir-one"), set()
+        with closing(fhir.Server(f"http://{OTHER}:{node.fhir_port}/fhir-one")) as server:
+            while not done.is_set():
+                seen |= {server.get("Patient").status, failure(client.get, b"k", timeout=60)[0]}
+        return seen
+
+    with ThreadPoolExecutor() as pool:
+        hammers = [pool.submit(hammer, node) for node in cluster.nodes]
+        try:
+            for verb in ("disable", "enable") * 10:
+                root.ok("auth", verb)
+        finally:
+            done.set()
+    for each in hammers:
+        assert {401, 403, "PERMISSION_DENIED"} <= each.result() and 200 not in each.result()
 
 
 def test_a_proxy_on_this_host_does_not_make_its_clients_local(clusters):
@@ -201,7 +228,8 @@ def test_every_http_client_must_use_one_of_the_members_names(clusters):
     assert set(under("rebound.example", [("client", path) for path in HEALTH]).values()) == {200}
     cluster.flags = ["--host-whitelist", "*"]
     cluster.restart(node)
-    assert under("rebound.example") == served
+    # Only browsers use the console's data.
+    assert under("rebound.example") == served | {"console/api/cluster": 403, "console/api/fhir/Patient": 403}
 
 
 def test_a_client_certificate_authenticates_another_host_unless_an_issuer_is_configured(clusters, other_host, folder):
@@ -223,7 +251,7 @@ def issuer(folder):
     return [*CLAIM_FLAGS, "--fhir-jwks", folder / "jwks.json"]
 
 
-@pytest.mark.parametrize("base", ["fhir", PARTITIONED])
+@pytest.mark.parametrize("base", LONG_BASES)
 def test_an_issuer_is_enforced_while_authentication_is_off(clusters, folder, base):
     cluster = clusters.serving(nodes=1, sandbox=False, flags=issuer(folder))
     node, audience = cluster.nodes[0], "urn:spine:fhir" + ("" if base == "fhir" else f"/{base}")
@@ -308,7 +336,7 @@ def as_root(cluster, password=PASSWORD):
     return cluster.ctl(environment={"SPINE_USER": "root", "SPINE_PASSWORD": password})
 
 
-def with_password(cluster, content=f"{PASSWORD}\n".encode()):
+def with_password(cluster, content=b"correct horse\n"):
     (cluster.folder / "password").write_bytes(content)
     cluster.flags = ["--initial-root-password-file", cluster.folder / "password"]
     return cluster
@@ -317,11 +345,7 @@ def with_password(cluster, content=f"{PASSWORD}\n".encode()):
 def test_a_new_cluster_has_its_root_password_before_it_serves(clusters):
     cluster = with_password(clusters.new(nodes=3, sandbox=False), f"\ufeff{PASSWORD}\r\n".encode())
     first = cluster.nodes[0]
-    with check("a founder without a quorum opens no port, and can be stopped or crash"):
-        cluster.start([first])
-        eventually("its warning", lambda: "until root has been created" in log(first))
-        assert not port_in_use(first.client_port) and not port_in_use(first.fhir_port)
-        assert not cluster.stop([first]) and "] serving" not in log(first)
+    with check("a founder crashes before it has a quorum"):
         cluster.start([first])
         eventually("its peer port", lambda: port_in_use(first.peer_port))
         cluster.kill()
@@ -344,6 +368,16 @@ def test_a_new_cluster_has_its_root_password_before_it_serves(clusters):
         assert "--initial-root-password-file has no effect" in log(first)
 
 
+@pytest.mark.full
+def test_a_founder_without_a_quorum_opens_no_client_port_and_can_be_stopped(clusters):
+    cluster = with_password(clusters.new(nodes=3, sandbox=False))
+    first, = cluster.start(cluster.nodes[:1])
+    eventually("its warning", lambda: "until root has been created" in log(first))
+    assert not port_in_use(first.client_port) and not port_in_use(first.fhir_port)
+    first.process.terminate()
+    assert first.process.wait(60) == 0 and "clients=" not in log(first)
+
+
 def test_a_joining_member_does_not_set_the_password(clusters):
     cluster = with_password(clusters.serving(nodes=1, sandbox=False))
     node = cluster.new_node()
@@ -362,6 +396,7 @@ def test_the_password_file_must_hold_a_password(clusters):
     assert "No such file" in refusal(cluster)
 
 
+@pytest.mark.full
 def test_a_cluster_with_a_first_password_takes_a_restore(clusters, folder):
     source = with_password(clusters.new(nodes=1, sandbox=False), b"old").serve()
     for words in (["put", "k", "restored"], ["user", "create", "service", "--no-password"], ["backup", "create", folder / "point"]):
