@@ -26,6 +26,8 @@ def prescribe(cluster: SecuredCluster, tampers: bool) -> None:
     if tampers:
         prescriptions.first_item(order)["dispenseRequest"]["quantity"]["value"] = 280
         print("Changed the quantity to 280")
+        print("Refused:", client.refused(prescriptions.PRESCRIBE, order, "INVALID_VALUE")["issue"][0]["diagnostics"])
+        return
     for issue in client.ok("POST", prescriptions.PRESCRIBE, order)["issue"]:
         print(issue.get("diagnostics", "Ordered"))
     response = client.ok("POST", prescriptions.RELEASE, new.release(sample.PHARMACY))

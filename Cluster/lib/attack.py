@@ -113,7 +113,7 @@ class Scene:
         cluster = self.cluster
         if self.base == PARTITIONED:
             cluster.ctl("root").ok("keyspace", "create", self.base, "--partitions", PARTITIONS, "--replicas", 1, *endpoints(cluster))
-            with closing(fhir.Server(f"{services.origin(cluster.nodes[0])}/{self.base}")) as server:
+            with closing(fhir.Server(f"{services.origin(cluster.nodes[0])}/{self.base}", token=cluster.fhir_token(base=self.base))) as server:
                 reindexing.wait_complete(server, 60)
             cluster.ctl("root").ok("settings", "set", "eps-base", self.base, *endpoints(cluster))
         with closing(auth.connect(cluster.nodes[0].endpoint, None)) as client:
@@ -125,6 +125,8 @@ class Scene:
                 client.call("UserAdd", {"name": user.encode(), "password": cluster.password_file(user).read_bytes().strip()}, 60)
                 for role in ("root", *SERVICE_ROLES):
                     client.call("UserGrantRole", {"user": user.encode(), "role": role.encode()}, 60)
+        cluster.verify_signatures()
+        self.signer = cluster.prescriber()
         cluster.enable_access_control({}, auditing="writes", limits=False, two_person=False)
         self.team = cluster.ctl(TEAM)
 
@@ -174,10 +176,10 @@ class Scene:
     def _connect(self) -> "closing[Any]":
         return closing(auth.connect(self.cluster.nodes[0].endpoint, self._token()))
 
-    def send(self, method: str, path: str, body: JSON | None = None) -> Any:
+    def send(self, method: str, path: str, body: JSON | None = None, headers: dict[str, str] | None = None) -> Any:
         """A path without a leading slash is within the base."""
         client = services.Client(self.cluster.nodes, self._token())
-        response = client.send(method, path if path.startswith("/") else f"/{self.base}/{path}", body)
+        response = client.send(method, path if path.startswith("/") else f"/{self.base}/{path}", body, headers)
         if response.status not in (200, 201, 204):
             raise ClusterError(f"{method} {path} by {self.actor} got {response.status}: {response.body[:600]!r}")
         return json.loads(response.body or b"null")
@@ -226,7 +228,7 @@ class Scene:
 
     def merge(self) -> None:
         source, target = self.chance.sample(self.patients, 2)
-        self.send("POST", f"Patient/$merge?source-patient={source}&target-patient={target}")
+        self.send("POST", f"Patient/$merge?source-patient={source}&target-patient={target}", headers={"X-Merge-Override": "a change of name"})
         self.patients.remove(source)
         self._record(self.base, source, {"linked": True})
         # A merge joins the fates of its two records.
@@ -237,7 +239,8 @@ class Scene:
         self.count += 1
         number = next(demographics.numbers(str(9990700000 + 100 * self.count)))
         each = Prescription(prescriptions.prescription_id(0x10000 + self.count, PRACTICE), number, PRACTICE)
-        self.send("POST", PRESCRIBE, each.order())
+        assert self.signer
+        self.send("POST", PRESCRIBE, self.signer.signed_locally(each.order()))
         self._record(self.base, task(each), {"status": services.READY})
         if not self.is_forged:
             self.open_prescriptions.append((each, services.READY))

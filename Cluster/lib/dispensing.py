@@ -6,6 +6,7 @@ from . import prescriptions, services
 from .clinical import BORN, FAMILY, GIVEN, NUMBER
 from .cluster import Node
 from .prescriptions import CLAIM, DISPENSE, PRESCRIBE, RELEASE, Prescription
+from .signing import Signer
 
 PRACTICE, PHARMACY, RIVAL = "Y99999", "FA123", "FB456"
 
@@ -13,13 +14,20 @@ PRACTICE, PHARMACY, RIVAL = "Y99999", "FA123", "FB456"
 class Dispensing:
     """Three prescriptions of the demo's patient."""
 
-    def __init__(self, nodes: Sequence[Node]) -> None:
-        self.client = services.Client(nodes)
+    def __init__(self, nodes: Sequence[Node], signer: Signer) -> None:
+        self.client, self.signer = services.Client(nodes), signer
         self.earlier, self.new, self.held = (
             Prescription(prescriptions.prescription_id(serial, PRACTICE), NUMBER, PRACTICE, person=(FAMILY, GIVEN, "female", BORN))
             for serial in (1, 2, 3))
         self.expected = {self.earlier.id: services.CLAIMED, self.new.id: services.CLAIMED,
                          self.held.id: services.WITH_DISPENSER}
+
+    def refuse_forgery(self) -> None:
+        """The first prescription, with a quantity that was changed after signing."""
+        order = self.signer.signed(self.client, self.earlier.order())
+        prescriptions.first_item(order)["dispenseRequest"]["quantity"]["value"] *= 10
+        self.client.refused(PRESCRIBE, order, "INVALID_VALUE")
+        self.client.check_statuses(NUMBER, {})
 
     def begin(self) -> None:
         self._order_and_release(self.earlier)
@@ -48,7 +56,7 @@ class Dispensing:
         client.check_statuses(NUMBER, self.expected | {self.held.id: services.CLAIMED})
 
     def _order_and_release(self, prescription: Prescription) -> None:
-        self.client.ok("POST", PRESCRIBE, prescription.order())
+        self.client.ok("POST", PRESCRIBE, self.signer.signed(self.client, prescription.order()))
         self.client.release(prescription, PHARMACY)
 
     @staticmethod

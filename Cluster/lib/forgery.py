@@ -38,7 +38,7 @@ class Forgery:
         """`recover` takes the value of --exclude, and returns the report."""
         self.try_without_key()
         say("2. With only a prescriber's stolen token, an attacker invents a signature, copies a real one, and signs with a "
-            "certificate of their own. No pharmacy can release or dispense these orders.")
+            "certificate of their own. Each order is refused.")
         real = self.attack()
         say(f"   With a prescriber's token and signing key, the attacker forges {FORGED} prescriptions and cancels a real one, "
             "while honest prescribing goes on.")
@@ -61,15 +61,12 @@ class Forgery:
         seen = self.signer.signed(client, real.order())["entry"][-1]["resource"]["signature"][0]
         copied["entry"][-1]["resource"]["signature"][0].update(when=seen["when"], data=seen["data"])
         for order in (invented, copied, Authority.create(self.cluster.folder / "attacker").issue().signed(client, own)):
-            client.ok("POST", PRESCRIBE, order)
+            client.refused(PRESCRIBE, order, "INVALID_VALUE")
         self.check_attempts(self.pharmacy)
 
     def check_attempts(self, pharmacy: services.Client) -> None:
         for each in self.attempts:
-            response = pharmacy.ok("POST", RELEASE, each.release(PHARMACY))
-            if prescriptions.released(response) or "Signature is invalid." not in str(response):
-                raise ClusterError(f"{each.id} was forged without a key, but its release returned {response}")
-            pharmacy.refused(DISPENSE, each.dispense(PHARMACY), "INVALID_STATE_TRANSITION")
+            pharmacy.refused(RELEASE, each.release(PHARMACY), "RESOURCE_NOT_FOUND")
 
     def order(self, practice: str, source: str | None = None) -> Prescription:
         prescription = Prescription(prescriptions.prescription_id(next(self.serials), practice), PATIENT, practice,

@@ -8,7 +8,6 @@ import subprocess
 import urllib.request
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
 
 from .backups import endpoints, make_signing_key
 from .cluster import LocalCluster, Node
@@ -50,8 +49,9 @@ class SecuredCluster(LocalCluster):
         self.encryption_key = self.secrets / "encryption-key"
         self.approver_key = self.secrets / "approver-key.pem"
         self.fhir_key = self.secrets / "fhir" / "signing-key.pem"
+        self.prescribers = self.secrets / "eps"
         self.flags += ["--encryption-key-file", self.encryption_key, "--fhir-jwks", self.fhir_key.with_name("jwks.json"),
-                       "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir", "--fhir-handling", "strict"]
+                       "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir"]
 
     def prepare(self) -> None:
         self.secrets.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -115,19 +115,17 @@ class SecuredCluster(LocalCluster):
             return
         from .signing import Authority
 
-        authority, lists = Authority.create(self.secrets / "eps"), (self.secrets / "eps" / "revoked.pem").resolve()
+        authority = Authority.create(self.prescribers)
         authority.issue()
-        write_secret(lists, authority.revocation_list().decode())
-        for setting in (("eps-authorities", authority.certificate), ("eps-revocation-lists", quote(str(lists))), ("eps-refuse", "signer")):
-            root.ok("settings", "set", *setting, *self.connection)
+        authority.trust(lambda name, value: root.ok("settings", "set", name, value, *self.connection))
 
     def prescriber(self) -> "Signer | None":
         """None without `verify_signatures`."""
-        if not (self.secrets / "eps").exists():
+        if not self.prescribers.exists():
             return None
         from .signing import Authority
 
-        return Authority.create(self.secrets / "eps").issue()
+        return Authority.create(self.prescribers).issue()
 
     def enable_access_control(self, users: dict[str, list[str]] | None = None, auditing: str = "all",
                               limits: bool = True, two_person: bool = True) -> None:

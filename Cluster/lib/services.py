@@ -54,11 +54,12 @@ class Client:
             raise ClusterError(f"{method} {path} got {response.status}: {response.body[:600]!r}")
         return json.loads(response.body)
 
-    def refused(self, path: str, body: JSON, code: str) -> None:
-        """Posts a request that must fail with this error code."""
+    def refused(self, path: str, body: JSON, code: str) -> Any:
+        """Posts a request that must fail with this error code, and returns the response's body."""
         response = self.send("POST", path, body)
         if response.status < 400 or f'"{code}"'.encode() not in response.body:
             raise ClusterError(f"POST {path} should fail with {code}, but got {response.status}: {response.body[:600]!r}")
+        return json.loads(response.body)
 
     def release(self, prescription: Prescription, pharmacy: str) -> None:
         found = prescriptions.released(self.ok("POST", prescriptions.RELEASE, prescription.release(pharmacy)))

@@ -1,11 +1,14 @@
 """An invented authority for prescribers' certificates, and signed orders (docs/operations/signatures.md)."""
 
 import base64
+import hashlib
+import json
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Self
+from urllib.parse import quote
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -17,6 +20,12 @@ PREPARE = "/fhir-prescribing/FHIR/R4/$prepare"
 # The SDS user ID in `prescriptions.role`, and a name.
 PRESCRIBER = "555000000002_Prescriber"
 NAMESPACE = 'xmlns="http://www.w3.org/2000/09/xmldsig#"'
+EXCLUSIVE = 'Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"'
+SIGNED_INFO = (f"<SignedInfo {NAMESPACE}><CanonicalizationMethod {EXCLUSIVE}></CanonicalizationMethod>"
+               '<SignatureMethod Algorithm="http://www.w3.org/2001/04/xmldsig-more#rsa-sha256"></SignatureMethod>'
+               f"<Reference><Transforms><Transform {EXCLUSIVE}></Transform></Transforms>"
+               '<DigestMethod Algorithm="http://www.w3.org/2001/04/xmlenc#sha256"></DigestMethod>'
+               "<DigestValue>{}</DigestValue></Reference></SignedInfo>")
 USAGES = ("digital_signature", "content_commitment", "key_encipherment", "data_encipherment", "key_agreement", "key_cert_sign",
           "crl_sign", "encipher_only", "decipher_only")
 PEM = serialization.Encoding.PEM
@@ -28,6 +37,26 @@ def day(offset: float) -> datetime:
 
 def unsigned(order: JSON) -> JSON:
     return order | {"entry": [entry for entry in order["entry"] if entry["resource"]["resourceType"] != "Provenance"]}
+
+
+def prepared_locally(order: JSON) -> JSON:
+    """The response of `$prepare`, computed as docs/formats/prescription-signature.md says, for a client that signs many orders.
+
+    The order may refer only to its own entries, and may have no decimal numbers.
+    """
+    entries = sorted((entry for entry in unsigned(order)["entry"] if entry["resource"]["resourceType"] != "MessageHeader"),
+                     key=lambda entry: entry["resource"]["resourceType"])
+    references = {entry["fullUrl"]: f"entry:{index}" for index, entry in enumerate(entries)}
+    resources = json.loads(json.dumps([entry["resource"] for entry in entries]), object_hook=lambda members: (
+        members | {"reference": references[members["reference"]]} if "reference" in members else members))
+    for resource in resources:
+        for owner, name in ((resource, "id"), (resource, "meta"), (resource.get("dispenseRequest", {}), "performer")):
+            owner.pop(name, None)
+    time = day(0).replace(microsecond=0)
+    form = json.dumps(["spine-eps-order-1", int(time.timestamp()), resources, []], ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+    info = SIGNED_INFO.format(base64.b64encode(hashlib.sha256(form.encode()).digest()).decode())
+    values = {"digest": base64.b64encode(info.encode()).decode(), "timestamp": time.isoformat(), "algorithm": "RS256"}
+    return {"resourceType": "Parameters", "parameter": [{"name": name, "valueString": value} for name, value in values.items()]}
 
 
 class Identity:
@@ -85,6 +114,9 @@ class Signer(Identity):
         """Prepares the order through a `services.Client`, and signs it."""
         return self.sign(order, client.ok("POST", PREPARE, unsigned(order)))
 
+    def signed_locally(self, order: JSON) -> JSON:
+        return self.sign(order, prepared_locally(order))
+
 
 class Authority(Identity):
     @classmethod
@@ -93,6 +125,15 @@ class Authority(Identity):
 
     def issue(self, name: str = PRESCRIBER, usages: Sequence[str] = ("content_commitment",), **options: Any) -> Signer:
         return Signer(self.key.parent, name, self, usages, **options)
+
+    def trust(self, set_setting: Callable[[str, str], object]) -> None:
+        """Names this authority, and a revocation list without entries, through a function such as `spinectl settings set`."""
+        lists = self.key.with_name("revoked.pem").resolve()
+        if not lists.exists():
+            lists.with_suffix(".new").write_bytes(self.revocation_list())
+            lists.with_suffix(".new").replace(lists)
+        set_setting("eps-authorities", str(self.certificate))
+        set_setting("eps-revocation-lists", quote(str(lists)))
 
     def revocation_list(self, revoked: Sequence[tuple[Any, ...]] = (), days: tuple[float, float] = (0, 3650),
                         extensions: Sequence[x509.ExtensionType] = ()) -> bytes:

@@ -21,6 +21,7 @@ from .clinical import FAMILY, GIVEN, NUMBER, PATH, WEIGHTS
 from .cluster import LocalCluster
 from .loading import Bundle, Expected, Wrong
 from .screens import Screens
+from .signing import Authority
 from .spinectl import Spinectl
 
 GENERATED_PATIENTS = 50
@@ -36,7 +37,8 @@ class Story:
         self.spinectl = Spinectl(binaries)
         self.cluster, self.restored = (LocalCluster(folder / name, binaries / "spined") for name in ("first", "second"))
         self.nodes = self.cluster.nodes
-        self.dispensing = dispensing.Dispensing(self.nodes)
+        self.authority = Authority.create(folder / "prescribers")
+        self.dispensing = dispensing.Dispensing(self.nodes, self.authority.issue())
         self.expected: Expected = {}
         self.mistyped_weight = ""
         self.others: list[str] = []
@@ -160,7 +162,10 @@ class Story:
     def lose_zone(self) -> None:
         out, pharmacy = self.screens, dispensing.PHARMACY
         out.begin("A zone fails")
-        out.tell(f"The GP prescribes for {GIVEN} in the Electronic Prescription Service (EPS).")
+        out.tell(f"The GP signs a prescription for {GIVEN} in the Electronic Prescription Service (EPS).")
+        self.authority.trust(lambda name, value: self.spinectl.ok("settings", "set", name, value, "--endpoints", ",".join(self.cluster.endpoints)))
+        self.dispensing.refuse_forgery()
+        out.checked("A copy whose quantity was changed after signing is refused.")
         self.dispensing.begin()
         out.checked(f"Pharmacy {pharmacy} has downloaded prescription {self.dispensing.earlier.id}.")
 

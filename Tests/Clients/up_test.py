@@ -52,6 +52,7 @@ def test_up_and_down(binaries, directory):
     with check("up starts three zones and says where they are"):
         said = command("up", "--bin", binaries, "--dir", directory, "--base-port", port)
         found = rows(directory)
+        assert "This is a sandbox" in said and b"spine_sandbox 1" in http_get(found[0]["metrics"], 5)
         assert [list(row) for row in found] == [KEYS] * 3, found
         assert [row["zone"] for row in found] == ["z1", "z2", "z3"], found
         for row in found:
@@ -141,7 +142,7 @@ def test_up_secure(binaries, directory):
         assert root.json("auth", "limit", *cluster.connection)[0]["rate"] > 0
         assert b"spine_encryption_enabled 1" in cluster.get(f"{node.client}/metrics", 5)
         assert "spine-peer://" in shell(f"openssl x509 -noout -text -in '{directory}/tls/peer-n2.pem'").stdout
-        assert b"--fhir-handling\0strict" in Path(f"/proc/{(node.folder / 'pid').read_text().strip()}/cmdline").read_bytes()
+        assert b"--sandbox" not in Path(f"/proc/{(node.folder / 'pid').read_text().strip()}/cmdline").read_bytes()
     with check("the user recovery has the runbook's rights"):
         team = cluster.ctl("recovery")
         for words in (["put", "greeting", "hello"], ["get", "Patient/1", "--keyspace", "fhir"], ["audit", "search", "--record", "greeting"]):
