@@ -110,7 +110,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
         for size, own in zip(plan.sizes, figures):
             say(f"Loading {size:,} patients")
             cluster = NationalCluster(folder / str(size), options.bin)
-            subjects.append(Subject(cluster, National(people, size, cluster.tokens),
+            subjects.append(Subject(cluster, National(people, size, cluster.tokens, cluster.prescribers),
                                     lambda: sum(each.cluster.cpu() for each in subjects)))
             own["state_bytes"] = prepare(subjects[-1]) / size
         audited = [(each.sent, each.cluster.audit_entries()) for each in subjects]
@@ -174,9 +174,11 @@ def prepare(subject: Subject, indexes_all: bool = False) -> float:
     cluster = subject.cluster
     cluster.serve()
     cluster.create_bases()
+    cluster.verify_signatures()
     if not indexes_all:
         cluster.leave_unindexed()
-    subject.workload.load(cluster.url(cluster.BASES["pds"]), cluster.tls, spine_people.shuffled(range(subject.workload.size)))
+    subject.workload.load(cluster.url(cluster.BASES["pds"]), cluster.tls, spine_people.shuffled(range(subject.workload.size)),
+                          cluster.loader_token())
     subject.workload.seed(subject.send)
     cluster.cpu_at_rest()
     # A restart flushes the memtables, so that the smaller cluster also reads from table files.
@@ -210,7 +212,7 @@ def measure_saturated(plan: Plan, subjects: list[Subject]) -> list[Figures]:
 def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figures:
     """The saturated and the highest rate of other programs with the same patients and layout. `ours` is stopped meanwhile,
     so that both have the same idle neighbours."""
-    subject = Subject(cluster, National(ours.workload.people, ours.workload.size, cluster.tokens),
+    subject = Subject(cluster, National(ours.workload.people, ours.workload.size, cluster.tokens, cluster.prescribers),
                       lambda: cluster.cpu() + ours.all_servers_cpu())
     ours.cluster.stop()
     try:

@@ -51,6 +51,10 @@ class NationalCluster(SecuredCluster):
             "fhir", "token", "--signing-key", self.fhir_key, "--scope", SCOPES[caller], "--subject", caller, "--lifetime", TOKEN_SECONDS,
             "--audience", f"urn:spine:fhir/{base}".removesuffix("/fhir")).stdout.strip()
 
+    def loader_token(self) -> str | None:
+        """For writes to PDS's base at its FHIR URL."""
+        return self.fhir_token(subject="loader", seconds=TOKEN_SECONDS, base=self.BASES["pds"])
+
     def url(self, base: str) -> str:
         return f"{self.nodes[0].fhir.removesuffix('/fhir')}/{base}"
 
@@ -62,7 +66,7 @@ class NationalCluster(SecuredCluster):
 
     def leave_unindexed(self) -> None:
         """Needs cluster level 4."""
-        with closing(fhir.Server(self.url(self.BASES["pds"]), WAIT_SECONDS_MAX, tls=self.tls)) as server:
+        with closing(fhir.Server(self.url(self.BASES["pds"]), WAIT_SECONDS_MAX, self.loader_token(), self.tls)) as server:
             for kind, codes in UNINDEXED.items():
                 for code in codes.split():
                     response = server.put(f"SearchParameter/no-{code}", {

@@ -166,7 +166,7 @@ def serving(folder: Path, people: Population, size: int) -> Iterator[Peer]:
     with postgresql.running(folder.parent, SCHEMA, postgresql.TUNED | {"enable_seqscan": "off"}) as database, ExitStack() as stack:
         database.load(folder)
         database.run(AFTER_LOAD)
-        peer = Peer(database, National(people, size, dict.fromkeys(SCOPES, "")), stack)
+        peer = Peer(database, National(people, size, dict.fromkeys(SCOPES, ""), folder.with_name("prescribers")), stack)
         peer.workload.seed(peer.send)
         database.run("VACUUM ANALYZE")
         database.add_standbys()

@@ -8,12 +8,15 @@ import json
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import cache
+from pathlib import Path
 from typing import Generic, TypeVar
 from urllib.parse import urlencode
 
 from lib import fhir, pointers, prescriptions, summaries
 from lib.clinical import BODY_WEIGHT, NHS_NUMBER
 from lib.cluster import ClusterError
+from lib.signing import Authority, Signer
 
 from . import http_load, spine_names, spine_people
 from .spine_requests import Json, Request, Workload, found
@@ -75,12 +78,22 @@ def resources(bundle: Json) -> list[Json]:
     return [entry["resource"] for entry in bundle.get("entry", [])]
 
 
-class National(Workload):
-    """Adds tokens and the other services to the requests of PDS. `tokens` has a JWT for each caller of `SCOPES`."""
+@cache
+def prescriber(folder: Path) -> Signer:
+    """Kept outside the workload, which is pickled."""
+    return Authority.create(folder).issue()
 
-    def __init__(self, people: spine_people.Population, size: int, tokens: dict[str, str], clinical_base: str = "fhir") -> None:
+
+class National(Workload):
+    """Adds tokens and the other services to the requests of PDS.
+
+    `tokens` has a JWT for each caller of `SCOPES`. The folder `prescribers` has the authority that the cluster trusts.
+    """
+
+    def __init__(self, people: spine_people.Population, size: int, tokens: dict[str, str], prescribers: Path,
+                 clinical_base: str = "fhir") -> None:
         super().__init__(people, size)
-        self.tokens, self.clinical_base = tokens, clinical_base
+        self.tokens, self.prescribers, self.clinical_base = tokens, prescribers, clinical_base
         self.to_update: list[int] = []
         self.serial = 0
         # By patient.
@@ -199,7 +212,8 @@ class National(Workload):
             person=(self.people.family(person), self.people.given(person), self.people.gender(person), self.people.birth(person)))
         self.prescribed.add(person, prescription.id)
         self._record_step(0, prescription)
-        return self._request("prescriber", "POST", prescriptions.PRESCRIBE, person, is_accepted, prescription.order())
+        order = prescriber(self.prescribers).signed_locally(prescription.order())
+        return self._request("prescriber", "POST", prescriptions.PRESCRIBE, person, is_accepted, order)
 
     def release(self) -> Request:
         prescription = self._advance(1)

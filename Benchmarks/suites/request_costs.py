@@ -124,7 +124,8 @@ class Server:
         self.cluster = self.secured or LocalCluster(folder, spined, 1, wrap=lambda _: self._wrapper(), flags=flags)
         self.node = self.cluster.nodes[0]
         self.tls: ssl.SSLContext | None = self.secured.tls if self.secured else None
-        self.workload = National(people, PATIENTS, self.secured.tokens) if self.secured else Anonymous(people, PATIENTS, {})
+        self.workload = (National(people, PATIENTS, self.secured.tokens, folder / "prescribers") if self.secured
+                         else Anonymous(people, PATIENTS, {}, folder / "prescribers"))
         # Root's connection to a secured member.
         self.root: etcd.Client | None = None
         # With TLS, the counted requests use the connection of their warm-up. A handshake costs as much as many requests.
@@ -149,10 +150,12 @@ class Server:
             self.cluster.wait_serving(seconds=SECONDS_MAX)
             # Compiling the search parameters and building the first index must not fall into the counted requests.
             self.cluster.get(f"{self.node.fhir}/metadata", SECONDS_MAX)
-            reindexing.wait_complete(fhir.Server(self.node.fhir, tls=self.tls), SECONDS_MAX)
-            self.workload.load(self.node.fhir, self.tls, iter(range(PATIENTS)))
+            token = self.workload.tokens.get("fhir")
+            reindexing.wait_complete(fhir.Server(self.node.fhir, token=token, tls=self.tls), SECONDS_MAX)
+            self.workload.load(self.node.fhir, self.tls, iter(range(PATIENTS)), token)
             with ExitStack() as stack:
                 client = stack.enter_context(closing(self.secured.connect() if self.secured else etcd.Client(self.node.endpoint)))
+                secured_member.trust_prescribers(client, self.workload.prescribers)
                 if self.secured:
                     self.root = stack.enter_context(closing(self.secured.connect()))
                     self.secured.control_access(self.root, client)

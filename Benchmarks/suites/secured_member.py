@@ -11,9 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, utils
 from lib import auth, etcd
 from lib.cluster import ClusterError
 from lib.secured import KEYSPACES, SecuredCluster, write_secret
+from lib.signing import Authority
 
 from .national_cluster import TOKEN_SECONDS, WAIT_SECONDS_MAX
 from .national_requests import SCOPES
@@ -21,6 +24,7 @@ from .security import TOKEN_FLAGS
 
 ACCESS = "/spine.v1.Access"
 etcd.MESSAGES["SetAuditingRequest"] = {1: ("keyspace", "bytes"), 2: ("reads", "int"), 3: ("writes", "int")}
+etcd.MESSAGES["SetSettingRequest"] = {1: ("name", "bytes"), 2: ("value", "bytes")}
 etcd.MESSAGES["ReadAuditRequest"] = {2: ("status_only", "int")}
 etcd.MESSAGES["ReadAuditResponse"] = {
     2: ("last_sequence", "uint"), 3: ("head", "bytes"), 6: ("succession", "bytes"), 7: ("indexed_from", "uint")}
@@ -35,10 +39,6 @@ def base64url(data: bytes) -> str:
 
 def issue_tokens(key_file: Path) -> dict[str, str]:
     """A JWT for each caller of `SCOPES`. Writes the files of `spinectl fhir keygen`."""
-    # The other suites do without this package.
-    from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec, utils
-
     key = ec.generate_private_key(ec.SECP256R1())
     point = key.public_key().public_numbers()
     x, y = (base64url(number.to_bytes(32)) for number in (point.x, point.y))
@@ -99,6 +99,17 @@ class SecuredMember(SecuredCluster):
         with closing(self.connect()) as anonymous:
             if anonymous.begin("Range", {"key": b"-"}, WAIT_SECONDS_MAX).code() == grpc.StatusCode.OK:
                 raise ClusterError("the benchmark needs authentication, but the member serves a read without a token")
+
+
+def trust_prescribers(client: Any, folder: Path) -> None:
+    """As `SecuredCluster.verify_signatures`. The API takes a certificate in base64, where `spinectl` takes its file."""
+    def set_setting(name: str, value: str) -> None:
+        if name == "eps-authorities":
+            value = base64.b64encode(ssl.PEM_cert_to_DER_cert(Path(value).read_text())).decode()
+        request = etcd.encode("SetSettingRequest", {"name": name.encode(), "value": value.encode()})
+        client.raw("/spine.v1.Settings/Set", request, WAIT_SECONDS_MAX).result()
+
+    Authority.create(folder).trust(set_setting)
 
 
 def write_audit_entries(root: Any) -> None:

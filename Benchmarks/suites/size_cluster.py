@@ -52,6 +52,11 @@ class Member(NationalCluster):
         # The daily corruption check would add its reads to those that are counted.
         super().__init__(site.scratch / "cluster", site.binaries, nodes=2, base_port=site.port, token=token, wrap=site.disk.wrap,
                          flags=["--cache-bytes", cache_bytes, "--scrub-bytes-per-second", 0])
+        # A member enforces its issuer, and most phases run without authentication.
+        first = self.flags.index("--fhir-jwks")
+        self.issuer, self.flags[first:first + 6] = self.flags[first:first + 6], []
+        # A restore brings back the setting that names this folder.
+        self.prescribers = site.folder / "prescribers"
         self.disk, self.cache_bytes = site.disk, cache_bytes
         self.first, self.second = self.nodes[0], self.nodes.pop()
         self.target.ports = [self.first.fhir_port]
@@ -63,10 +68,15 @@ class Member(NationalCluster):
         return words
 
     def _token(self, caller: str) -> str:
-        """Most phases run without authentication."""
         return "none"
 
+    def loader_token(self) -> None:
+        return None
+
     def control_access(self) -> None:
+        self.shut_down()
+        self.flags += self.issuer
+        self.serve()
         super().control_access()
         self.tokens = {caller: NationalCluster._token(self, caller) for caller in self.tokens}
 
@@ -151,7 +161,8 @@ class Site:
 
     def subject(self, member: Member, patients: int | None = None) -> Subject:
         people = spine_people.population(self.seed)
-        return Subject(member, National(people, patients or self.patients, member.tokens, member.BASES["fhir"]), member.cpu)
+        return Subject(member, National(people, patients or self.patients, member.tokens, member.prescribers, member.BASES["fhir"]),
+                       member.cpu)
 
     def open(self, name: str, cache_bytes: int | None = None) -> Member:
         """Serves a copy of a saved state."""

@@ -33,6 +33,7 @@ MAP_LOCKED = 0x2000
 def load_prescriptions(site: Site) -> Figures:
     """With the summaries, pointers and Observations that the mix reads."""
     member = site.open("patients")
+    member.verify_signatures()
     subject, cpu = site.subject(member), member.cpu()
     subject.workload.seed(subject.send)
     cpu = member.cpu_at_rest() - cpu

@@ -69,7 +69,7 @@ class Workload:
         # The new number of each updated patient.
         self.phones: dict[int, str] = {}
 
-    def load(self, base: str, tls: ssl.SSLContext | None, people: Iterator[int]) -> None:
+    def load(self, base: str, tls: ssl.SSLContext | None, people: Iterator[int], token: str | None = None) -> None:
         """By transactions."""
         lock, ended = threading.Lock(), threading.Event()
 
@@ -79,7 +79,7 @@ class Workload:
 
         def send(_: int) -> None:
             try:
-                with closing(fhir.Server(base, http_load.RESPONSE_SECONDS_MAX, tls=tls)) as server:
+                with closing(fhir.Server(base, http_load.RESPONSE_SECONDS_MAX, token, tls)) as server:
                     while chosen := take():
                         self._post(server, chosen)
             finally:

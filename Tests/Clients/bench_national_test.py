@@ -78,15 +78,15 @@ def test_refusals_and_lost_connections_are_retried():
     assert run.retries == {"status 503": 1, "status 504": 1, "connection lost": 2}
 
 
-def test_the_mix_has_the_stated_shares():
+def test_the_mix_has_the_stated_shares(folder):
     shares = Counter()
-    for kind in National(spine_people.population(1), 100, {}).kinds(3)[100:200]:
+    for kind in National(spine_people.population(1), 100, {}, folder).kinds(3)[100:200]:
         shares[kind if kind == "PDS update" else kind[:3].replace("NRL", "SCR")] += 1
     assert shares == {"PDS": 55, "PDS update": 5, "EPS": 20, "SCR": 10, "FHI": 10}
 
 
-def test_no_prescription_has_two_steps_in_one_phase():
-    workload, phases = National(spine_people.population(1), 500, dict.fromkeys(SCOPES, "token")), []
+def test_no_prescription_has_two_steps_in_one_phase(folder):
+    workload, phases = National(spine_people.population(1), 500, dict.fromkeys(SCOPES, "token"), folder), []
     workload.seed(phases.append)
     for kinds in (workload.kinds(2), ["EPS claim"] * 30, workload.kinds(5), ["EPS order"] * 9, workload.kinds(1)):
         phases.append(workload.phase(kinds, phases.append))
@@ -199,7 +199,7 @@ def test_a_wrong_response_fails_the_run(binaries, folder):
 def test_every_check_can_fail(binaries, folder, monkeypatch):
     monkeypatch.setattr(stores, "REST_SHARE", 0.3)
     cluster, clean = NationalCluster(folder / "source", binaries), None
-    subject = national_phases.Subject(cluster, National(spine_people.population(1), 600, cluster.tokens), cluster.cpu)
+    subject = national_phases.Subject(cluster, National(spine_people.population(1), 600, cluster.tokens, cluster.prescribers), cluster.cpu)
     try:
         national.prepare(subject)
         with check("each kind rejects the response to another patient's request, or a warning in place of an acceptance"):
