@@ -193,6 +193,7 @@ access                    -       apart  Tests/Security/access_test.py
 audit                     -       apart  Tests/Security/audit_test.py
 audit-groups              -       apart  Tests/Security/audit_groups_test.py
 audit-defaults            -       apart  Tests/Security/audit_defaults_test.py
+safe-defaults             -       apart  Tests/Security/defaults_test.py
 encryption                -       apart  Tests/Security/encryption_test.py
 etcd-auth                 -       apart  Tests/Security/etcd_clients_test.py
 fhir-access               -       apart  Tests/Security/fhir_access_test.py

@@ -16,7 +16,6 @@ from .timing import REQUEST_SECONDS
 
 IDENTIFIER_SYSTEM = "urn:soak:partition"
 PARTITIONED, BASE_PARTITIONS = "fhir-parts", 3
-TIME_ZONE = ["--fhir-time-zone", "Europe/London"]
 
 
 class API(Protocol):

@@ -17,7 +17,6 @@ from lib.secured import SecuredCluster
 from lib.signing import Signer
 from lib.spinectl import Spinectl
 
-from .apis import TIME_ZONE
 from .connections import Unavailable
 from .timing import ELECTION_MILLISECONDS, HEARTBEAT_MILLISECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually
@@ -42,7 +41,7 @@ class Deployment(SecuredCluster):
         port = free_base_port(VOTERS + 1)
         self.receiver = otlp.Receiver()
         tracing = ["--otlp-endpoint", self.receiver.url, "--trace-sample-ratio", "0.1"]
-        super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE, *tracing])
+        super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *tracing])
         # A short log makes members that were away fetch snapshots.
         self.flags += ["--log-bytes-kept", str(max(8, megabytes // 8) << 20)]
         # The thread pools of a large machine. The cache stays small, because the members share this one.

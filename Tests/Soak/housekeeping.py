@@ -5,11 +5,11 @@ import threading
 from typing import TYPE_CHECKING, Any
 
 from lib import prescriptions as rx
-from NHS import eps_client, organisations
+from NHS import eps_client, organisations, people
 
 from .deployment import PDS_BASE
 from .moving_in import answer_a_questionnaire, migrate, switch_a_parameter
-from .prescriptions import PHARMACIES
+from .prescriptions import PHARMACIES, signed
 from .rest import REST
 from .tables import tabulate
 from .timing import POLL_SECONDS
@@ -34,7 +34,7 @@ class Housekeeping:
         """Raises if a rule was broken."""
         self.stops.set()
         self.client.result()
-        # After the faults, because a crash may lose queued audit entries.
+        # After the faults, because a power loss may lose queued audit entries.
         patient = self._remove_one()
         eventually("the audit entry of a removal", lambda: require(
             self.world.ctl("audit", "search", "--patient", patient, "--actor", "spine:retention"), "there is none"), pause=POLL_SECONDS)
@@ -70,20 +70,18 @@ class Housekeeping:
 
     def _forge(self) -> None:
         forged = eps_client.new()
-        self.service.request("POST", rx.PRESCRIBE, body=forged.order())
-        if rx.released(self.service.request("POST", rx.RELEASE, body=forged.release(PHARMACIES[0]))):
-            raise Failure(f"{forged.id} was released without a valid signature")
+        self.service.request("POST", rx.PRESCRIBE, (400,), forged.order())
+        self.service.request("POST", rx.RELEASE, (400,), forged.release(PHARMACIES[0]))
 
     def _remove_one(self) -> Any:
         """Returns its patient."""
-        expired = eps_client.new(start="2001-01-01")
-        order, url = expired.order(), f"/{PDS_BASE}/Task/eps-{expired.id.replace('+', '.')}"
-        eps_client.resources(order, "MedicationRequest")[0]["dispenseRequest"]["validityPeriod"]["end"] = "2001-06-01"
+        expired = eps_client.new(start=people.day(-9), end=people.day(-2))
+        url = f"/{PDS_BASE}/Task/eps-{expired.id.replace('+', '.')}"
         # A retry may come after the removal.
-        self.service.request("POST", rx.PRESCRIBE, (200, 400), order)
+        self.service.request("POST", rx.PRESCRIBE, (200, 400), signed(self.service, expired.order()))
         eventually(f"the removal of {expired.id}", lambda: require(
             self.root.request("GET", url, (200, 404, 410))["resourceType"] != "Task", "it exists"), pause=POLL_SECONDS)
-        refusal = self.service.request("POST", rx.PRESCRIBE, (400,), expired.order())
+        refusal = self.service.request("POST", rx.PRESCRIBE, (400,), signed(self.service, expired.order()))
         if "DUPLICATE_PRESCRIPTION_ID" not in str(refusal):
             raise Failure(f"a second order of {expired.id} got {refusal}")
         return expired.patient

@@ -7,7 +7,7 @@ a merge and its undo name the source's version.
 import json
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -47,8 +47,8 @@ class Record:
 class Life:
     """One person who is registered twice."""
 
-    def __init__(self, service: REST, reviewer: REST, numbers: set[str]) -> None:
-        self.service, self.reviewer, self.numbers = service, reviewer, numbers
+    def __init__(self, service: REST, reviewer: REST, numbers: set[str], pds_base: str = PDS_BASE, care_base: str = CARE_BASE) -> None:
+        self.service, self.reviewer, self.numbers, self.pds_base, self.care_base = service, reviewer, numbers, pds_base, care_base
         self.source, self.target = self.register(), self.register()
         self.is_merged = False
 
@@ -62,16 +62,25 @@ class Life:
     def register(self) -> Record:
         home = f"home{len(self.numbers):06}"
         address = [people.address() | {"line": [home, "Leeds"]}]
-        number = self.service.request("POST", PDS, (201,), people.registration(address=address))["id"]
+        born = people.birthday()
+        number = self.service.request("POST", PDS, (201,), people.registration(born=born, address=address))["id"]
         if number in self.numbers:
             raise Failure(f"the NHS number {number} was given twice")
         self.numbers.add(number)
-        summary, prescription = summaries.upload(number, sections={"Allergies": f"allergy{number}"}), eps_client.new(patient=number)
+        summary = summaries.upload(number, sections={"Allergies": f"allergy{number}"})
+        prescription = eps_client.new(patient=number, person=("Okafor", "Ada", "female", born))
+        self._refuse(replace(prescription, person=("Smith", "Tom", "male", "2015-03-09")), "patient-mismatch")
         order = prescription.order()
         eps_client.resources(order, "Patient")[0]["address"] = address
         self.service.request("POST", summaries.UPLOAD, (201,), summary)
         self.service.request("POST", rx.PRESCRIBE, body=signed(self.service, order))
         return Record(number, home, summaries.id_of(summary), prescription)
+
+    def _refuse(self, prescription: rx.Prescription, cause: str) -> None:
+        """It is signed without `$prepare`, which would refuse it first."""
+        refusal = self.service.request("POST", rx.PRESCRIBE, (400,), self.service.deployment.signer.signed_locally(prescription.order()))
+        if cause not in str(refusal):
+            raise Failure(f"{prescription.id} should be refused for {cause}, but got {refusal}")
 
     def person(self, record: Record) -> list[Record]:
         return [self.target, self.source] if self.is_merged else [record]
@@ -82,20 +91,20 @@ class Life:
     def unmerge(self) -> None:
         self._link("$unmerge")
         # Doctor warns of a review that is waiting.
-        self.service.request("POST", f"/{PDS_BASE}/Patient/{self.source.number}/$merge-reviewed?all=true")
+        self.service.request("POST", f"/{self.pds_base}/Patient/{self.source.number}/$merge-reviewed?all=true")
         self.source.is_restricted = self.target.is_restricted = self.source.is_restricted or self.target.is_restricted
 
     def _link(self, operation: str) -> None:
         source = f"Patient/{self.source.number}"
-        version = self.service.request("GET", f"/{PDS_BASE}/{source}")["meta"]["versionId"]
+        version = self.service.request("GET", f"/{self.pds_base}/{source}")["meta"]["versionId"]
         references = {"source-patient": f"{source}/_history/{version}", "target-patient": f"Patient/{self.target.number}"}
         # 422 follows an attempt whose outcome was unknown. `check` tells whether it was done.
-        self.service.request("POST", f"/{PDS_BASE}/Patient/{operation}", (200, 422), parameters(
+        self.service.request("POST", f"/{self.pds_base}/Patient/{operation}", (200, 422), parameters(
             *({"name": name, "valueReference": {"reference": url}} for name, url in references.items())))
         self.is_merged = not self.is_merged
 
     def restrict(self, record: Record) -> None:
-        self.service.request("POST", f"/{PDS_BASE}/Patient/{record.number}/$meta-add",
+        self.service.request("POST", f"/{self.pds_base}/Patient/{record.number}/$meta-add",
                              body=parameters({"name": "meta", "valueMeta": people.security("R")}))
         record.is_restricted = True
 
@@ -110,7 +119,7 @@ class Life:
 
     def dispense(self) -> None:
         prescription, (first, second) = self.source.prescription, PHARMACIES
-        url = f"/{PDS_BASE}/Task/eps-{prescription.id.replace('+', '.')}"
+        url = f"/{self.pds_base}/Task/eps-{prescription.id.replace('+', '.')}"
         unreleased = self.service.request("GET", url)
         self.service.request("POST", rx.RELEASE, body=prescription.release(first))
         self.service.request("POST", rx.DISPENSE, body=prescription.dispense(first))
@@ -118,9 +127,9 @@ class Life:
         self.service.request("POST", rx.RELEASE, (400,), prescription.release(second))
 
     def die(self) -> None:
-        self.service.request("PATCH", f"/{PDS_BASE}/Patient/{self.target.number}", (200,), [people.add("/deceasedBoolean", True)], JSON_PATCH)
+        self.service.request("PATCH", f"/{self.pds_base}/Patient/{self.target.number}", (200,), [people.add("/deceasedBoolean", True)], JSON_PATCH)
         self.service.request("POST", rx.RELEASE, (400,), self.target.prescription.release(PHARMACIES[0]))
-        self.service.request("POST", rx.PRESCRIBE, (400,), eps_client.new(patient=self.target.number).order())
+        self._refuse(eps_client.new(patient=self.target.number, person=self.target.prescription.person), "PATIENT_DECEASED")
 
     def check(self, record: Record) -> None:
         def expect(caller: REST, url: str, words: dict[str, bool], status: int = 200) -> None:
@@ -134,12 +143,12 @@ class Life:
         is_restricted, is_opted_out = any(each.is_restricted for each in person), any(each.is_opted_out for each in person)
         hidden, consent = {each.home: False for each in person if is_restricted}, 403 if is_opted_out else 200
         expect(self.service, f"{PDS}/{record.number}", {current.number: True, current.home: not is_restricted})
-        expect(self.reviewer, f"/{PDS_BASE}/Patient?address={record.home}", {record.number: not is_restricted})
-        expect(self.reviewer, f"/{PDS_BASE}/Patient/{current.number}/$everything", {each.home: not is_restricted for each in person})
+        expect(self.reviewer, f"/{self.pds_base}/Patient?address={record.home}", {record.number: not is_restricted})
+        expect(self.reviewer, f"/{self.pds_base}/Patient/{current.number}/$everything", {each.home: not is_restricted for each in person})
         expect(self.service, f"{rx.TRACKER}?nhsNumber={current.number}", {each.prescription.id: each in person for each in both} | hidden)
         expect(self.service, summaries.read_path(current.number, current.summary),
                {f"allergy{each.number}": each in person and not is_opted_out for each in both}, consent)
-        expect(self.service, f"/{CARE_BASE}/DocumentReference/scr-{record.number}", {}, consent)
+        expect(self.service, f"/{self.care_base}/DocumentReference/scr-{record.number}", {}, consent)
 
 
 class Lives:
@@ -172,7 +181,7 @@ class Lives:
                 return
 
     def _check_override(self, life: Life) -> None:
-        """After the faults, because a crash may lose queued audit entries."""
+        """After the faults, because a power loss may lose queued audit entries."""
         def is_audited() -> None:
             entries = self.world.ctl("audit", "search", "--patient", record.number)
             require(any("opt-out" in entry.get("overrides", []) for entry in entries), entries)
