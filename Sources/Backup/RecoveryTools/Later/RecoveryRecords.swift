@@ -105,7 +105,7 @@ extension SpineSession: RecoveryWrites {
         do {
             outcome = try await write(sent)
         } catch {
-            guard error.code == .invalidArgument else { throw error }
+            guard error.grpcStatus == EtcdError(.dropsTerms(of: [])).code else { throw error }
             // A record may have gained its terms later. Not sent at first, because release 0.5.0 refuses the field.
             outcome = try await write(sent.map { $0.removingTerms() })
         }
