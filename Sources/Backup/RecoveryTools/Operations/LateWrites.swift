@@ -27,10 +27,9 @@ package struct LateWrites: CustomStringConvertible, Encodable, Sendable {
 }
 
 extension RevertOperation {
-    /// Each is at least one segment. Two suffice unless a group commits nothing, or has a transaction in doubt.
-    private static let roundsMax = 12
-    /// Of a round, if the cluster raises no alarm.
-    private static let roundPatience: Duration = .seconds(120)
+    /// The wait fails only after both. Each round is at least one segment, and three suffice in a healthy cluster.
+    private static let roundsMin = 4
+    private static let patience: Duration = .seconds(120)
 
     /// Waits until the archive has every write of the period.
     ///
@@ -42,6 +41,7 @@ extension RevertOperation {
             backups.location, trust: backups.trust, identities: backups.identities,
             workspace: backups.workspace.withoutRepeats())
         var (rounds, obstacle): (Int, String?) = (0, nil)
+        let deadline: ContinuousClock.Instant = .now + Self.patience
         while true {
             let chain: Chain = try await reader.chain(
                 for: Chain.Period(from: period.lowerBound, to: nil)
@@ -49,7 +49,7 @@ extension RevertOperation {
             // A restored cluster has no write that the archive lacks.
             guard !isRestoredCluster, var late = LateWrites(through: period.upperBound, in: chain)
             else { return (chain, nil) }
-            if rounds == Self.roundsMax {
+            if obstacle == nil, rounds >= Self.roundsMin, .now >= deadline {
                 obstacle = "a keyspace commits no writes, or has a transaction in doubt"
             }
             late.cause = obstacle
@@ -61,13 +61,10 @@ extension RevertOperation {
 
     /// - Returns: the reason if none comes.
     private static func awaitSegment(_ client: SpineClient) async throws -> String? {
-        let deadline: ContinuousClock.Instant = .now + roundPatience
         do {
             try await client.settleArchive()
-            return try await client.awaitArchive { status in
-                guard status.alarm.isEmpty else { return CSV.escaped(status.alarm) }
-                return .now < deadline ? nil : "no segment came in time"
-            }
+            // An archive that is late raises the alarm.
+            return try await client.awaitArchive { $0.alarm.isEmpty ? nil : CSV.escaped($0.alarm) }
         } catch let error as SpineError {
             return "the archive's progress cannot be read: \(error)"
         }
