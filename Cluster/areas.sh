@@ -29,6 +29,9 @@ backup-coordination       -       apart  Tests/Recovery/coordination_test.py
 differential-points       -       apart  Tests/Recovery/increments_test.py
 damage                    -       apart  Tests/Recovery/damage_test.py
 revert                    -       apart  Tests/Recovery/revert_test.py
+late-writes               -       apart  Tests/Recovery/late_writes_test.py
+purge                     -       apart  Tests/Durability/purge_test.py
+clear-text                -       apart  Tests/Security/clear_text_test.py
 replay                    -       apart  Tests/Recovery/replay_test.py
 holds                     -       apart  Tests/Recovery/holds_test.py
 restored-settings         -       apart  Tests/Recovery/settings_test.py
@@ -81,6 +84,7 @@ scripts                   -       apart  Tests/Clients/scripts_test.py
 service                   -       apart  Tests/Clients/service_test.py
 shutdown                  -       apart  Tests/Clients/shutdown_test.py
 spinectl                  -       apart  Tests/Clients/spinectl_test.py
+terms                     -       apart  Tests/Clients/terms_test.py
 tls-certificates          -       apart  Tests/Clients/tls_certificate_test.py
 tls-policy                -       apart  Tests/Clients/tls_policy_test.py
 tls                       -       apart  Tests/Clients/tls_test.py

@@ -83,7 +83,7 @@ def restore(site: Site, side: str, is_online: bool = False) -> Figures:
 def count_rows(site: Site) -> Figures:
     """In the table files of a restore without encryption, which RocksDB's own tool can read."""
     data = site.scratch / "data"
-    Member(site, 0).execute(*source(site, OWN), "--data-dir", data)
+    Member(site, 0).execute(*source(site, OWN), "--data-dir", data, "--allow-unencrypted")
     listed = subprocess.run(["sst_dump", f"--file={data / 'state'}", "--command=none", "--show_properties"],
                             capture_output=True, text=True, check=True).stdout
     entries, ranges = (sum(map(int, re.findall(rf"# {name}: (\d+)", listed))) for name in ("entries", "range deletions"))

@@ -49,7 +49,7 @@ etcd.MESSAGES.update({
     "Condition": {1: ("mod_revision", "set int"), 2: ("version", "set int"),
                   3: ("term_unused", "Term"), 4: ("term_held_by_this_only", "Term")},
     "Put": {1: ("value", "bytes"), 2: ("content_type", "bytes"), 3: ("terms", "*Term"),
-            4: ("checksum", "fixed32")},
+            4: ("checksum", "fixed32"), 5: ("remove_terms", "int")},
     "Delete": {},
     "Write": {1: ("key", "bytes"), 2: ("put", "Put"), 3: ("delete", "Delete"),
               4: ("conditions", "*Condition")},

@@ -190,7 +190,7 @@ def test_records_have_terms_and_conditions(client):
         assert record["terms"] == [{"name": b"a", "value": b"b"}, term], record
         assert record["content_type"] == b"text/plain"
         assert record["mod_revision"] == client.record(b"r/2")["mod_revision"] == answer["revision"]
-        client.put(b"r/1", b"plain")
+        client.write([put(b"r/1", b"plain", remove_terms=1)])
         now, before = client.record(b"r/1"), client.record(b"r/1", revision=answer["revision"])
         assert (now["version"], now["terms"], now["content_type"]) == (2, [], b"")
         assert before == record
@@ -241,7 +241,7 @@ def test_checksums(client):
     with check("a checksum is told as its writer gave it, and goes with its version"):
         client.write(writes(b"hello"))
         assert client.record(b"p1")["checksum"] == checksum
-        client.put(b"p1", b"plain")
+        client.write([put(b"p1", b"plain", remove_terms=1)])
         assert client.record(b"p1")["checksum"] is None
 
 

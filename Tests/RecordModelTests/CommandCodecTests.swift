@@ -105,6 +105,27 @@ import Testing
     }
 
     /// docs/formats/command.md, "Actor".
+    @Test func aPutThatGuardsItsTermsHasLevelSix() throws {
+        let header = "01  88 77 66 55 44 33 22 11  03  ac 02"
+        var write = RecordWrite(key: [1], change: .put(value: [], contentType: [], terms: []))
+        write.guardsTerms = true
+        let put = Operation.put(PutRequest(key: [1], value: [])).guardingTerms()
+        let bodies: [(Command.Body, String)] = [
+            (.operation(put), "01 02 40 01 01 00"),
+            (.write(RecordBatch([write]), nil), "09 01 01 01 05 00 00 00 00"),
+        ]
+        for (body, text) in bodies {
+            let (command, documented) = (
+                Command(id: id, body: body, actor: "a"), hex(header + "15 11 01 61" + text)
+            )
+            #expect(command.encode() == documented)
+            #expect(try Command(decoding: documented) == command)
+            #expect(Command.semantics(ofEncoded: documented) == ClusterLevel.six.semantics)
+            // Without the tag, an earlier release would skip the entry and diverge.
+            #expect(throws: DecodingFailure.self) { try Command(decoding: hex(header + text)) }
+        }
+    }
+
     @Test func anActorAndAnExpungeAreEncodedAsDocumentedAtLevelTwo() throws {
         let command = Command(id: id, body: .expunge(key: bytes("p1")), actor: "ann")
         let header = "01  88 77 66 55 44 33 22 11  03  ac 02"

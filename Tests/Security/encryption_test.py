@@ -303,7 +303,7 @@ def check_tools(clusters, ctl, source, key, expected):
         before = digests(source.nodes[0].data)
         assert "is encrypted with key" in ctl.fails(*create)
         assert "wrong encryption key" in ctl.fails(*create, "--encryption-key-file", new_key(source, "wrong"))
-        ctl.ok(*create, "--encryption-key-file", key)
+        ctl.ok(*create, "--encryption-key-file", key, "--allow-unencrypted")
         assert digests(source.nodes[0].data) == before
     with check("an offline restore writes encrypted directories that form a cluster"):
         cluster = clusters.new(nodes=2, flags=FLAGS)
@@ -323,7 +323,7 @@ def check_tools(clusters, ctl, source, key, expected):
         assert not readable(cluster.folder), readable(cluster.folder)
     with check("a restore in clear text is not continued with a key"):
         clear = ["snapshot", "restore", point, "--data-dir", source.folder / "clear"]
-        ctl.ok(*clear)
+        ctl.ok(*clear, "--allow-unencrypted")
         assert "in clear text" in ctl.fails(*clear, "--encryption-key-file", key)
 
 

@@ -371,7 +371,7 @@ def test_every_kind_of_point_has_the_users(clusters):
     # The limit applies to root as soon as it is restored, which leaves time to interrupt the restore.
     site.root.ok("auth", "limit", "--default", "--rate", 4, *site.at)
     point = site.path("point")
-    site.team.ok("snapshot", "create", point, *site.at)
+    site.team.ok("snapshot", "create", point, *site.at, "--allow-unencrypted")
     site.root.ok("auth", "limit", "--default", "--remove", *site.at)
     with check("an interrupted online restore continues with the same command"):
         cluster = site.cluster()
@@ -403,14 +403,14 @@ def test_every_kind_of_point_has_the_users(clusters):
 
     with check("a sealed point and a --stale point have the users"):
         restores(*site.at, *site.recipient)
-        restores(*site.at, "--stale")
+        restores(*site.at, "--stale", "--allow-unencrypted")
         site.team.ok("backup", "disable", *site.at)
     site.source.kill(site.source.nodes[1:])
     with check("without a quorum to confirm the caller's role, --stale points to --data-dir"):
         survivor = site.source.nodes[0]
         # Until then, the login waits for the quorum too.
         processes.wait_until("the loss of the leader", lambda: b'has_leader{keyspace="system"} 0' in site.source.get(f"{survivor.client}/metrics", 5), 60)
-        text = site.team.fails("snapshot", "create", site.path("backup"), "--endpoints", survivor.endpoint, "--stale")
+        text = site.team.fails("snapshot", "create", site.path("backup"), "--endpoints", survivor.endpoint, "--stale", "--allow-unencrypted")
         assert "use --data-dir" in text, text
     site.source.kill()
     with check("a point of a stopped node has the users"):
@@ -439,8 +439,8 @@ def test_a_password_secures_the_restore_of_a_backup_without_users(clusters):
     with check("a password secures the restore of a backup without users, and of an etcd snapshot"):
         source, point, database = site.cluster(), site.path("point"), site.path("etcd")
         site.anonymous.ok("put", "a/0", "good", *endpoints(source))
-        site.anonymous.ok("snapshot", "create", point, *endpoints(source))
-        subprocess.run(["etcdctl", *endpoints(source), "snapshot", "save", database], check=True, capture_output=True, timeout=60)
+        site.anonymous.ok("snapshot", "create", point, *endpoints(source), "--allow-unencrypted")
+        site.anonymous.ok("backup", "export-etcd", database, *endpoints(source), "--allow-unencrypted")
         source.kill()
         assert sorted(file.name for file in point.iterdir()) == [".settings", "manifest.json", "manifest.sha256", "packs"]
         imported = site.cluster()

@@ -29,6 +29,27 @@ import Testing
         }
     }
 
+    @Test func termsAreRemovedOnlyOnRequest() async throws {
+        try await InMemorySpine.with { client, _ in
+            let (session, key) = (try await client.openSession(), Array("count".utf8))
+            try await increment(session)
+            await #expect(throws: SpineError.self) { try await client.put("count", "7") }
+            await #expect(throws: SpineError.self) { try await session.put("count", "7") }
+            await #expect(throws: SpineError.self) {
+                try await session.transact { $0.put(key, [0x37]) }
+            }
+            #expect(try await client.record("count")?.keyValue.version == 1)
+            _ = try await session.write([.put(key, [0x37]).removingTerms()])
+            #expect(try await client.record("count")?.terms == [])
+            try await increment(session)
+            try await session.transact { scope in
+                scope.put(key, [0x37])
+                scope.allowRemovingTerms(of: key)
+            }
+            #expect(try await client.record("count")?.terms == [])
+        }
+    }
+
     @Test func aConflictRunsTheBodyAgain() async throws {
         try await InMemorySpine.with { client, spine in
             let session = try await client.openSession()
