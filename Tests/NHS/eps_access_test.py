@@ -75,7 +75,7 @@ def test_only_the_holder_may_send_a_task_under_the_prescribers_code(cluster):
 
 @pytest.mark.parametrize("label", ["U", "R"])
 def test_only_the_prescriber_learns_a_restricted_patients_pharmacy(cluster, label):
-    patient = FHIR(cluster.nodes[0], cluster.fhir_token("system/*.cruds spine/override")).put(people.patient(born="1970-01-01", meta=people.security(label)))
+    patient = FHIR(cluster.nodes[0], cluster.fhir_token("system/*.cruds spine/override")).put(people.patient("Testpatient", "Sample", "1970-01-01", meta=people.security(label)))
     p, caller = e.new(patient=patient, repeats=1), as_caller(cluster, f"{PRESCRIBER} {DISPENSER} spine/eps.dispenser:{THEIRS} spine/eps.prescriber:Y11111")
     caller.ok(p.order(), p.release(OURS), first := p.dispense(OURS), p.release(THEIRS), p.withdraw(OURS, rx.message_id(first)))
     for practice in (p.prescriber, "Y11111"):
@@ -92,7 +92,7 @@ def test_a_confirmation_of_the_patient_is_audited_with_its_reason(cluster):
 
     pds, header = FHIR(cluster.nodes[0], cluster.fhir_token("system/*.cruds")), {"X-Confirm-Patient": "Passport seen"}
     p, other = e.new(patient=pds.put(people.patient())), pds.put(people.patient())
-    as_caller(cluster, PRESCRIBER).request("POST", rx.PRESCRIBE, p.order(), headers=header).ok()
+    assert "has confirmed" in as_caller(cluster, PRESCRIBER).request("POST", rx.PRESCRIBE, p.order(), headers=header).text
     summary = summaries.upload(other)
     e.resources(summary, "Patient")[0]["birthDate"] = "1899-12-31"
     SCR(cluster.nodes[0], cluster.fhir_token("spine/scr.application")).upload(summary, header).error(403, "spine/scr.writer")

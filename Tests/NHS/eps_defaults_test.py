@@ -93,7 +93,8 @@ def test_another_persons_order_needs_a_confirmation(practice, person):
     practice.expect(p, "patient-confirmed patient-mismatch")
     download = eps.ok(rx.nominated_release(p.nominated))
     assert rx.released(download.json) == [(p.id, 1)] and "has confirmed" in download.text
-    eps.ok(p.dispense(p.nominated), p.claim(p.nominated))
+    assert "has confirmed" in warnings(eps.send(p.dispense(p.nominated)))
+    eps.ok(p.claim(p.nominated))
     practice.expect(p, "patient-confirmed patient-mismatch")
 
 
@@ -116,7 +117,8 @@ def test_supplies_and_cancellations_are_recorded_and_listed(practice):
         practice.send(each.order()).ok()
     eps.ok(excess.release(A), wrong.release(A))
     practice.register(wrong, WOMAN)
-    assert "over-supply" in warnings(eps.send(sent := supply(excess, 280)))
+    sent = supply(excess, 280)
+    assert "over-supply" in warnings(eps.send(sent))
     assert "patient-mismatch" in warnings(eps.send(wrong.dispense(A)))
     assert e.outcome(eps.send(rx.Prescription(cancelled.id, cancelled.patient, "Y11111", items=cancelled.items).cancel())) == (200, "R-0001")
     assert [eps.statuses(each.id) for each in (excess, wrong, cancelled)] == ["0006", "0006", "0005"]
@@ -152,7 +154,7 @@ def test_orders_from_a_sandbox_or_an_earlier_release(clusters, folder):
     drug, mixed = (practice.new(start=people.day(-40), items=count) for count in (1, 2))
     eps.ok(with_word(word.order()), held.order(), held.release(A))
     for each in (drug, mixed):
-        practice.send(controlled(each)).ok()
+        assert "controlled-drug-expired" in warnings(practice.send(controlled(each)))
     cluster.sandbox = False
     cluster.restart(node)
     e.ready(cluster)

@@ -138,7 +138,7 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
 
     def nominate(code):
         pds = Server(EPS(cluster.nodes[0]).root + "/fhir")
-        assert pds.put(f"Patient/{moved.patient}", people.patient(born="1970-01-01", id=moved.patient, extension=[people.pharmacy(code)])).status in (200, 201)
+        assert pds.put(f"Patient/{moved.patient}", people.patient("Testpatient", "Sample", "1970-01-01", id=moved.patient, extension=[people.pharmacy(code)])).status in (200, 201)
         pds.close()
 
     old, new = e.pharmacy(), e.pharmacy()

@@ -201,10 +201,10 @@ def test_revocations_outlive_their_lists(clusters, spinectl, folder, nodes):
         restored = clusters.new(nodes=1)
         spinectl.ok("snapshot", "restore", *archive[1:], "--to-time", before, "--data-dir", restored.nodes[0].data)
         service.use(restored.serve())
-        service.fails(waiting, REVOKED)
+        service.fails(waiting, REVOKED, is_restored=True)
         assert stored(restored, "system") == kept
         service.set("eps-revocation-lists", "")
-        service.fails(waiting, REVOKED)
+        service.fails(waiting, REVOKED, is_restored=True)
     with check("an operator can set a stored revocation aside, but not one that a list in use has"):
         restored.refuses("settings", "set", "eps-reinstated", "stolen", saying="hexadecimal")
         service.set("eps-reinstated", f"{stolen.public.serial_number:X}")
@@ -220,7 +220,7 @@ def test_revocations_outlive_their_lists(clusters, spinectl, folder, nodes):
             planned = new.json("recover", "plan", plan, *archive, "--signer", signer, "--new-repository", folder / "next", "--to-time", before)
             assert new.ok("recover", "run", plan, *archive[2:], "--plan", planned["planSha256"]).split()[-1] == "recovered"
             service.use(new)
-            service.fails(waiting, REVOKED)
+            service.fails(waiting, REVOKED, is_restored=True)
             assert stored(new, "system") == kept
 
 

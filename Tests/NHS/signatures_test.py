@@ -97,14 +97,15 @@ class Service:
         order, = e.orders(response)
         return " ".join(tag["display"] for tag in order.get("meta", {}).get("tag", []) if tag["system"] == "urn:spine:signature")
 
-    def fails(self, prescription, reason, issue=1):
+    def fails(self, prescription, reason, issue=1, is_restored=False):
+        """After a restore, a notification is recorded without a release, which may have been lost."""
         response = self.eps.send(prescription.release("FA123"))
         assert e.orders(response) == []
         outcome, order = e.orders(response, "failedPrescriptions")
         assert reason in outcome["issue"][0]["diagnostics"]
         assert outcome["issue"][0]["details"]["coding"][0]["display"] == "Signature is invalid."
         assert e.part(outcome, "supportingInfo-prescription")["valueReference"]["identifier"] == order["identifier"]
-        assert self.eps.send(prescription.dispense("FA123", issue=issue)).status == 400
+        assert is_restored or self.eps.send(prescription.dispense("FA123", issue=issue)).status == 400
         return order
 
 
@@ -304,7 +305,8 @@ def test_revocation_and_a_restore(clusters, spinectl, folder, nodes, others):
         service.publish(base64.b64decode(b"".join(current.splitlines()[1:-1])))
         until("the list in DER", lambda: service.has_metric(r"\nspine_eps_revocation_lists_failing 0"))
         assert service.passes(waiting) == ""
-        service.fails(repeat, "revoked", issue=2)
+        service.fails(repeat, "revoked", is_restored=True)
+        assert "revoked" in warnings(service.eps.send(repeat.dispense("FA123", issue=2)))
         assert service.eps.send(delegated.claim("FA123")).status == 400
 
 
