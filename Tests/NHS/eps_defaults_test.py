@@ -74,6 +74,7 @@ def test_a_forged_order_is_refused(practice):
 
 def test_an_order_beyond_a_legal_limit_is_refused(practice):
     for message, code, rule in ((controlled(practice.new(start=people.day(-40))), "PRESCRIPTION_EXPIRED", "controlled-drug-expired"),
+                                (practice.new(start=people.day(-9), end=people.day(-2)).order(), "PRESCRIPTION_EXPIRED", "has ended"),
                                 (controlled(practice.new(repeats=1)), "INVALID_VALUE", "controlled-drug-repeat"),
                                 (controlled(practice.new(start=people.day(-200)), None), "PRESCRIPTION_EXPIRED", "eps-refuse expired")):
         practice.eps.request("POST", PREPARE, unsigned(message)).error(400, code, rule)
@@ -163,6 +164,7 @@ def test_orders_from_a_sandbox_or_an_earlier_release(clusters, folder):
             refused.error(400, naming="eps-authorities")
         download = eps.send(rx.nominated_release(word.nominated))
         assert e.orders(download) == [] and "eps-authorities" in download.text
+        assert "trusts no authority" in cluster.run("doctor").stdout
         practice.expect(word, "stranded signature")
     with check("naming them exempts no order"):
         practice.set("eps-authorities", practice.authority.certificate)

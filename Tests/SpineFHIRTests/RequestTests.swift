@@ -1,4 +1,5 @@
 import Foundation
+import NIOHTTP1
 import Testing
 
 @testable import SpineFHIR
@@ -73,5 +74,14 @@ import Testing
             return try await tasks.reduce(into: Set<String?>()) { $0.insert($1) }
         }
         #expect(first.text == "token-1" && renewed == ["token-2"])
+    }
+
+    @Test func aConfirmationOfThePatientIsOneHeader() throws {
+        func header(_ reason: String?) throws -> [String] {
+            try Request.facade(.POST, "Bundle").confirmingPatient(because: reason)
+                .headers["X-Confirm-Patient"]
+        }
+        #expect(try header("Passport seen") == ["Passport seen"] && header(nil) == [])
+        #expect(throws: FHIRError.self) { try header("two\r\nlines") }
     }
 }

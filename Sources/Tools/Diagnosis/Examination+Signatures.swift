@@ -5,6 +5,16 @@ extension Examination {
 
     /// A cluster that does not use EPS has nothing to verify.
     mutating func checkSignaturesAreVerified() {
+        let isStopped = facts.scrapes.contains {
+            $0.value("spine_eps_signature_checks_total", ["result": "invalid"]) ?? 0 > 0
+                && $0["spine_eps_authority_expiry_timestamp_seconds"].isEmpty
+                && $0.value("spine_sandbox") == 0
+        }
+        if isStopped {
+            report(
+                .critical, nil, "EPS refuses orders and releases, because it trusts no authority",
+                action: "Run `spinectl settings set eps-authorities FILE`.", .signatures)
+        }
         let isExposed = facts.scrapes.contains {
             let passed = $0.value("spine_eps_signature_checks_total", ["result": "unverified"]) ?? 0
             return passed > 0 && $0.value("spine_auth_enabled") == 1

@@ -101,7 +101,7 @@ final class MessageReview {
                 try store.requireSamePatient(
                     in: order, for: prescription, read.patient, call.settings)
             }
-        case .order: try call.settings.enforce(onOrder: warnings)
+        case .order: try call.settings.enforce(onOrder: prescription, warnings)
         case .claim:
             let late: [ServiceError] = warnings.compactMap {
                 $0.refusal(under: call.settings.refused)
@@ -164,8 +164,12 @@ final class MessageReview {
 
 extension EPSSettings {
     /// Applies `eps-refuse` to an order, signed or not.
-    func enforce(onOrder warnings: [EPSWarning]) throws(ServiceError) {
-        for warning in warnings {
+    func enforce(onOrder new: Prescription, _ warnings: [EPSWarning]) throws(ServiceError) {
+        // Where this rule only warns, the response has its own text.
+        let ended: [EPSWarning] =
+            new.steps[0].time < new.validity.upperBound
+            ? [] : [EPSWarning(.expired, "The prescription's validityPeriod has ended")]
+        for warning in warnings + ended {
             guard var refusal = warning.refusal(under: refused) else { continue }
             if warning.rule == .patientMismatch {
                 refusal.diagnostics += ". \(PatientDoubt.advice)"

@@ -48,11 +48,12 @@ extension PrescriptionsAPI {
         }
         let received = call.received(try call.receipt(), at: now, for: patient, nil, store)
         let doubts: [EPSWarning] = await store.patientWarnings(ofUnsigned: message)
+        let new = Prescription(order, id: id, received)
         let warnings =
             doubts.map { $0.waived(if: call.confirmation != nil) }
-            + Prescription(order, id: id, received).warnings(
+            + new.warnings(
                 order: message.body.with("entry", items: entries), zone: store.zone)
-        try settings.enforce(onOrder: warnings)
+        try settings.enforce(onOrder: new, warnings)
         var response = try settings.prepare(message.body, at: now)
         response.body = store.warned(response.body, warnings)
         return response

@@ -76,7 +76,10 @@ extension EPSSettings {
 
     /// The response of `$prepare`. Nothing is stored, so any member can take the order.
     func prepare(_ order: JSONValue, at time: Int64) throws(ServiceError) -> FacadeResponse {
-        guard authorities != nil || isSandbox else { throw Self.noAuthorities }
+        guard authorities != nil || isSandbox else {
+            signatures.invalid.add(1, ordering: .relaxed)
+            throw Self.noAuthorities
+        }
         let algorithm: XMLSignature.Algorithm = preparesSHA1 ? .rs1 : .rs256
         let seconds = Int(time / 1_000)
         do {
@@ -111,7 +114,10 @@ extension EPSSettings {
     {
         let count = isCounted ? 1 : 0
         guard let authorities else {
-            guard isSandbox else { throw Self.noAuthorities }
+            guard isSandbox else {
+                signatures.invalid.add(count, ordering: .relaxed)
+                throw Self.noAuthorities
+            }
             signatures.unverified.add(count, ordering: .relaxed)
             return .success([])
         }
