@@ -144,6 +144,7 @@ fhir-operations           -       apart  Tests/FHIR/operations_test.py
 questionnaires            -       apart  Tests/FHIR/questionnaire_test.py
 fhir-upgrade              -       apart  Tests/FHIR/index_upgrade_test.py
 fhir-reindex              -       apart  Tests/FHIR/reindex_test.py
+safe-reads                -       apart  Tests/FHIR/safe_reads_test.py
 fhir-hooks                -       apart  Tests/FHIR/subscriptions_test.py
 fhir-rules                -       apart  Tests/Keyspaces/fhir_rules_test.py
 keyspace-access           -       apart  Tests/Keyspaces/access_test.py

@@ -1,4 +1,4 @@
-"""The first level of a new or restored cluster, and the record policy that depends on it (docs/operations/upgrades.md)."""
+"""The first level of a new or restored cluster, and the record policy at each (docs/operations/upgrades.md)."""
 
 import pytest
 from Harness.calls import eventually
@@ -86,32 +86,21 @@ def test_a_script_may_wait_for_the_first_founders_port(clusters):
     assert status(cluster) == (TOP, False)
 
 
-def test_a_lower_level_keeps_the_record_policy_off_and_says_so(clusters):
+def test_a_lower_level_has_the_record_policy_too(clusters):
     cluster = clusters.new()
-    first, second, third = cluster.nodes
+    first, _, third = cluster.nodes
     cluster.extra[third.name] = cap(3)
     cluster.start()
     with check("the lowest --max-cluster-level of the founders is the first level"):
         assert [first_level(cluster, node) for node in cluster.nodes] == [3, 3, 3]
     root = add_root(cluster)
-    with check("auth enable names the member that keeps the policy off"):
-        assert "--max-cluster-level of n3 allows level 3" in cluster.run("auth", "enable", at=first, code=0).stderr
+    with check("auth enable turns the record policy on"):
+        assert "record policy" not in cluster.run("auth", "enable", at=first, code=0).stderr and enforces_policy(cluster)
+    with check("auth enable warns if an operator has turned it off"):
+        cluster.ok("auth", "record-policy", "off", *root)
+        cluster.ok("auth", "disable", *root)
+        assert "off, as it was before" in cluster.run("auth", "enable", at=first, code=0).stderr
         assert "the record policy is off" in log(first) and not enforces_policy(cluster)
-        cluster.ok("auth", "disable", *root)
-    with check("auth enable is refused while only an absent member keeps the level down"):
-        cluster.stop([third])
-        eventually("its absence", lambda: sum("supportedLevel" in member for member in cluster.json("upgrade", "status", at=first)["members"]) == 2)
-        cluster.refuses("auth", "enable", at=first, saying="authentication was not enabled")
-        assert status(cluster) == (3, False)
-    with check("a hold lets it go on without the policy"):
-        cluster.ok("upgrade", "hold")
-        assert "the level is held" in cluster.run("auth", "enable", at=second, code=0).stderr
-    with check("at the top level, it warns that the policy has stayed off"):
-        del cluster.extra[third.name]
-        cluster.serve([third])
-        eventually("the new level", lambda: cluster.run("upgrade", "finalize", *root).returncode == 0)
-        cluster.ok("auth", "disable", *root)
-        assert "off, as it was before" in cluster.run("auth", "enable", code=0).stderr
 
 
 def test_an_existing_cluster_waits_for_every_member(clusters):

@@ -309,22 +309,15 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
 
     with check("after finalize, every member has every patient and prescription"):
         cluster.use(binaries)
-        if release.level < 4:
-            cluster.ctl("root").fails("auth", "record-policy", "on", *cluster.connection, saying="needs cluster level 4")
         cluster.admin("upgrade", "finalize")
         cluster.wait_level(NEW)
         clinic.wait_for_every_member()
         clinic.finish()
         clinic.check(cluster)
 
-    with check("the record policy counts until it is turned on" if release.level < 4 else "the record policy is still on"):
+    with check("the record policy is on"):
         cluster.client().ok("PUT", RESTRICTED, {"resourceType": "Patient", "id": "r", "meta": {"security": [
             {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}]}})
-        if release.level < 4:
-            assert cluster.admin("auth", "record-policy") == {"enabled": False}
-            assert read_restricted(cluster) == 200
-            assert "label 1" in cluster.ctl("root").run("doctor", *cluster.connection).stdout
-            cluster.admin("auth", "record-policy", "on")
         assert read_restricted(cluster) == 403
 
     with check("the old spinectl still lists roles and takes a recovery point"):

@@ -255,12 +255,13 @@ def test_a_refused_provenance_fails_a_strict_write_and_warns_a_lenient_one(base)
             (400, provenance("app", target=[ref("Patient/ben")]), "system/*.cruds"), (422, provenance("app", recorded="today"), "system/*.cruds"),
             (403, provenance("app"), "system/Observation.c"),
             (403, provenance("app", entity=[{"role": "source", "what": ref("Patient/ben")}]), "patient/*.cruds")]:
-        assert "Provenance" in json.dumps(expect(status, base.call("POST", "Observation", body, {**header, "Prefer": "handling=strict"}, scope))), header
-        lenient = base.call("POST", "Observation", resource("Observation/x", **result()), header, scope)
+        assert "Provenance" in json.dumps(expect(status, base.call("POST", "Observation", body, header, scope))), header
+        lenient = base.call("POST", "Observation", resource("Observation/x", **result()), {**header, "Prefer": "handling=lenient"}, scope)
         assert lenient.status == 201 and "X-Provenance was not stored" in lenient.headers["warning"], header
     entry = {"resource": {"resourceType": "Device"}, "request": {"method": "POST", "url": "Device"}}
     for kind in ("batch", "transaction"):
-        assert "not stored" in str(base.call("POST", "", {"resourceType": "Bundle", "type": kind, "entry": [entry]}, {"X-Provenance": "{"}))
+        assert "not stored" in str(base.call("POST", "", {"resourceType": "Bundle", "type": kind, "entry": [entry]},
+                                             {"X-Provenance": "{", "Prefer": "handling=lenient"}))
     expect(403, base.call("POST", "Observation", {**body, **result("ben")}, provenance("app"), "patient/*.cruds"))
     assert base.found("Observation?identifier=refused") == targets(base, "app") == []
     created = base.call("POST", "Observation", body, provenance("app"), "patient/*.cruds")

@@ -159,10 +159,10 @@ def prescriptions(on_call):
         assert fhir.Server(node.fhir).put(path, patient).status == 200
         on_call.follow("SpinePrescriptionExceptions", "nomination-removed", kind="stranded")
 
-        cluster.stop()
-        cluster.flags = ["--eps-base", "fhir-missing"]
-        cluster.start()
+    with on_call.watching(on_call.clusters.new(nodes=1, flags=["--eps-base", "fhir-missing"])) as cluster:
+        node = cluster.nodes[0]
         processes.wait_until("the start", lambda: has_metadata(node), PATIENCE, pause=0.5)
+        assert fhir.Server(node.fhir).put(path, patient).status == 201
         assert fhir.Server(node.fhir).put(path, patient | {"deceasedBoolean": True}).status == 200
         on_call.follow("SpinePrescriptionExceptionsStale", "fhir-missing")
 

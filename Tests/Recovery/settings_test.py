@@ -190,14 +190,13 @@ def test_a_service_opens_first_together_with_pds(site, backup):
 def test_a_changed_flag_is_reported_until_it_is_made_the_setting(site):
     cluster = site.cluster()
     node = cluster.nodes[0]
-    until("the stored default", lambda: settings(cluster).get("scr-base") == "fhir")
-    cluster.ok("keyspace", "create", "fhir-care", "--replicas", 1)
-    cluster.flags = [*cluster.flags, "--scr-base", "fhir-care"]
+    until("the stored default", lambda: settings(cluster).get("fhir-time-zone") == "Europe/London")
+    cluster.flags = [*cluster.flags, "--fhir-time-zone", "UTC"]
     cluster.restart(node)
-    until("the finding", lambda: "uses scr-base" in findings(cluster))
-    assert "disagrees" in node.log_tail(1000) and settings(cluster)["scr-base"] == "fhir"
-    assert "no records were moved" in cluster.ctl().ok("settings", "set", "scr-base", "fhir-care").stderr
-    until("a clean report", lambda: "uses scr-base" not in findings(cluster))
+    until("the finding", lambda: "uses fhir-time-zone" in findings(cluster))
+    assert "disagrees" in node.log_tail(1000) and settings(cluster)["fhir-time-zone"] == "Europe/London"
+    cluster.ok("settings", "set", "fhir-time-zone", "UTC")
+    until("a clean report", lambda: "uses fhir-time-zone" not in findings(cluster))
     cluster.ok("settings", "set", "fhir-base-url", "https://spine.example/fhir/")
     until("the new links", lambda: b"https://spine.example/fhir/Patient" in base(cluster).get("Patient").body)
 

@@ -426,10 +426,10 @@ def test_the_restore_of_a_point_is_secured_and_locks_the_users(clusters):
     restored = site.offline(point, *site.identity)
     site.assert_secured(restored)
     assert (restored.nodes[0].data / "restored").read_text().startswith("version 2\n")
-    with check("a cluster that cannot enforce the backup's record policy refuses it"):
+    with check("a cluster at a lower level enforces the backup's record policy too"):
         older = clusters.serving(nodes=1, flags=["--max-cluster-level", "3"])
-        older.refuses("snapshot", "restore", point, *site.identity, *new_root(restored), saying="needs cluster level 4")
-        assert "good" not in older.ok("get", "a/0")
+        older.ok("snapshot", "restore", point, *site.identity, *new_root(restored))
+        assert b"\nspine_auth_record_policy_enforced 1" in older.get(f"{older.nodes[0].client}/metrics", 30)
 
 
 @pytest.mark.full

@@ -23,10 +23,10 @@ extension AccessController {
                 try await requireLevelTwo(.system)
                 let (root, role) = (Policy.rootUser, BuiltInRole.root.rawValue)
                 let changes: [PolicyChange] = [
-                        .addUser(root, passwordHash: try await passwords.hash(rootPassword)),
-                        .grantRole(user: root, role: role),
-                        .enable(tokenKey: try Crypto.randomBytes(32)),
-                    ]
+                    .addUser(root, passwordHash: try await passwords.hash(rootPassword)),
+                    .grantRole(user: root, role: role),
+                    .enable(tokenKey: try Crypto.randomBytes(32)),
+                ]
                 try await apply(changes, named: "Auth/AuthEnable", .system)
             } catch {
                 if .now >= warnAt {
