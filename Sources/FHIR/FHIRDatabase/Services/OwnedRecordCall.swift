@@ -24,8 +24,10 @@ struct OwnedRecordCall: PartitionCall {
                 let request = RangeRequest(
                     range: KeyRange(lower: lower, end: KeyRange.prefix(prefix).end),
                     limit: Self.pageRecords)
-                let page: [Record] = try await partition.withReader {
-                    (try $0.range(request).records, 0)
+                let page: [Record] = try await partition.withReader { reader in
+                    // Only access control refuses to read a plain base that is closed.
+                    guard reader.isServing else { throw RecordReadFailure.refused(.closed) }
+                    return (try reader.range(request).records, 0)
                 }
                 for record in page {
                     guard let service, let name = ResourceKey(record.key),

@@ -2,7 +2,6 @@ import AccessModel
 import FHIRCore
 import FHIRDatabase
 import FHIRSearch
-import Glibc
 import JSON
 import Logging
 import NIOHTTP1
@@ -10,6 +9,7 @@ import OutgoingHTTP
 import Primitives
 import RecordModel
 import RecordStore
+import Threading
 
 /// Delivers the notifications of one Subscription, one at a time and in the order of the change log.
 ///
@@ -118,7 +118,7 @@ package struct SubscriptionWorker: Sendable {
             }
             return .wait(until: nil)
         }
-        let now = Int64(time(nil))
+        let now = Int64(wallClockMicroseconds() / 1_000_000)
         let expiry: SubscriptionExpiry? = Self.expiry(of: subscription)
         // Release 0.5.0 stored none, or whichever the client sent. A day allows for the writer's clock.
         if replica.storesSubscriptions, SubscriptionExpiry.applies(to: subscription.record.terms),
@@ -208,7 +208,7 @@ package struct SubscriptionWorker: Sendable {
                 }
                 // The cursor stays, so a renewal loses nothing.
                 if let expiry = Self.expiry(of: subscription),
-                    expiry.microseconds <= Int64(time(nil)) * 1_000_000
+                    expiry.microseconds <= Int64(wallClockMicroseconds())
                 {
                     throw FHIRFailure(
                         403, .forbidden,
