@@ -3,6 +3,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import WireProtocol
 
 /// A cluster of one member that has alarms, but no zones, upgrades or membership changes.
 extension MemoryStore {
@@ -68,7 +69,7 @@ extension MemoryStore {
 
     // MARK: Unsupported
 
-    func normalized(peerURLs: [String]) -> [String]? { nil }
+    func normalized(peerURLs: [String]) throws(EtcdError) -> [String] { throw .memberURLsInvalid }
 
     func change(
         _ request: MembershipRequest, _ context: RequestContext
