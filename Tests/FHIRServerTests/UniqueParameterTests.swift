@@ -154,17 +154,38 @@ import Testing
         }
     }
 
-    @Test func aLargeTypeIsIndexedFirstAndKeepsItsOldDuplicates() async throws {
+    @Test func aLargeTypeIsIndexedFirstAndThenCompared() async throws {
         try await withAccess(storing: [], { $0.limits.search.unindexedMax = 2 }) { fhir, _ in
             for id in ["a", "b", "c"] { try await fhir.expect("201 " + Self.put(id, "1")) }
             try await fhir.expect("400 \(Self.define())\n201 \(Self.define(unique: "false"))")
             try await fhir.index()
-            #expect(
-                try await fhir.run(Self.define()).headers[HTTPField.Name("Warning")!]?.contains(
-                    "duplicates") == true)
             try await fhir.expect(
-                "200 \(Self.put("a", "1", "2"))\n409 \(Self.put("d", "1"))\n409 \(Self.put("b", "2"))"
-            )
+                """
+                409 \(Self.define())
+                200 \(Self.put("b", "2"))
+                409 \(Self.define())
+                200 \(Self.put("c", "3"))
+                200 \(Self.define())
+                409 \(Self.put("d", "1"))
+                409 \(Self.put("b", "3"))
+                """)
+        }
+    }
+
+    @Test(arguments: [("a", 409), ("d", 200)])
+    func aWriteBetweenTheSurveyAndTheCommit(other: (value: String, status: Int)) async throws {
+        try await withAccess(storing: [], { $0.limits.search.unindexedMax = 2 }) { fhir, _ in
+            for id in ["a", "b", "c"] { try await fhir.expect("201 " + Self.put(id, id)) }
+            try await fhir.expect("201 " + Self.define(unique: "false"))
+            try await fhir.index()
+            let value = Array(Self.body("d", [other.value]).replacing("'", with: "\"").utf8)
+            fhir.service.interfere {
+                _ = try? $0.apply(
+                    TxnRequest(success: [
+                        .put(PutRequest(key: Array("Patient/d".utf8), value: value))
+                    ]))
+            }
+            try await fhir.expect("\(other.status) \(Self.define())\n200 GET Patient/d")
         }
     }
 

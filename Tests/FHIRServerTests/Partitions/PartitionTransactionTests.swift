@@ -205,6 +205,32 @@ import Testing
         }
     }
 
+    @Test(arguments: [("0", 409), ("new", 200)], [false, true])
+    func aLargeTypeIsSurveyedInEveryPartition(other: (value: String, status: Int), isLate: Bool)
+        async throws
+    {
+        try await withPartitions({ $0.limits.search.foreignMax = 2 }) { fhir, parts in
+            try await fhir.store(PartitionRuleTests.unique.replacing(":true", with: ":false"))
+            for number in 0..<4 {
+                try await fhir.store(
+                    "Patient/\(parts.id("p\(number)", in: 2)) 'identifier':[{'value':'\(number)'}]")
+            }
+            try await fhir.index()
+            let twin: String =
+                "Patient/\(parts.id("p", in: 3)) 'identifier':[{'value':'\(other.value)'}]"
+            let put: String = "200 POST / " + bundleText("transaction", BasePair.put(twin))
+            let define: String =
+                "\(other.status) POST / "
+                + bundleText("transaction", BasePair.put(PartitionRuleTests.unique))
+            if isLate {
+                fhir.partitions?.interfere {
+                    do { try await fhir.expect(put) } catch { Issue.record(error) }
+                }
+            }
+            try await fhir.expect(isLate ? define : "\(put)\n\(define)")
+        }
+    }
+
     @Test func manyContendersRegisterOnePerson() async throws {
         try await withPartitions { fhir, _ in
             await withTaskGroup(of: Void.self) { group in
