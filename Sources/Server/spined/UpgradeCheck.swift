@@ -14,7 +14,7 @@ struct UpgradeCheck {
     let fhirListeners: [HostPort]
     let verifiesClients: Bool
     let hasIssuer: Bool
-    /// The flag, which overrides the stored setting.
+    /// The flag, which an earlier release may have preferred to the stored setting.
     let epsBase: String?
 
     private static let enablingAuthentication: String =
@@ -30,13 +30,14 @@ struct UpgradeCheck {
 
     /// Blocks, and leaves the directory as it was.
     func run(_ configuration: NodeConfiguration) throws(ConfigurationError) {
-        guard !exposed.isEmpty || !safety.sandbox,
+        let lacksKey: Bool = configuration.refusesEncryptedCluster
+        guard !exposed.isEmpty || !safety.sandbox || lacksKey,
             let directory = try EarlierDirectory(configuration)
         else { return }
         let refusal: String =
             "--data-dir \(configuration.dataDirectory) is from an earlier release, and was not changed."
         let steps: [String]
-        do { steps = try missingSteps(in: directory) } catch {
+        do { steps = try missingSteps(in: directory, lacksKey: lacksKey) } catch {
             throw ConfigurationError(
                 "\(refusal) It cannot be checked for this release: \(error). Start the earlier "
                     + "release on it, and upgrade once `spinectl doctor` finds the member healthy")
@@ -49,7 +50,7 @@ struct UpgradeCheck {
                 + "release here again, run the commands, and then repeat the upgrade")
     }
 
-    private func missingSteps(in directory: EarlierDirectory) throws -> [String] {
+    private func missingSteps(in directory: EarlierDirectory, lacksKey: Bool) throws -> [String] {
         let (isAuthenticated, settings, maps): (Bool, ClusterSettings, [ShardMap]) =
             try directory.read([.system]) { node, readers in
                 (
@@ -66,12 +67,20 @@ struct UpgradeCheck {
                         ? "Cluster level 1 has no users: upgrade with --insecure, then \(Self.enablingAuthentication), and remove the flag"
                         : "Either \(Self.enablingAuthentication); or start spined with --insecure"))
         }
+        if lacksKey, settings.isEncrypted {
+            steps.append(
+                "The cluster is encrypted at rest, and this member is not. Start spined with "
+                    + "--encryption-key-file, or with --allow-unencrypted")
+        }
         // Earlier releases ignored the issuer while authentication was off.
         let beginsTokens: Bool = hasIssuer && !isAuthenticated
         let lacksAuthorities: Bool = settings[.epsAuthorities].isEmpty
+        let bases: Set<KeyspaceID> = Set(
+            [epsBase, settings[.epsBase]].compactMap { $0.flatMap { KeyspaceID(name: $0) } })
         guard !safety.sandbox, beginsTokens || lacksAuthorities,
-            let base = KeyspaceID(name: epsBase ?? settings[.epsBase]),
-            try mayHavePrescriptions(base, maps.first { $0.keyspace == base }, in: directory)
+            let base = try bases.first(where: { base in
+                try mayHavePrescriptions(base, maps.first { $0.keyspace == base }, in: directory)
+            })
         else { return steps }
         if beginsTokens {
             steps.append(

@@ -14,7 +14,7 @@ extension Node {
 }
 
 extension NodeConfiguration {
-    var refusesEncryptedCluster: Bool { encryption == nil && !allowsUnencrypted }
+    package var refusesEncryptedCluster: Bool { encryption == nil && !allowsUnencrypted }
 }
 
 extension ConfigurationError {
