@@ -42,6 +42,8 @@ def load_and_back_up(site: Site, side: str) -> Figures:
                                                    "--scratch-dir", site.scratch, *member.connection))
     shutil.rmtree(site.scratch / "input")
     wait_indexed(member)
+    # The online restore is timed until the first PDS read.
+    member.root.ok("settings", "set", "pds-base", LOADED_BASE)
     folder.mkdir()
     site.disk.delay(0)
     member.execute("snapshot", "create", folder / "repository", "--recipient", backups.make_identity(folder / "identity.txt"), *member.connection)
@@ -64,7 +66,6 @@ def restore(site: Site, side: str, is_online: bool = False) -> Figures:
     site = with_programs(site, side)
     member = Member(site, site.cache_for(site.state_bytes(side)), "restored")
     if is_online:
-        member.flags[member.flags.index(f"--pds-base={Member.BASES['pds']}")] = f"--pds-base={LOADED_BASE}"
         member.serve()
 
     def work() -> Figures:

@@ -81,7 +81,7 @@ class Traffic:
     def round(self) -> None:
         number = next(self.numbers)
         identifier = prescriptions.prescription_id(0x10000 + len(self.people), PRACTICE)
-        self.people.append(Person(number, Prescription(identifier, number, PRACTICE)))
+        self.people.append(Person(number, Prescription(identifier, number, PRACTICE, person=("Okafor", "Ada", "female", "1970-01-01"))))
         self.lives = [life for life in (*self.lives, self._life(self.people[-1])) if next(life, False)]
 
     def _life(self, person: Person) -> Iterator[bool]:
@@ -96,7 +96,8 @@ class Traffic:
         self.writes.append(replace(self.writes[-1], key=f"Consent/scr-{number}", state="permit"))
         person.pointer = self._write(client, None, "current", "POST", POINTERS, pointers.pointer(number), ORGANISATION)
         yield True
-        self._correct(client, person, "1971-02-03")
+        # Only the day changes, here and in a forgery, so the order still matches PDS.
+        self._correct(client, person, "1970-01-03")
         self._write(client, task(prescription), services.WITH_DISPENSER, "POST", RELEASE, prescription.release(PHARMACY))
         self._upload(client, person)
         yield True
@@ -112,7 +113,7 @@ class Traffic:
         client, (opted_out, other, newest) = services.Client(self.nodes, token), self.people[-3:]
         prescription = newest.prescription
         for person in (newest, other):
-            self._correct(client, person, "1999-09-09")
+            self._correct(client, person, "1970-01-29")
             self._upload(client, person)
         self._write(client, task(prescription), services.WITH_DISPENSER, "POST", RELEASE, prescription.release(RIVAL))
         self._write(client, task(prescription), services.READY, "POST", TASK, prescription.give_back(RIVAL))

@@ -67,7 +67,7 @@ def test_a_revert_by_the_audit_logs_times(clusters):
     order = Prescription(prescriptions.prescription_id(0x20000, PRACTICE), "9990700001", PRACTICE, items=[prescriptions.new_id() for _ in range(2)])
     for number in NUMBERS:
         scene.send("PUT", f"Patient/{number}", person(number))
-    scene.send("POST", PRESCRIBE, order.order())
+    scene.send("POST", PRESCRIBE, scene.signer.signed_locally(order.order()))
     with scene.acting("lab-feed", is_forged=True):
         scene.put("k/first")
         scene.add_user()
