@@ -141,6 +141,7 @@ fhir-load                 -       apart  Tests/FHIR/load_test.py
 fhir-migrate              -       apart  Tests/FHIR/migrate_test.py
 fhir-migrate              -       apart  Tests/FHIR/whole_migration_test.py
 fhir-operations           -       apart  Tests/FHIR/operations_test.py
+fhir-safe-writes          -       apart  Tests/FHIR/safe_writes_test.py
 questionnaires            -       apart  Tests/FHIR/questionnaire_test.py
 fhir-upgrade              -       apart  Tests/FHIR/index_upgrade_test.py
 fhir-reindex              -       apart  Tests/FHIR/reindex_test.py
