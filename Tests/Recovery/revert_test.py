@@ -138,7 +138,11 @@ def test_unique_values_stay_unique_and_orphans_are_named(site):
 def test_a_kept_record_gets_its_restriction_back(site):
     def labelled(name, code, **more):
         label = {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": code}
-        site.put({"resourceType": "Patient", "id": name, "meta": {"security": [label]}, **more})
+        # Only an update that names the version removes its label.
+        stored = served(lambda: site.server.get(f"Patient/{name}"))
+        version = {"If-Match": f'W/"{json.loads(stored.body)["meta"]["versionId"]}"'} if stored.status == 200 else {}
+        patient = {"resourceType": "Patient", "id": name, "meta": {"security": [label]}, **more}
+        assert served(lambda: site.server.put(f"Patient/{name}", patient, **version)).status in (200, 201)
 
     # Before, in and after the period.
     labels = {"exposed": "RUU", "lowered": "VRR", "lifted": "RRU"}
