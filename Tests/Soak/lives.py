@@ -100,7 +100,8 @@ class Life:
         references = {"source-patient": f"{source}/_history/{version}", "target-patient": f"Patient/{self.target.number}"}
         # 422 follows an attempt whose outcome was unknown. `check` tells whether it was done.
         self.service.request("POST", f"/{self.pds_base}/Patient/{operation}", (200, 422), parameters(
-            *({"name": name, "valueReference": {"reference": url}} for name, url in references.items())))
+            *({"name": name, "valueReference": {"reference": url}} for name, url in references.items())),
+            {"X-Merge-Override": "a mistyped date of birth"} if operation == "$merge" else None)
         self.is_merged = not self.is_merged
 
     def restrict(self, record: Record) -> None:
