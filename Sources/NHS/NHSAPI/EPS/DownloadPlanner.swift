@@ -108,7 +108,7 @@ struct DownloadPlanner {
         guard plan.candidates.count < wanted else { return [] }
         let new = page.filter { seen.insert($0.key).inserted }
         let found = try await read(new.map(\.key))
-        var deferrals: [PharmacyQueue.Entry] = []
+        var (deferrals, refused): ([PharmacyQueue.Entry], [PrescriptionID]) = ([], [])
         for entry in new where plan.candidates.count < wanted {
             // Anyone with SMART scopes can put the queue's identifier on a Task of their own.
             var next = PharmacyQueue.Entry(
@@ -122,6 +122,7 @@ struct DownloadPlanner {
                 case .deferred(let reason, let time): (next.reason, next.time) = (reason, time)
                 case .failed(let report):
                     next.reason = .failed
+                    if entry.reason != .failed { refused.append(queued.id) }
                     guard plan.failed.count < Self.failuresMax else { break }
                     plan.failed.append(queued.id)
                     (reports[entry.key], next.time) = (report, plan.time)
@@ -132,6 +133,7 @@ struct DownloadPlanner {
                 deferrals.append(next)
             }
         }
+        await store.listRefused(refused)
         return deferrals
     }
 

@@ -63,7 +63,6 @@ struct NominatedDownload {
                 let body: JSONValue = PrescriptionResponses.release(
                     passed: passed, failed: failed.flatMap(\.report), at: plan.time,
                     requestID: call.requestID)
-                await store.listRefused(failed.map(\.id))
                 let notices = await store.exceptionWarnings(ofPharmacy: call.message.organisation)
                 return FacadeResponse(200, store.warned(body, notices))
             }
