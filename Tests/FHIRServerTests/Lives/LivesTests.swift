@@ -36,6 +36,7 @@ import Testing
             layout,
             {
                 ($0.facades, $0.database.serviceSettings) = (facades.all(), facades.eps)
+                $0.database.isSandbox = false
                 $0.smart = SMARTConfiguration()
                 $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
             }

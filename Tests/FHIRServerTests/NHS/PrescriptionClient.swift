@@ -33,8 +33,11 @@ struct PrescriptionClient: Sendable {
     func register(
         _ number: String = patient, at pharmacy: String? = "FA001", _ changes: String = ""
     ) async throws {
+        // Only an update that names the version removes a label.
+        let version: String? = try await admin.get("Patient/\(number)").headers[.eTag]
         let reply = try await admin.send(
-            .put, "Patient/\(number)", bytes: Self.record(number, at: pharmacy, changes))
+            .put, "Patient/\(number)", version.map { ["If-Match": $0] } ?? [:],
+            bytes: Self.record(number, at: pharmacy, changes))
         try #require(reply.status / 100 == 2, "\(reply.issue)")
     }
 
