@@ -64,6 +64,10 @@ export async function getText(route, seconds = TIMEOUT_SECONDS) {
   try {
     return await send(`api/${route}`, { headers: sent ? { authorization: `Bearer ${sent}` } : {} }, seconds);
   } catch (error) {
+    // An issuer guards FHIR even while there is no login to offer.
+    if (error.status === 401 && !(await needsLogin().catch(() => true))) {
+      throw new RequestError(401, "This member's FHIR bases need a token. To read them here, run spinectl auth enable and sign in");
+    }
     if (error.status === 401 && sent === token) session.dispatchEvent(new Event("unauthenticated"));
     throw error;
   }
