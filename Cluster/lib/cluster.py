@@ -123,7 +123,7 @@ class LocalCluster:
             words += ["--zone", node.zone, "--listen-fhir-urls", f"{node.scheme}://{HOST}:{node.fhir_port}"]
         if self.secure:
             words += self.security(node)
-        if self.sandbox:
+        if self.sandbox and not self.is_etcd:
             words.append("--sandbox")
         return [*self.wrap(node), *words, *self.flags]
 
