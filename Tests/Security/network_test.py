@@ -73,6 +73,7 @@ def remote(node, login=None, keyspace=None):
 
 
 def assert_refused(node, **named):
+    eventually("the member to confirm that authentication is off", lambda: ask(node, *PUBLIC[0], **named).status != 503)
     for route in PUBLIC + PRIVATE:
         response = ask(node, *route, **named)
         assert response.status == 403 and b"auth enable" in response.body and b"--insecure" in response.body, (route, response)
@@ -243,6 +244,7 @@ def test_a_client_certificate_authenticates_another_host_unless_an_issuer_is_con
     assert 403 not in served.values() and served == statuses(node, PUBLIC + PRIVATE, host=HOST, tls=tls)
     cluster.flags = issuer(folder)
     cluster.restart(node)
+    eventually("the confirmed policy", lambda: ask(node, *PUBLIC[0], tls=tls).status != 503)
     assert list(statuses(node, PRIVATE, tls=tls).values()) == [403, 403, 403, 401, 401]
 
 
@@ -287,6 +289,7 @@ def test_an_issuer_is_enforced_while_authentication_is_off(clusters, folder, bas
 
 def test_an_issuers_token_opens_only_the_fhir_port_to_another_host(clusters, other_host, folder):
     node = exposed(clusters, flags=issuer(folder)).serve().nodes[0]
+    eventually("the confirmed policy", lambda: ask(node, *PUBLIC[0]).status != 503)
     assert [ask(node, "fhir", "fhir/Patient", bearer=bearer).status for bearer in (None, "nonsense", token())] == [401, 401, 200]
     assert ask(node, "fhir", "fhir/.well-known/smart-configuration").status == 200
     assert set(statuses(node, [route for route in PUBLIC + PRIVATE if route[0] == "client"], bearer=token()).values()) == {403}
