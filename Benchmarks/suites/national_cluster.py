@@ -186,6 +186,8 @@ class NationalCluster(SecuredCluster):
                                       f"peers use {', '.join(schemes)}")
 
     def _tokens(self) -> tuple[bool, str]:
+        if not all(self.metrics("spine_auth_enabled")):
+            return False, "authentication is off, so the key-value APIs need no token"
         unsigned, signature = self.tokens["fhir"].rpartition(".")[0], self.tokens["pds"].rpartition(".")[2]
         statuses = set()
         for node in self.nodes:
