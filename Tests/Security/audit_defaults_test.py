@@ -5,6 +5,7 @@ import random
 import secrets
 import shutil
 import signal
+import time
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 
@@ -16,7 +17,7 @@ from lib import auth, etcd, fhir, processes, records
 from lib.spinectl import Spinectl
 from NHS import people
 from NHS.clients import PDS
-from Operations.operated import listed, metric, settled, wait_settled
+from Operations.operated import listed, metric, settled
 from Operations.rebuild_test import roll_back, wait_rebuilt
 
 # Offsets in the journal (docs/formats/access.md).
@@ -104,12 +105,11 @@ def test_every_base_is_audited_until_an_operator_says_otherwise(clusters):
 
     def use(base, name, token=None):
         """Returns the entries that the requests must leave."""
-        url, key = f"{node.fhir.removesuffix('fhir')}{base}/Patient/{name}", f"Patient/{name}".encode()
+        url = f"{node.fhir.removesuffix('fhir')}{base}/Patient/{name}"
         eventually(base, lambda: http("PUT", url, {"resourceType": "Patient", "id": name}, token, "application/fhir+json")[0] == 201)
         assert http("GET", url, token=token)[0] == 200
-        client = auth.connect(node.endpoint, token, base)
-        client.record(key, 30)
-        client.close()
+        # A partition's read is recorded whether or not it has the key.
+        site.run("get", f"Patient/{name}", "--keyspace", f"{base}.1" if base == "fhir-parts" else base)
         return [("write", "FHIR/update"), ("read", "FHIR/read"), ("read", "Records/Get")]
 
     def entries(name):
@@ -143,12 +143,14 @@ def test_every_base_is_audited_until_an_operator_says_otherwise(clusters):
         for base in bases:
             check_audited(base, f"root-{base}", "root", site.token())
     with check("off is stored, survives a restart and concerns only its base"):
-        assert site.run("audit", "set", "off", "--keyspace", "fhir").returncode == 0
+        for base in ("fhir", "fhir-parts"):
+            assert site.run("audit", "set", "off", "--keyspace", base).returncode == 0
         cluster.restart(node)
-        use("fhir", "quiet", site.token())
+        for base in ("fhir", "fhir-parts"):
+            use(base, "quiet", site.token())
         assert site.run("keyspace", "create", "fhir-later", "--replicas", 1).returncode == 0
         check_audited("fhir-later", "later", "root", site.token())
-        assert entries("quiet") == [] and site.json("audit", "status")["unaudited_reads"] == ["default", "fhir"]
+        assert entries("quiet") == [] and site.json("audit", "status")["unaudited_reads"] == ["default", "fhir", "fhir-parts"]
     assert site.json("audit", "verify")["ok"]
 
 
@@ -304,10 +306,13 @@ def test_entries_outlast_a_lost_quorum_a_rebuild_and_a_removal(clusters, folder)
         site.settle()
         assert len(site.reads()) == 10 and site.gaps() == []
     with check("a removed member leaves a gap"):
-        wait_settled(cluster, cluster.nodes)
-        gone = listed(cluster)[cluster.nodes[2].name]["id"]
-        cluster.kill(cluster.nodes[2:])
-        eventually("the removal", lambda: cluster.run("member", "remove", gone, "--force").returncode == 0)
+        storage = cluster.add_storage("z1")
+        cluster.wait_serving([storage])
+        gone = cluster.ids[storage.name]
+        # The leader samples the members and their probes once a second.
+        time.sleep(3)
+        cluster.kill([storage])
+        cluster.ok("member", "remove", gone)
         (gap,) = eventually("the gap", site.gaps)
         assert gone in gap and gap.endswith("it was removed") and "1970" not in gap
 
