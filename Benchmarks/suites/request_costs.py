@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 
-from lib import etcd, fhir, reindexing
+from lib import auth, etcd, fhir, reindexing
 from lib.cluster import ClusterError, LocalCluster
 from lib.processes import wait_until
 
@@ -148,6 +148,9 @@ class Server:
         self.cluster.start()
         try:
             self.cluster.wait_serving(seconds=SECONDS_MAX)
+            if not self.secured:
+                with closing(etcd.Client(self.node.endpoint)) as client:
+                    auth.set_auditing(client, "fhir", False, SECONDS_MAX)
             # Compiling the search parameters and building the first index must not fall into the counted requests.
             self.cluster.get(f"{self.node.fhir}/metadata", SECONDS_MAX)
             token = self.workload.tokens.get("fhir")

@@ -23,7 +23,6 @@ from .national_requests import SCOPES
 from .security import TOKEN_FLAGS
 
 ACCESS = "/spine.v1.Access"
-etcd.MESSAGES["SetAuditingRequest"] = {1: ("keyspace", "bytes"), 2: ("reads", "int"), 3: ("writes", "int")}
 etcd.MESSAGES["SetSettingRequest"] = {1: ("name", "bytes"), 2: ("value", "bytes")}
 etcd.MESSAGES["ReadAuditRequest"] = {2: ("status_only", "int")}
 etcd.MESSAGES["ReadAuditResponse"] = {
@@ -77,8 +76,7 @@ class SecuredMember(SecuredCluster):
         """Logs the first client in as root, and the second as a user who may read and write keyspace `default`."""
         password = self.password_file("root").read_text().strip().encode()
         for keyspace in KEYSPACES:
-            request = etcd.encode("SetAuditingRequest", {"keyspace": keyspace.encode(), "reads": 1, "writes": 1})
-            root.raw(f"{ACCESS}/SetAuditing", request, WAIT_SECONDS_MAX).result()
+            auth.set_auditing(root, keyspace, True, WAIT_SECONDS_MAX)
         steps: list[tuple[str, dict[str, object]]] = [
             ("RoleAdd", {"name": USER}),
             ("RoleGrantPermission", {"name": USER, "perm": {"permType": auth.READWRITE, "key": b"\0", "range_end": b"\0"}})]

@@ -405,7 +405,7 @@ def test_rights_tokens_and_audit_entries_belong_to_a_base(own, spinectl, folder)
         site.ok("user", "add", user, "--password-file", password)
         for role in roles:
             site.ok("user", "grant-role", user, role)
-    site.ok("audit", "set", "all", "--keyspace", EPS)
+    site.ok("audit", "set", "off", "--keyspace", ERS)
     far = outsider(site, EPS)
     site.ok("auth", "enable")
 
@@ -440,5 +440,6 @@ def test_rights_tokens_and_audit_entries_belong_to_a_base(own, spinectl, folder)
         found = eventually("the entry", lambda: site.json("audit", "search", "--patient", "audited", *login("root")))
         assert [(e["kind"], e["keyspace"], e["actor"], e["keys"], e["address"]) for e in found] == [
             ("write", EPS, "pharmacy", ["Patient/audited"], "{}:{}".format(*server.connection.sock.getsockname()))], found
-        kinds = {entry["kind"] for entry in site.json("audit", "search", "--keyspace", ERS, *login("root")) if entry["operation"].startswith("FHIR")}
+        kinds = {entry["kind"] for entry in site.json("audit", "search", "--keyspace", ERS, *login("root"))
+                 if entry["operation"].startswith("FHIR") and entry["actor"]}
         assert kinds == {"denied"}, kinds

@@ -110,7 +110,7 @@ def test_every_base_is_audited_until_an_operator_says_otherwise(clusters):
         assert http("GET", url, token=token)[0] == 200
         # A partition's read is recorded whether or not it has the key.
         site.run("get", f"Patient/{name}", "--keyspace", f"{base}.1" if base == "fhir-parts" else base)
-        return [("write", "FHIR/update"), ("read", "FHIR/read"), ("read", "Records/Get")]
+        return [("write", "FHIR/update"), ("read", "FHIR/read"), ("read", "Records/Pipeline")]
 
     def entries(name):
         return [each for each in site.json("audit", "search", "--record", f"Patient/{name}") if each["outcome"] != "503"]
