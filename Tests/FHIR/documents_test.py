@@ -369,7 +369,7 @@ def test_content_has_the_scopes_policy_and_audit_of_its_resource(clusters, minio
         expect(201, system.put("DocumentReference/k", letter("k", data) | {
             "meta": {"security": [label]}, "content": [{"attachment": {"url": "Binary/bare"}}]}))
         assert [download(each, "bare").status for each in (user, reader)] == [403, 200]
-        expect(200, system.request("PATCH", "DocumentReference/k", [{"op": "remove", "path": "/meta"}], {"Content-Type": "application/json-patch+json"}))
+        expect(200, system.request("PATCH", "DocumentReference/k", [{"op": "remove", "path": "/meta/security"}], {"Content-Type": "application/json-patch+json"}))
         assert download(user, "bare").body == data
 
 

@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from FHIR.operations_test import NHS, Base, ref, resource, result
+from FHIR.operations_test import Base, ref, resource, result
 from Harness.calls import eventually
 from Keyspaces.fhir_bases_test import at, expect, url
 from Keyspaces.fhir_rules_test import UNIQUE

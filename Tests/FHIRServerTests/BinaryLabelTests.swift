@@ -55,7 +55,9 @@ import Testing
                 try await admin.store("\(line),'meta':{'security':[{'code':'\(code)'}]}")
                 try await user.expect("403 GET Binary/logo")
                 #expect(try await user.ids("Binary") == "")
-                try await admin.store("\(line),'meta':{'security':[{'code':'N'}]}")
+                try await admin.expect(
+                    "200 PATCH \(line.prefix { $0 != " " }) [{'op':'replace','path':'/meta/security/0/code','value':'N'}]"
+                )
                 try await user.expect("200 GET Binary/logo")
                 #expect(try await user.ids("Binary") == "logo")
             }
@@ -156,7 +158,7 @@ import Testing
                 204 DELETE DocumentReference/missing
                 200 PATCH DocumentReference/a [{'op':'add','path':'/status','value':'superseded'}]
                 412 DELETE DocumentReference/a If-Match:"1"
-                200 PATCH DocumentReference/b [{'op':'remove','path':'/meta'}]
+                200 PATCH DocumentReference/b [{'op':'remove','path':'/meta/security'}]
                 204 DELETE DocumentReference/b
                 """)
             try await admin.with("user/*.rs").expect(

@@ -66,9 +66,10 @@ import Testing
 
     @Test(arguments: [
         ("", ["R", "t"]), (",'meta':{'profile':['urn:p']}", ["R", "t"]),
-        (",'meta':{'tag':[{'code':'u'}]}", ["u"]), (",'meta':{'versionId':'2'}", []),
+        (",'meta':{'tag':[{'code':'u'}]}", ["R", "t", "u"]),
+        (",'meta':{'versionId':'2'}", ["R", "t"]),
     ])
-    func anUpdateKeepsTheLabelsThatItDoesNotDecide(meta: String, expected: [String]) async throws {
+    func anUpdateWithoutIfMatchKeepsTheLabels(meta: String, expected: [String]) async throws {
         let resource = "{'resourceType':'Patient','id':'p'\(meta)}"
         for request in [
             "PUT Patient/p \(resource)", "PUT Patient?_id=p \(resource)",

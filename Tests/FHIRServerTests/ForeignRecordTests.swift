@@ -47,10 +47,13 @@ import Testing
             let damaged = PutRequest(
                 key: Array("Patient/p".utf8), value: Array(stored.utf8), checksum: 1)
             try fhir.service.apply(TxnRequest(success: [.put(damaged)]))
-            #expect(try await fhir.put("Patient/p", patient("p")).status == 409)
-            #expect(
-                try await fhir.put("Patient/p", try JSONParser.parse(Array(stored.utf8))).status
-                    == 200)
+            let body: String = stored.replacing("\"", with: "'")
+            try await fhir.expect(
+                """
+                409 PUT Patient/p \(body)
+                409 PUT Patient/p If-Match:"2" {'resourceType':'Patient','id':'p'}
+                200 PUT Patient/p If-Match:"2" \(body)
+                """)
         }
     }
 

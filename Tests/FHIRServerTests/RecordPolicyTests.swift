@@ -141,7 +141,8 @@ import Testing
                 try await admin.with("system/*.rs").expect("200 GET Binary/\(id)")
             }
             #expect(try await user.ids("Binary") == "open")
-            try await admin.expect("200 PATCH DocumentReference/a [{'op':'remove','path':'/meta'}]")
+            try await admin.expect(
+                "200 PATCH DocumentReference/a [{'op':'remove','path':'/meta/security'}]")
             try await user.expect("200 GET Binary/bare\n200 GET Binary/open")
         }
     }

@@ -15,6 +15,8 @@ private final class Rewriter: Sendable {
     private let admin: FHIRClient
     private let stores: [TestRecordService]
     private let state = Mutex((count: 0, left: 0, isBusy: false))
+    /// Only an update that names the Observation's version lifts its label.
+    private let condition = Mutex("")
 
     var count: Int { state.withLock { $0.count } }
 
@@ -41,14 +43,18 @@ private final class Rewriter: Sendable {
     private func write(_ number: Int) async throws {
         let label: String = number.isMultiple(of: 2) ? "N" : "R"
         let own = "'language':'\(number)'"
-        try await admin.expect(
-            "200 POST / "
+        let reply = try await admin.run(
+            "POST / "
                 + bundleText(
                     "transaction", BasePair.put("Patient/\(a) \(own)"),
                     BasePair.put("Patient/\(b) \(own)"),
                     BasePair.put(
                         "Observation/\(o) \(own),'subject':{'reference':'Patient/\(a)'},'meta':{'security':[{'code':'\(label)'}]}"
-                    )))
+                    )
+                ).replacing(
+                    "'url':'Observation", with: condition.withLock { $0 } + "'url':'Observation"))
+        let tag: String = try #require(reply.entries.last?["response"]?["etag"]?.string)
+        condition.withLock { $0 = "'ifMatch':'\(tag.replacing("\"", with: "\\'"))'," }
     }
 
     private func arm(_ store: TestRecordService) {

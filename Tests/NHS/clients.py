@@ -186,7 +186,10 @@ class FHIR:
         return resource["id"]
 
     def change(self, number, **elements):
-        self.put(self.get(f"Patient/{number}") | elements)
+        """It names the version, so that it can also lift a label."""
+        read = self.get(f"Patient/{number}")
+        answer = self.request("PUT", f"Patient/{number}", read | elements, {"If-Match": f'W/"{read["meta"]["versionId"]}"'})
+        assert answer.status == 200, answer
 
     def versions(self, path):
         return len(self.get(f"{path}/_history?_count=1000")["entry"])

@@ -191,7 +191,7 @@ def test_a_filter_follows_the_practice_that_a_read_shows(open_cluster, node, rec
     def told(**elements):
         """What each practice has heard since the last call, after a change of the patient."""
         if elements:
-            fhir.put(fhir.get(f"Patient/{number}") | elements)
+            fhir.change(number, **elements)
         marker = fhir.put(p.patient(generalPractitioner=[p.practice(last)]))
         processes.wait_until("the marker", lambda: all(len(of_patient(received(receiver, f"/{code}"), marker)) == 2 for code in (old, new)), SECONDS)
         heard = [[kind for _, kind in of_patient(received(receiver, f"/{code}"), number)] for code in (old, new)]

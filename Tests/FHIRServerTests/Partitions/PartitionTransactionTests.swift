@@ -227,7 +227,9 @@ import Testing
                     do { try await fhir.expect(put) } catch { Issue.record(error) }
                 }
             }
-            try await fhir.expect(isLate ? define : "\(put)\n\(define)")
+            try await fhir.with("system/*.cruds", actor: "slow").expect(
+                isLate ? define : "\(put)\n\(define)")
+            try await fhir.expect("200 GET Patient/\(parts.id("p", in: 3))")
         }
     }
 
