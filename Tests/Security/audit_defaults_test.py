@@ -110,7 +110,7 @@ def test_every_base_is_audited_until_an_operator_says_otherwise(clusters):
         assert http("GET", url, token=token)[0] == 200
         # A partition's read is recorded whether or not it has the key.
         site.run("get", f"Patient/{name}", "--keyspace", f"{base}.1" if base == "fhir-parts" else base)
-        return [("write", "FHIR/update"), ("read", "FHIR/read"), ("read", "Records/Pipeline")]
+        return [("write", "FHIR/update"), ("read", "FHIR/read"), ("read", "Records/Get" if base == "fhir-parts" else "Records/Pipeline")]
 
     def entries(name):
         return [each for each in site.json("audit", "search", "--record", f"Patient/{name}") if each["outcome"] != "503"]
@@ -138,6 +138,8 @@ def test_every_base_is_audited_until_an_operator_says_otherwise(clusters):
     with check("after auth enable, a PDS read leaves an entry"):
         site.users = auth.Users(cluster, cluster.binaries)
         site.ctl = site.users.ctl("root")
+        for words in (["role", "add"], ["user", "grant-role", "root"]):
+            assert site.run(*words, "spine/pds.worker").returncode == 0
         PDS(node, site.token()).read(site.number).ok()
         assert [each["operation"] for each in eventually("the entry", site.reads)] == ["FHIR/pds-read"]
         for base in bases:
