@@ -102,6 +102,7 @@ def is_linked(base, name):
 
 @pytest.mark.parametrize("how", ["alone", "batch"])
 def test_a_merge_of_strangers_needs_an_audited_override(site, base, how):
+    site.root.ok("audit", "set", "off" if how == "batch" else "all", "--keyspace", base.name, *endpoints(site.cluster))
     old, kept = new(base, BEN), new(base, ADA)
     for more in ([{"name": "preview", "valueBoolean": True}], []):
         status, text = send(base, how, "POST", "Patient/$merge", pair(old, kept, *more))

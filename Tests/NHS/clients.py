@@ -167,10 +167,10 @@ class FHIR:
     def __init__(self, node, token=None):
         self.base, self.token = node.fhir, token
 
-    def request(self, method, path, body=None):
+    def request(self, method, path, body=None, headers=None):
         server = Server(self.base, token=self.token)
         try:
-            return server.request(method, path, body)
+            return server.request(method, path, body, headers)
         finally:
             server.close()
 

@@ -62,7 +62,9 @@ extension Database {
         _ decision: consuming Result<FHIRAdmission, FHIRDenial>, of request: FHIRAdmissionRequest
     ) throws(FHIRFailure) -> FHIRAdmission {
         switch decision {
-        case .success(let admission): return admission
+        case .success(var admission):
+            if request.statesOverride { admission.auditsWrites = true }
+            return admission
         case .failure(let denial):
             throw FHIRFailure(denial, hasCredentials: request.authorization != nil)
         }

@@ -74,6 +74,8 @@ package struct FHIRAdmissionRequest: Sendable {
     package var statedRole, statedOrganisation: String?
     /// The console cannot write, so nobody administers patients there.
     package var isConsole = false
+    /// It gives a reason to override a comparison of people, so it is audited even in a base that is not.
+    package var statesOverride = false
     /// A proxy says that the request comes from another host.
     package var isProxied: Bool = false
 

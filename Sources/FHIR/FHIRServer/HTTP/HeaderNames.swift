@@ -47,6 +47,7 @@ extension MessageHeaders.Name {
     static let forwardedProto: Self = Self("X-Forwarded-Proto")!
     /// FHIR R4 "RESTful API", conditional create.
     static let ifNoneExist: Self = Self("If-None-Exist")!
+    static let confirmPatient: Self = Self("X-Confirm-Patient")!
     static let mergeOverride: Self = Self("X-Merge-Override")!
     static let provenance: Self = Self("X-Provenance")!
     static let requestID: Self = Self("X-Request-Id")!

@@ -127,10 +127,13 @@ final class RequestHead: Sendable {
     }
 
     func admissionRequest(peer: SocketAddress?, requestID: String) -> FHIRAdmissionRequest {
-        FHIRAdmissionRequest(
+        var request = FHIRAdmissionRequest(
             authorization: fields[.authorization], peer: peer, requestID: requestID,
             method: methodName, path: withBarePath { String(decoding: $0, as: UTF8.self) },
             declaredBodyBytes: declaredBodyBytes)
+        request.statesOverride =
+            method != .get && (fields.contains(.mergeOverride) || fields.contains(.confirmPatient))
+        return request
     }
 
     var hasBody: Bool { declaredBodyBytes != 0 }
