@@ -36,8 +36,9 @@ VALUES = {"--keyspace": "default", "--endpoints": "127.0.0.1:2379", "--recipient
           "--config-file": "/dev/null", "--fhir-trusted-proxies": "127.0.0.1", "--fhir-time-zone": "UTC",
           "--distrust": f"{SIGNER}@{TIME}", **dict.fromkeys(("--trusted-before", "--to-time", "--incident-time"), TIME),
           "--record": "Patient/ada", "--keep-bytes": "65536", "--log-format": "json", "--exclude": f"name@{TIME}..",
+          "--exclude-transaction": "fhir@3", "--exclude-entry": f"name@{TIME}", "--exclude-file": "/dev/null",
           **{f"--{service}-base": "fhir" for service in ("pds", "nrl", "eps", "scr")}}
-GUESSES = ("3", TIME, "10m", "name", "https://host.example", HASH)
+GUESSES = ("3", TIME, "10m", "name", "https://host.example", HASH, "5f0c8a52-7c1e-4d0b-9a53-0b1d2c3e4f50")
 # Options that are accepted only with others.
 COMPANIONS = {"--cert": "--key key.pem", "--key": "--cert cert.pem", "--undo": "fhir-gp --into fhir-new",
               "--from-cert": "--from-key key.pem", "--from-key": "--from-cert cert.pem", "--shard": "people",

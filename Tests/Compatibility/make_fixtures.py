@@ -11,6 +11,7 @@ import io
 import json
 import lzma
 import os
+import shutil
 import sys
 import tarfile
 import time
@@ -18,10 +19,12 @@ from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2] / name) for name in ("Cluster", "Tests")]
 from Compatibility.care_writer import FLAGS, CareWriter
+from Compatibility.notice_writer import NoticeWriter
 from Compatibility.releases import RELEASES, Release
 from Compatibility.safeguard_writer import SafeguardWriter, leave_in_doubt, starts_in_doubt
 from Compatibility.service_writer import USERS, ServiceWriter
 from Compatibility.stored_data import SECONDS, Json, read_contents, session_write
+from Compatibility.stored_notices import BUCKET, document_bucket
 from Compatibility.stored_safeguards import (
     BANK,
     continue_safeguards,
@@ -31,14 +34,14 @@ from Compatibility.stored_safeguards import (
     read_safeguards,
 )
 from Compatibility.stored_services import ctl_json, read_audit_log, read_services, restore_offline
-from lib import auth, backups, fhir, processes, records, recovery
+from lib import auth, backups, documents, fhir, processes, records, recovery
 from lib.cluster import LocalCluster, Node
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
 YEAR_SECONDS = 365 * 86400
 # By the cluster level of the release.
-WRITERS = {2: ServiceWriter, 3: CareWriter, 4: SafeguardWriter}
+WRITERS = {2: ServiceWriter, 3: CareWriter, 4: SafeguardWriter, 5: NoticeWriter}
 
 
 class Writer:
@@ -87,7 +90,9 @@ class Writer:
         response = self.server.request(method, path, body)
         assert response.status < 300, response
         self.note("resources", path)
-        self.note("versions", f"{path}/_history/{revision_of(self.clinical)}")
+        # From level 5 the server also writes to this keyspace, so its revision may have risen since.
+        version = response.headers.get("etag", "").strip('W/"') or revision_of(self.clinical)
+        self.note("versions", f"{path}/_history/{version}")
 
     def patient(self, name: str, number: str, family: str, born: str, gender: str) -> None:
         self.change("PUT", f"Patient/{name}", {
@@ -267,6 +272,45 @@ def make_in_doubt(binaries: Path, scratch: Path, fixtures: Path) -> Json:
     raise AssertionError("no attempt left both a prepared transaction and a decision")
 
 
+def make_documents(binaries: Path, scratch: Path, fixtures: Path) -> Json:
+    """From 0.5.0: a data directory, its bucket and its sealed repository. Returns the seed and size of each content."""
+    folder, contents = scratch / "documents", {}
+    folder.mkdir()
+    os.chdir(folder)
+    with document_bucket(scratch / "s3") as minio:
+        cluster = LocalCluster(folder, binaries / "spined", nodes=1, token="fixture")
+        node, ctl = cluster.nodes[0], Spinectl(binaries, options=lambda: backups.endpoints(cluster))
+        cluster.start()
+        cluster.wait_serving()
+        ctl.ok("settings", "set", "document-bucket", f"s3://{BUCKET}/live")
+        ctl.ok("settings", "set", "document-threshold", "1KiB")
+
+        def put(key: str) -> None:
+            each = (f"{key} {len(contents)}", 2_000)
+            response = fhir.Server(node.fhir).put(key, documents.resource(key, documents.content(*each)))
+            assert response.status < 300, response
+            contents.update(dict.fromkeys((key, key + "/_history/" + response.headers["etag"].strip('W/"')), each))
+
+        put("Binary/scan")
+        ctl.ok("backup", "enable", "--repository", "/proc/self/cwd/repository", "--archive-interval", "1s", "--keep", "3660d",
+               "--recipient", backups.make_identity(folder / "identity.txt"))
+        backups.wait_archived(Spinectl(binaries), cluster)
+        put("Binary/scan")
+        put("DocumentReference/letter")
+        backups.wait_archived(Spinectl(binaries), cluster)
+        ctl.ok("backup", "disable")
+        cluster.kill()
+        for key in documents.parts(minio, BUCKET):
+            (folder / "bucket" / key).parent.mkdir(parents=True, exist_ok=True)
+            (folder / "bucket" / key).write_bytes(minio.client().get_object(Bucket=BUCKET, Key=key)["Body"].read())
+    assert len(list(folder.glob("bucket/live/*/*"))) == 3, "the content is not in the bucket"
+    assert any(json.loads(path.read_text())["content"]["formatVersion"] == 5 for path in folder.glob("repository/manifests/*"))
+    node.data.rename(folder / "data")
+    shutil.rmtree(node.folder)
+    archive(folder, fixtures / "documents.tar.xz", scratch, keeps_times=True)
+    return contents
+
+
 def make_secured(binaries: Path, scratch: Path, release: Release) -> Json:
     """From 0.2.0: an encrypted data directory, its sealed repository, and the release's offline restore of that."""
     os.chdir(scratch)  # the repository's path is stored, so it is given relative to the server's working directory
@@ -304,6 +348,8 @@ def make_secured(binaries: Path, scratch: Path, release: Release) -> Json:
     if safeguards:
         archive(scratch / "incident", fixtures / "recovery-plan.tar.xz", scratch)
         made["reopened"] = reopen(cluster, safeguards, restored) | {"in doubt": make_in_doubt(binaries, scratch, fixtures)}
+    if release.level >= 5:
+        made["documents"] = make_documents(binaries, scratch, fixtures)
     return made
 
 

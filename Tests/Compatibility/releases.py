@@ -18,4 +18,6 @@ class Release(NamedTuple):
 
 RELEASES = {version: Release(version, commit, int(level))
             for version, commit, level in map(str.split, (HERE.parents[1] / "Cluster/releases.txt").read_text().splitlines())}
+# `ClusterLevel.latest` of this build.
+LATEST_LEVEL = 6
 NEWEST = list(RELEASES.values())[-1]

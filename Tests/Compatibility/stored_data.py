@@ -75,9 +75,12 @@ def fhir_get(server: fhir.Server, node: Node, path: str) -> Json:
 
 
 def sort_matches(searches: Json) -> Json:
-    """Without `_sort`, FHIR leaves the order of matches to the server."""
+    """Without `_sort`, FHIR leaves the order of matches to the server. A notice has a new URL each time."""
     for response in searches.values():
         if "body" in response:
+            for entry in response["body"]["entry"]:
+                if entry["resource"]["resourceType"] == "OperationOutcome":
+                    entry["fullUrl"] = "urn:uuid:"
             response["body"]["entry"].sort(key=lambda entry: entry["fullUrl"])
     return searches
 

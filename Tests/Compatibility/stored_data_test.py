@@ -11,9 +11,10 @@ import time
 from pathlib import Path
 
 import pytest
-from Compatibility.releases import RELEASES
+from Compatibility.releases import LATEST_LEVEL, RELEASES
 from Compatibility.stored_care import read_care, send
 from Compatibility.stored_data import SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
+from Compatibility.stored_notices import BUCKET, document_bucket, library
 from Compatibility.stored_safeguards import (
     BANK,
     LEFT_OUT,
@@ -34,15 +35,21 @@ from Compatibility.stored_services import (
     restore_offline,
 )
 from Harness.checks import check
-from lib import auth, fhir, processes, records, reindexing
+from lib import auth, fhir, processes, records, reindexing, s3
 from lib.secured import SecuredCluster
 
 SECURED = [release for release in RELEASES if release != "0.1.0"]
 WITH_SAFEGUARDS = [version for version, release in RELEASES.items() if release.level >= 4]
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).
-# From level 5 the server writes to a base of prescriptions by itself, which changes revisions and versions.
-BEFORE_EXCEPTIONS = ["--max-cluster-level", "4"]
 NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds", "logins")
+# The responses that this build changes on purpose, by area.
+CHANGED = {
+    # An order whose signature fails was stored, and refused only at its release.
+    "later requests": {"an unsigned order": {"status": 400, "codes": [["value", "INVALID_VALUE"]]},
+                       "the release of the unsigned order": {"status": 400, "codes": [["not-found", "PRESCRIPTION_NOT_FOUND"]]}},
+    # The fixtures have no stored value, so they get the new default.
+    "stored settings": {"scr-refuse": "patient-mismatch"},
+}
 # Searches that release 0.1.0 could not run, and their matches. Deleted resources and old versions do not match.
 NEW_SEARCHES = {
     "Observation?patient=ada&code:text=weight": ["Observation/weight"],
@@ -93,16 +100,20 @@ def read_written(release):
 class Site:
     """One node, on random ports. A single member never dials the peer URL that its data directory remembers."""
 
-    def __init__(self, clusters, release, title):
+    def __init__(self, clusters, release, title, sandbox=None):
         self.title, self.fixtures = f"{release} {title}", RELEASES[release].folder
         written = read_written(release)
         self.plan, self.expected, self.audit = written["plan"], written["contents"], written.get("audit")
         sort_matches(self.expected["FHIR searches"])
         self.safeguards, self.reopened = self.plan.get("safeguards"), written.get("reopened")
+        if self.safeguards:
+            for area, changed in CHANGED.items():
+                (self.expected | self.reopened["continued"])[area].update(changed)
         # The note of an empty download may be removed after an hour.
         clock = set_clock(clusters.folder / "clock", written["written at"] + (600 if self.safeguards else 86400))
         self.is_secured = release in SECURED
-        options = {"nodes": 1, "flags": ["--disk-reserve-bytes", "0", *self.plan.get("flags", [])],
+        # Release 0.3.0 has prescriptions, and could not verify them.
+        options = {"nodes": 1, "sandbox": release == "0.3.0" if sandbox is None else sandbox, "flags": ["--disk-reserve-bytes", "0", *self.plan.get("flags", [])],
                    # The stored path of the revocation lists is relative to the server's working directory.
                    "wrap": lambda node: ["env", "-C", node.folder.parent, *clock]}
         if self.is_secured:
@@ -236,9 +247,9 @@ def check_newest_level(site):
             site.plan["care"]["summaries"] = []
         before = read()
         assert not site.cluster.stop(), "the node had to be killed"
-        del site.cluster.flags[-len(BEFORE_EXCEPTIONS):]
+        del site.cluster.flags[-2:]
         site.start()
-        processes.wait_until("level 5", lambda: ctl_json(site.cluster, "upgrade", "status")["level"] >= 5, 4 * SECONDS)
+        processes.wait_until("the level", lambda: ctl_json(site.cluster, "upgrade", "status")["level"] == LATEST_LEVEL, 4 * SECONDS)
         if "care" in site.plan:
             processes.wait_until("a complete list", lambda: json.loads(send(
                 site.cluster, site.token, "GET", "/prescription-exceptions/exceptions").body).get("complete"), 4 * SECONDS)
@@ -280,7 +291,8 @@ def test_the_recovery_point_of_the_first_release_restores(clusters):
 def test_a_secured_data_directory_opens(clusters, release):
     site = Site(clusters, release, "data directory")
     expected = site.expected
-    site.cluster.flags += BEFORE_EXCEPTIONS
+    # From level 5 the server writes to a base of prescriptions by itself, which changes an earlier release's versions.
+    site.cluster.flags += ["--max-cluster-level", str(max(4, RELEASES[release].level))]
     open_data_directory(site)
     services = site.services()
     for area, found in services.items():
@@ -300,13 +312,32 @@ def test_a_secured_data_directory_opens(clusters, release):
 
 @pytest.mark.parametrize("release", WITH_SAFEGUARDS)
 def test_transactions_in_doubt_end_as_in_the_release(clusters, release):
-    cluster = clusters.new(nodes=1, flags=["--disk-reserve-bytes", "0"])
+    cluster = clusters.new(nodes=1, sandbox=False, flags=["--disk-reserve-bytes", "0"])
     node, expected = cluster.nodes[0], read_written(release)["reopened"]["in doubt"]
     unpack(RELEASES[release].folder / "in-doubt-directory.tar.xz", node.folder)
     cluster.serve()
     expect_same(expected, read_bank(node))
     writes = [records.put(key, b"0") for account in expected for key in account_keys(int(account))]
     assert not cluster.client(node, BANK).transact(writes)["conflict"]
+
+
+@pytest.mark.skipif(not s3.program(), reason="minio is not installed: put it in PATH or in .build/minio/bin")
+@pytest.mark.parametrize("release", [version for version, release in RELEASES.items() if release.level >= 5])
+def test_documents_are_read_from_the_bucket_and_restored_from_the_repository(clusters, spinectl, folder, release):
+    contents, stored = library(read_written(release)["documents"]), folder / "documents"
+    unpack(RELEASES[release].folder / "documents.tar.xz", folder)
+    source, restored = (clusters.new(nodes=1, sandbox=False, flags=["--disk-reserve-bytes", "0"]) for _ in range(2))
+    with document_bucket(folder / "s3") as minio:
+        for part in stored.glob("bucket/*/*/*"):
+            minio.client().put_object(Bucket=BUCKET, Key=str(part.relative_to(stored / "bucket")), Body=part.read_bytes())
+        source.nodes[0].data = stored / "data"
+        assert contents.wrong(fhir.Server(source.serve().nodes[0].fhir)) == []
+        source.kill()
+        restored.nodes[0].folder.mkdir()
+        spinectl.ok("backup", "restore", stored / "repository", "--latest", "--identity", stored / "identity.txt",
+                    "--data-dir", restored.nodes[0].data, "--document-bucket", f"s3://{BUCKET}/restored")
+        assert contents.wrong(fhir.Server(restored.serve().nodes[0].fhir)) == []
+        restored.kill()
 
 
 @pytest.mark.parametrize("release", [version for version, release in RELEASES.items() if release.level >= 3])

@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 from Compatibility.stored_care import send
 from Compatibility.stored_data import SECONDS, Json, plain
+from Compatibility.stored_notices import list_exceptions
 from Compatibility.stored_services import SHARDED, base_server, ctl_json, log_in
 from lib import auth, fhir, prescriptions, records, reindexing
 from lib.cluster import Node
@@ -62,7 +63,8 @@ def continue_safeguards(cluster: SecuredCluster, plan: Json) -> dict[str, Json]:
     export = send(cluster, token, "GET", plan["export"])
     assert export.status == 200, export
     files = [send(cluster, token, "GET", each["url"].removeprefix(ORIGIN)) for each in json.loads(export.body)["output"]]
-    return {
+    listed = {code: list_exceptions(cluster, token, code) for code in plan.get("exceptions of", [])}
+    return ({"exceptions of prescriptions": listed} if listed else {}) | {
         "an open export": {"resources": [json.loads(line) for line in sorted(b"".join(file.body for file in files).splitlines())]},
         "repeated transactions": {str(sequence): transfer(cluster, token, plan["session"], sequence) for sequence in (1, 2)},
         "later requests": {name: digest(send(cluster, token, *request)) for name, request in plan["next"].items()}}

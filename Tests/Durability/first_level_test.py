@@ -1,13 +1,13 @@
 """The first level of a new or restored cluster, and the record policy at each (docs/operations/upgrades.md)."""
 
 import pytest
+from Compatibility.releases import LATEST_LEVEL
 from Harness.calls import eventually
 from Harness.checks import check
 from Harness.cluster import log
 from lib import auth, processes
 from lib.cluster import port_in_use
 
-TOP = 6
 EARLY = "opening the client ports before the cluster exists"
 
 
@@ -60,8 +60,8 @@ def test_a_majority_creates_the_cluster_at_the_top_level(clusters):
         eventually("a connection", lambda: "peer connected" in log(second))
         cluster.kill()
         cluster.start([first, second])
-        assert [first_level(cluster, node) for node in (first, second)] == [TOP, TOP]
-        assert status(cluster) == (TOP, False)
+        assert [first_level(cluster, node) for node in (first, second)] == [LATEST_LEVEL, LATEST_LEVEL]
+        assert status(cluster) == (LATEST_LEVEL, False)
     with check("auth enable turns the record policy on"):
         add_root(cluster)
         assert "record policy" not in cluster.run("auth", "enable", code=0).stderr
@@ -69,12 +69,12 @@ def test_a_majority_creates_the_cluster_at_the_top_level(clusters):
     with check("a late founder takes the level before it serves, and says that its flag has no effect"):
         cluster.extra[late.name] = cap(2)
         cluster.start([late])
-        assert first_level(cluster, late) == TOP
+        assert first_level(cluster, late) == LATEST_LEVEL
         eventually("the warning", lambda: "--max-cluster-level has no effect" in log(late))
     with check("a later start needs no majority"):
         cluster.kill()
         cluster.start([first])
-        assert first_level(cluster, first) == TOP
+        assert first_level(cluster, first) == LATEST_LEVEL
 
 
 def test_a_script_may_wait_for_the_first_founders_port(clusters):
@@ -83,7 +83,7 @@ def test_a_script_may_wait_for_the_first_founders_port(clusters):
     cluster.start([first])
     assert first_level(cluster, first) == 1 and EARLY in log(first)
     cluster.serve()
-    assert status(cluster) == (TOP, False)
+    assert status(cluster) == (LATEST_LEVEL, False)
 
 
 def test_a_lower_level_has_the_record_policy_too(clusters):
@@ -118,10 +118,10 @@ def test_an_existing_cluster_waits_for_every_member(clusters):
         cluster.serve([first, late])
         assert status(cluster) == (1, False)
         cluster.serve()
-        eventually("the top level", lambda: status(cluster) == (TOP, False))
+        eventually("the top level", lambda: status(cluster) == (LATEST_LEVEL, False))
 
 
-@pytest.mark.parametrize(("nodes", "flags", "level"), [(3, [], TOP), (1, cap(3), 3), (1, cap(1), 2)], ids=["two of three", "capped", "capped too low"])
+@pytest.mark.parametrize(("nodes", "flags", "level"), [(3, [], LATEST_LEVEL), (1, cap(3), 3), (1, cap(1), 2)], ids=["two of three", "capped", "capped too low"])
 def test_a_restored_cluster_serves_at_its_level(single, clusters, spinectl, folder, nodes, flags, level):
     single.ok("put", "k", "v")
     single.ok("snapshot", "create", folder / "point")
