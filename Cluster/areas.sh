@@ -126,6 +126,7 @@ stalls                    -       apart  Tests/Durability/stall_test.py
 sync-order                -       apart  Tests/Durability/sync_order_test.py
 torture                   -       apart  Tests/Durability/torture_test.py
 upgrades                  -       apart  Tests/Durability/upgrade_test.py
+upgrade-check             -       apart  Tests/Durability/upgrade_check_test.py
 index-conversion          -       apart  Tests/Durability/conversion_test.py
 fhir-cases                -       apart  Tests/FHIR/cases_test.py
 fhir-cli                  -       apart  Tests/FHIR/cli_test.py

@@ -47,9 +47,9 @@ class Clinic(threading.Thread):
     So the steps of a prescription go through different members and releases.
     """
 
-    def __init__(self, cluster, prescribes):
+    def __init__(self, cluster, prescribes, signer):
         super().__init__(daemon=True)
-        self.client, self.prescribes = cluster.client(), prescribes
+        self.client, self.prescribes, self.signer = cluster.client(), prescribes, signer
         self.stop, self.error = threading.Event(), None
         self.patients, self.prescriptions, self.statuses = [], [], {}
 
@@ -69,13 +69,16 @@ class Clinic(threading.Thread):
 
     def prescribe(self, number):
         self.prescriptions.append(Prescription(prescriptions.prescription_id(len(self.patients) + 1, PRACTICE), number, PRACTICE))
-        steps = {services.READY: lambda each: self.client.ok("POST", PRESCRIBE, each.order()),
+        steps = {services.READY: lambda each: self.client.ok("POST", PRESCRIBE, self.order(each)),
                  services.WITH_DISPENSER: lambda each: self.client.release(each, PHARMACY),
                  services.DISPENSED: lambda each: self.client.ok("POST", DISPENSE, each.dispense(PHARMACY)),
                  services.CLAIMED: lambda each: self.client.ok("POST", CLAIM, each.claim(PHARMACY))}
         for each, status in zip(reversed(self.prescriptions), steps, strict=False):
             steps[status](each)
             self.statuses[each.id] = status
+
+    def order(self, prescription):
+        return self.signer.signed(self.client, prescription.order()) if self.signer else prescription.order()
 
     def wait_for_every_member(self):
         """Until the round in flight, and then one at each member, has ended."""

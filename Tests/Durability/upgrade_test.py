@@ -12,17 +12,18 @@ import time
 
 import grpc
 import pytest
-from Compatibility.releases import RELEASES
+from Compatibility.releases import LATEST_LEVEL, RELEASES
 from Durability.secured_upgrade import BASE, Clinic, UpgradedCluster
+from Durability.upgrade_check_test import refusal
 from Harness.calls import eventually, failure
 from Harness.checks import check, skip_check
 from Harness.cluster import log
 from lib import backups, etcd, processes, records
 from lib.failover import KeyWriter, PatientWriter
+from lib.signing import Authority
 
 RELEASE = RELEASES[os.environ.get("SPINE_RELEASE", "0.1.0")]
-# NEW is `ClusterLevel.latest` of this build.
-OLD, NEW = RELEASE.level, 6
+OLD, NEW = RELEASE.level, LATEST_LEVEL
 NEWEST_LOWER = [release for release in RELEASES.values() if release.level < NEW][-1]
 RESTRICTED = f"/{BASE}/Patient/r"
 needs_lower_level = pytest.mark.skipif(OLD == NEW, reason=f"release {RELEASE.version} has this build's cluster level")
@@ -182,9 +183,9 @@ def check_old_release_is_refused(cluster, released):
         cluster.changed[new.name] = {"--initial-cluster": peers, "--initial-cluster-state": "existing"}
         make_old(cluster, new, released)
         cluster.start([new])
-        refusal = f"peer protocol version {9 + NEW}" if OLD >= 4 else f"version {9 + NEW} of the peer protocol"
+        said = f"peer protocol version {9 + NEW}" if OLD >= 4 else f"version {9 + NEW} of the peer protocol"
         processes.wait_until(
-            "the refusal", lambda: refusal in new.log_tail(1000)
+            "the refusal", lambda: said in new.log_tail(1000)
             and "upgrade that member" in node.log_tail(1000), 60)
         cluster.kill([new])
         del cluster.programs[new.name]
@@ -268,10 +269,13 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
     release = RELEASE if released or "SPINE_RELEASE" in os.environ else NEWEST_LOWER
     if release.level < 2:
         pytest.skip(f"release {release.version} has no authentication or scheduled backups")
-    old = [released] if released else [binaries, "--max-cluster-level", str(release.level)]
+    # Below level 4, a cluster cannot store signing authorities.
+    authority = Authority.create(clusters.folder / "eps") if release.level >= 4 else None
+    new = [binaries] if authority else [binaries, "--sandbox"]
+    old = [released] if released else [*new, "--max-cluster-level", str(release.level)]
     has_partitions = release.level >= 3
     flags = ["--eps-base", BASE] if has_partitions else []
-    cluster = clusters.new(UpgradedCluster, flags=flags)
+    cluster = clusters.new(UpgradedCluster, flags=flags, sandbox=False)
     repository, identity = clusters.folder / "repository", clusters.folder / "identity.txt"
 
     with check(f"release {release.version} runs with TLS, users, auditing, encryption and backups"):
@@ -286,13 +290,27 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         trust = ["--identity", identity, "--signer", cluster.wait_archived()["signer"]]
         first_point = cluster.admin("backup", "list")["points"][0]["sequence"]
         assert cluster.admin("upgrade", "hold")["held"]
-        clinic = Clinic(cluster, prescribes=has_partitions)
+        if authority and not released:
+            cluster.admin("settings", "set", "eps-authorities", authority.certificate)
+        clinic = Clinic(cluster, prescribes=has_partitions, signer=authority and authority.issue())
         request.addfinalizer(clinic.stop.set)
         clinic.start()
         clinic.wait_for_every_member()
         audit = cluster.admin("audit", "verify")
 
-    for step, programs in (("upgrade", [binaries]), ("rollback", old), ("second upgrade", [binaries])):
+    if authority and released:
+        with check("without signing authorities the first member refuses the upgrade, and clinical work goes on"):
+            node = cluster.nodes[0]
+            assert not cluster.stop([node]), f"{node.name} had to be killed"
+            cluster.use(*new)
+            assert "settings set eps-authorities" in refusal(cluster, node)
+            clinic.wait_for_every_member()
+            cluster.use(*old)
+            cluster.start([node])
+            cluster.wait_serving()
+            cluster.admin("settings", "set", "eps-authorities", authority.certificate)
+
+    for step, programs in (("upgrade", new), ("rollback", old), ("second upgrade", new)):
         with check(f"clinical work goes on during the {step}"):
             cluster.use(*programs)
             for node in cluster.nodes:
@@ -334,7 +352,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         assert not cluster.stop()
 
     with check("the old release's recovery point and the archive of both restore all of them"):
-        restored = clusters.new(UpgradedCluster, nodes=1, flags=flags)
+        restored = clusters.new(UpgradedCluster, nodes=1, flags=flags, sandbox=False)
         restored.prepare()
         restored.nodes[0].folder.mkdir()
         restored.ctl("root").ok("snapshot", "restore", repository, "--point", first_point, "--latest", *trust,
