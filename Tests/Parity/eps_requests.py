@@ -43,7 +43,7 @@ def check_order(s: Session) -> None:
 
 def cancel(s: Session) -> None:
     messages = _after(s, s.chance.choice(("order", "order", "release"))).messages
-    # 0.4.0 names a restricted patient's pharmacy without need, and does not audit that.
+    # 0.5.0 names a restricted patient's pharmacy to any practice that cancels.
     # The tracker shows no organisations for such a patient.
     tracked = s.look_up("eps.tracker", f"{rx.TRACKER}/{quote(messages.id)}")
     if tracked.status == 200 and b"ods-organization-code" not in tracked.body:

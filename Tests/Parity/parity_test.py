@@ -1,6 +1,6 @@
 """This build must respond and audit as a release does, given the same data and requests.
 
---released=DIR has `spined` of 0.4.0 or later. SPINE_PARITY_ROUNDS sets the number of rounds, each of about 200 requests.
+--released=DIR has `spined` of the newest release. SPINE_PARITY_ROUNDS sets the number of rounds, each of about 200 requests.
 """
 
 import os

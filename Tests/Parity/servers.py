@@ -41,8 +41,9 @@ class Configuration:
 
 CONFIGURATIONS = {
     "secured": Configuration(True, True, ("--fhir-handling=strict", f"--fhir-trusted-proxies={HOST}")),
-    "secured-one-base": Configuration(True, False, ("--fhir-base-url=https://spine.example/fhir", "--fhir-cors-origins=https://app.example")),
-    "plain": Configuration(False, False)}
+    "secured-one-base": Configuration(True, False, ("--fhir-base-url=https://spine.example/fhir", "--fhir-cors-origins=https://app.example",
+                                                    "--fhir-handling=lenient")),
+    "plain": Configuration(False, False, ("--fhir-handling=lenient",))}
 
 
 class Server(Cluster):
@@ -81,12 +82,12 @@ class Site:
         keys.write_text(json.dumps({"keys": [jwk("p256")]}))
         flags = [*configuration.flags, *([*CLAIM_FLAGS, "--fhir-jwks", keys] if configuration.is_secured else []), "--auth-token-ttl=43200",
                  *(f"--{service}-base={configuration.base(service)}" for service in callers.SERVICE_BASES)]
+        # From level 5, each server writes marks and exceptions in the background, at moments of its own.
+        flags.append("--max-cluster-level=4")
         source, self.old, self.new = (clusters.new(Server, nodes=1, secure=configuration.is_secured, flags=flags) for _ in range(3))
         source.programs["n1"] = self.old.programs["n1"] = released / "spined"
         # Stored resources need not be valid.
         source.extra["n1"] = ["--fhir-validation=off"]
-        # Above the release's level, an undone merge would leave marks in the records and in every later response.
-        self.new.extra["n1"] = ["--max-cluster-level=4"]
         if not configuration.is_secured:
             # The requests vary Host and X-Forwarded-For.
             self.new.extra["n1"] += ["--insecure", "--host-whitelist=*"]

@@ -39,8 +39,6 @@ class Session:
         request = self._request(caller, patient, method, target, body, headers)
         if chance.random() < VARIED:
             variations.vary(request, chance)
-            if port == "client":
-                variations.avoid_faults_of_the_client_port(request)
         response = self.pair.exchange(self.kind, request, caller, port)
         if method != "GET" and chance.random() < REPEATED:
             self.pair.exchange("repeated write", request, caller, port)

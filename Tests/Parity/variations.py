@@ -121,12 +121,3 @@ def vary(request: Request, chance: random.Random) -> None:
     # With any other mode the response is the CapabilityStatement, which names the release and so must differ.
     if is_terminology and not re.search("[?&]mode=terminology(&|$)", request.target):
         request.target = request.target.partition("?")[0] + "?mode=terminology"
-    # 0.4.0 refuses a bad escape, but overlooks it if the target is a whole URL.
-    if re.search("%(?![0-9A-Fa-f]{2})", request.target):
-        request.target = re.sub(r"^http://[^/]*", "", request.target)
-
-
-def avoid_faults_of_the_client_port(request: Request) -> None:
-    """There 0.4.0 keeps the space after a header's value, against RFC 9110 §5.5, and knows no whole URL as a target."""
-    request.headers = [(name, value.rstrip(" \t")) for name, value in request.headers]
-    request.target = re.sub(r"^http://[^/]*", "", request.target)
