@@ -27,7 +27,8 @@ import Testing
             let plain = try await client.get(.key("a"))
             #expect(plain.keyValues == [record.keyValue])
             #expect(plain.revision == revision)
-            _ = try await client.put(key("a"), [3])
+            await #expect(throws: SpineError.self) { try await client.put(key("a"), [3]) }
+            _ = try await session.write([.put(key("a"), [3]).removingTerms()])
             #expect(try await session.record(key("a"))?.terms == [])
             #expect(try await session.record(key("a"), at: revision) == record)
             #expect(try await session.record(key("none")) == nil)
