@@ -154,7 +154,7 @@ import Testing
     @Test(arguments: ["_", "page", "limit", "nocache", "utm_source", "api-key"])
     func anUnrelatedNameIsNoNearMiss(name: String) async throws {
         try await withFHIR { fhir in
-            let found = try await fhir.ids("Observation?\(name)=1")
+            let found = try await fhir.ids("Observation?\(name)=1", ["Prefer": "handling=lenient"])
             #expect(found == "outcome")
         }
     }

@@ -22,9 +22,17 @@ struct SubscriptionVersion {
         tree.with("status", .string(status)).with("error", nil).serialized()
     }
 
+    /// Only an `end` that the client chose makes the server switch a Subscription off. A token's expiry does not.
+    static func hasOwnEnd(_ tree: JSONValue) -> Bool {
+        tree["end"] != nil
+            && !tree.items("extension").contains {
+                $0["url"] == "urn:spine:renew-by" && $0["valueInstant"] == tree["end"]
+            }
+    }
+
     /// Whether the server's own changes can have made this version from the other.
     func isStatusChange(of other: SubscriptionVersion?) -> Bool {
-        guard let other, other.isOn, isOn || tree["error"] != nil || tree["end"] != nil else {
+        guard let other, other.isOn, isOn || tree["error"] != nil || Self.hasOwnEnd(tree) else {
             return false
         }
         return value(withStatus: "") == other.value(withStatus: "")

@@ -52,7 +52,8 @@ enum RecordContent {
         }
         // The server changes a Subscription's status when its deliveries start, fail or end.
         if type == "Subscription",
-            tree["status"] != "off" || tree["error"] != nil || tree["end"] != nil
+            tree["status"] != "off" || tree["error"] != nil
+                || SubscriptionVersion.hasOwnEnd(.object(tree))
         {
             (tree["status"], tree["error"]) = (nil, nil)
         }
