@@ -312,7 +312,7 @@ def test_revocation_and_a_restore(clusters, spinectl, folder, nodes, others):
 
 @pytest.mark.full
 def test_a_secured_cluster(binaries, folder):
-    cluster, authority = SecuredCluster(folder / "cluster", binaries, tls=False, nodes=1), Authority.create(folder / "keys")
+    cluster, authority = SecuredCluster(folder / "cluster", binaries, tls=False, nodes=1, sandbox=True), Authority.create(folder / "keys")
 
     def root(*words):
         return cluster.ctl("root").run(*words, *cluster.connection)
