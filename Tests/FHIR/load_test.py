@@ -119,7 +119,10 @@ def test_a_loaded_base_equals_an_imported_one(clusters, seed, monkeypatch, nodes
         cluster.refuses(*load, saying="exists already")
     with check("PDS follows the merge, and keeps the merged record's restriction"):
         people, matches = demographics(cluster, "fhir-loaded")
-        assert (people, matches) == demographics(cluster, "fhir-imported") and NUMBERS[3] in matches
+        # PDS cannot leave its patients, so the imported ones need another cluster.
+        other = site.cluster()
+        site.ctl.ok("fhir", "import", write(site, population(seed, other.nodes[0].fhir)), "--url", other.nodes[0].fhir)
+        assert (people, matches) == demographics(other, "fhir") and NUMBERS[3] in matches
         assert people[1]["id"] == SURVIVOR and ["address" in person for person in people] == [False, False, False, True]
     with check("updates and deletions"):
         for base in (imported, loaded):
