@@ -311,7 +311,7 @@ def test_entries_outlast_a_lost_quorum_a_rebuild_and_a_removal(clusters, folder)
         storage = cluster.add_storage("z1")
         cluster.wait_serving([storage])
         gone = cluster.ids[storage.name]
-        # The leader samples the members and their probes once a second.
+        # The leader looks at the members at most once a second.
         time.sleep(3)
         cluster.kill([storage])
         cluster.ok("member", "remove", gone)

@@ -4,51 +4,50 @@ import MultiRaft
 import Primitives
 import RecordModel
 import StoreAPI
-import Threading
 
 extension AccessController {
-    /// Either side of a member's last message: longer than an entry waits for its block, and than the policy's lease.
+    /// Longer than an entry waits for its block.
     private static let removalMarginSeconds: Int64 = 5
 
     /// Records a gap when a member is removed, because it can no longer store the entries in its journal. Every member
     /// watches, so that a change of leader misses none. It runs until the task is cancelled.
     func watchRemovals() async {
-        let start: UTCTime = now
-        var (members, seen): (Set<NodeID>, Revision?) = ([], nil)
-        var lastHeard: [NodeID: UTCTime] = [:]
-        repeat {
-            for (member, progress) in store.health(.system).progress where members.contains(member)
-            {
-                lastHeard[member] = now.adding(seconds: -progress.silence.components.seconds)
-            }
-            let revision: Revision? = store.revision(of: .system)
-            // A read that fails is repeated in the next round.
-            guard revision != seen,
-                case .success(let records) = await store.members(
+        // Each member's last probe as of the previous round. An old value only widens the gap.
+        var heard: [NodeID: UTCTime?] = [:]
+        var changes = ChangeFollower(store.changes, atMostEvery: .seconds(1))
+        var isPending = true
+        while await changes.next(isPending: isPending) {
+            isPending = true
+            guard
+                case .success(let members) = await store.members(
                     linearizable: false, ofKeyspace: false, .system),
-                let leader = store.status(of: .system)?.leaderNode,
-                records.contains(where: { $0.id == leader }),
+                case let staying = Set(members.map(\.id)),
+                let leader = store.status(of: .system)?.leaderNode, staying.contains(leader),
                 let log = try? await AuditRecords.read(
                     .system, .probe(linearizable: false), from: store)
             else { continue }
-            let staying = Set(records.map(\.id))
             let isAudited: Bool = log.head != nil || policy.auditGroups > 0
-            for member in members.subtracting(staying) {
-                let heard: UTCTime? = lastHeard.removeValue(forKey: member)
+            for (member, time) in heard where !staying.contains(member) {
+                heard.removeValue(forKey: member)
                 // A member that rebuilds itself keeps its journal.
                 guard leader == store.member, isAudited,
                     !staying.contains(Membership.rebuiltID(of: member))
                 else { continue }
-                let gap = AuditGap(
-                    member: "\(member)",
-                    from: heard?.adding(seconds: -Self.removalMarginSeconds)
-                        ?? UTCTime(microseconds: 0),
-                    until: min(now, (heard ?? start).adding(seconds: Self.removalMarginSeconds)),
-                    cause: "it was removed")
-                audit.append(gap)
+                let from: UTCTime? = time?.adding(seconds: -Self.removalMarginSeconds)
+                audit.append(
+                    AuditGap(
+                        member: "\(member)", from: from ?? UTCTime(microseconds: 0), until: now,
+                        cause: "it was removed"
+                    ).entry)
             }
+            let progress: [NodeID: MemberProgress] = store.health(.system).progress
             // One without a name has never started.
-            (members, seen) = (Set(records.filter { !$0.name.isEmpty }.map(\.id)), revision)
-        } while await Ticker.sleep(about: .seconds(1))
+            for member in members where !member.name.isEmpty {
+                let silence: Duration? = progress[member.id]?.silence
+                heard.updateValue(
+                    silence.map { now.adding(seconds: -$0.components.seconds) }, forKey: member.id)
+            }
+            isPending = heard.values.contains(nil)
+        }
     }
 }

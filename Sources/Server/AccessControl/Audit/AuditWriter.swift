@@ -52,9 +52,6 @@ package final class AuditWriter: Sendable {
 
     func append(denial entry: AuditEntry) { enqueue(entry, isDenial: true) }
 
-    /// Its entry keeps the time of the gap's end.
-    func append(_ gap: AuditGap) { shared.append(gap.entry, isDenial: false) }
-
     private func enqueue(_ entry: AuditEntry, isDenial: Bool) {
         var entry = entry
         entry.time = UTCTime(microseconds: store.clockMicroseconds)
