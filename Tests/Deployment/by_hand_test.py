@@ -4,13 +4,13 @@ import os
 
 from Deployment.namespaces import isolated
 from Deployment.tools import attempt, refusal, run, wait
+from Harness.checks import check
 from lib import processes
 from Package.package_test import runbook
 
 
 @isolated
 def test_three_machines_by_hand_are_never_open(binaries, folder):
-    """the manual's commands give a cluster whose first response already needs a user"""
     os.environ["PATH"] = f"{binaries}:{os.environ['PATH']}"
     start, login = runbook("Three machines by hand")
     command = start.partition("\n")[2]
@@ -26,6 +26,7 @@ def test_three_machines_by_hand_are_never_open(binaries, folder):
                        "https://10.0.1.10:8080/fhir/Patient", cwd=folder)
         return done.returncode == 0 and done.stdout
 
-    assert wait("a response", search) == "401"
-    assert "needs a user" in refusal("spinectl", "get", "k", "--endpoints", "10.0.1.10:2379", "--cacert", "tls/ca.pem", cwd=folder)
-    assert run("bash", "-ec", login, cwd=folder).split()[-1] == "none"
+    with check("the manual's commands give a cluster whose first response already needs a user"):
+        assert wait("a response", search) == "401"
+        assert "needs a user" in refusal("spinectl", "get", "k", "--endpoints", "10.0.1.10:2379", "--cacert", "tls/ca.pem", cwd=folder)
+        assert run("bash", "-ec", login, cwd=folder).split()[-1] == "none"
