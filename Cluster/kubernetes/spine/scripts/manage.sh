@@ -36,10 +36,10 @@ install_peer_certificate() {
 lend_root_password() {
     if [ ! -e "$ROOT_REQUEST" ]; then
         rm -f "$ROOT_PASSWORD"
-    elif [ ! -e /etc/spine/root/root-password ]; then
+    elif [ ! -e /etc/spine/founding/root-password ]; then
         log "waiting for root-password in the Secret of auth.secret"
     else
-        (umask 077 && password root /etc/spine/root >"$ROOT_PASSWORD.next") && mv "$ROOT_PASSWORD.next" "$ROOT_PASSWORD"
+        (umask 077 && password root /etc/spine/founding >"$ROOT_PASSWORD.next") && mv "$ROOT_PASSWORD.next" "$ROOT_PASSWORD"
     fi
 }
 

@@ -192,14 +192,14 @@ spec:
             - {name: peers, mountPath: /etc/spine/peers, readOnly: true}
             {{- end }}
             {{- if and $isVoter .Values.auth.enabled }}
-            - {name: root, mountPath: /etc/spine/root, readOnly: true}
+            - {name: founding, mountPath: /etc/spine/founding, readOnly: true}
             {{- end }}
       volumes:
         {{- include "spine.scriptVolumes" (list . (list "operator")) | nindent 8 }}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
         {{- if and $isVoter .Values.auth.enabled }}
-        - name: root
+        - name: founding
           secret:
             secretName: {{ include "spine.authSecret" . | quote }}
             defaultMode: 288
