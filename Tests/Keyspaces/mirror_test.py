@@ -294,6 +294,7 @@ def test_a_reader_of_the_source_restarts_an_aborted_mirror(clusters, binaries, f
     users.client("root").put(b"a", b"2")
     write_secret(folder / "credentials", f"reader:{users.passwords['reader']}")
     mirror = Mirror(old, new, "--from-credentials", folder / "credentials")
-    said = new.ctl().ok("mirror", "start", *mirror.words, "--until-caught-up").stderr
+    mirror.refuses("start", "--until-caught-up", saying="may be encrypted at rest")
+    said = new.ctl().ok("mirror", "start", *mirror.words, "--until-caught-up", "--allow-unencrypted").stderr
     assert "warning: cannot make sure that the previous abort finished" in said and "permission denied" in said, said
     assert new.client(new.nodes[0]).get(b"a", serializable=1)["kvs"][0]["value"] == b"2"

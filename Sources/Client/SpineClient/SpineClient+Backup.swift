@@ -22,10 +22,13 @@ extension SpineClient {
     }
 
     /// Asks for segments that prove the archive complete up to now.
-    package func settleArchive() async throws(SpineError) {
-        _ = try await callWhereImplemented(
-            MethodPath.Backup.status, Spine_V1_BackupRequest.with { $0.settles = true },
-            Spine_V1_BackupStatus.self)
+    package func settleArchive() async throws(SpineError) -> Spine_V1_BackupStatus {
+        let request = Spine_V1_BackupRequest.with { $0.settles = true }
+        guard
+            let status = try await callWhereImplemented(
+                MethodPath.Backup.status, request, Spine_V1_BackupStatus.self)
+        else { throw Self.lacksBackupService }
+        return status
     }
 
     /// False if the resource is not at `modRevision`, which is also the result of a repeated call.

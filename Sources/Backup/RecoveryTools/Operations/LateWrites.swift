@@ -27,9 +27,10 @@ package struct LateWrites: CustomStringConvertible, Encodable, Sendable {
 }
 
 extension RevertOperation {
-    /// The wait fails only after both. Each round is at least one segment, and three suffice in a healthy cluster.
-    private static let roundsMin = 4
     private static let patience: Duration = .seconds(120)
+    /// The alarm may be about a keyspace that is not reverted, so the others get some segments' time.
+    private static let roundsUnderAlarm = 6
+    private static let roundSecondsMax: Int64 = 5
 
     /// Waits until the archive has every write of the period.
     ///
@@ -49,24 +50,33 @@ extension RevertOperation {
             // A restored cluster has no write that the archive lacks.
             guard !isRestoredCluster, var late = LateWrites(through: period.upperBound, in: chain)
             else { return (chain, nil) }
-            if obstacle == nil, rounds >= Self.roundsMin, .now >= deadline {
-                obstacle = "a keyspace commits no writes, or has a transaction in doubt"
-            }
             late.cause = obstacle
-            guard obstacle == nil, late.settled != nil || rounds == 0 else { return (chain, late) }
-            obstacle = try await connection.run(keyspace: "default", Self.awaitSegment)
+            guard obstacle == nil, late.settled != nil || rounds < 2 else { return (chain, late) }
+            obstacle = try await connection.run(keyspace: "default") { [rounds] in
+                try await Self.awaitSegment($0, round: rounds, until: deadline)
+            }
             rounds += 1
         }
     }
 
-    /// - Returns: the reason if none comes.
-    private static func awaitSegment(_ client: SpineClient) async throws -> String? {
-        do {
-            try await client.settleArchive()
-            // An archive that is late raises the alarm.
-            return try await client.awaitArchive { $0.alarm.isEmpty ? nil : CSV.escaped($0.alarm) }
-        } catch let error as SpineError {
+    /// - Returns: the reason to wait no longer.
+    private static func awaitSegment(
+        _ client: SpineClient, round: Int, until deadline: ContinuousClock.Instant
+    ) async throws -> String? {
+        let status: Spine_V1_BackupStatus
+        do { status = try await client.settleArchive() } catch {
             return "the archive's progress cannot be read: \(error)"
         }
+        guard status.hasSettings else { return "backups are disabled" }
+        guard !status.paused else { return "backups are paused" }
+        guard status.alarm.isEmpty || round < roundsUnderAlarm else {
+            return CSV.escaped(status.alarm)
+        }
+        guard .now < deadline else {
+            return "no segment proved it in time; a transaction may be in doubt"
+        }
+        let seconds = Int64(clamping: status.settings.archiveIntervalSeconds)
+        try await Task.sleep(for: .seconds(min(max(seconds, 1), roundSecondsMax)))
+        return nil
     }
 }
