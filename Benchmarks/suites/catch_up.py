@@ -28,8 +28,7 @@ COPIED = "default"
 # Its group is led by the member that was away, also while that one is given the records of the other keyspace.
 LED = "fhir"
 LED_KEYS = 10_000
-# Records that clients put to. Each is put once beforehand: its first put takes away its terms and moves four times
-# the bytes, so that the load would be lighter in every phase than in the one before.
+# Keys that clients put to. They precede the records with terms, on which etcd's put is refused.
 WRITTEN_KEYS = 100_000
 PATIENCE = 1800
 LEARNER = "a new learner"
@@ -61,7 +60,7 @@ def run(options, results):
         fill(options, leader, "load", keyspace=LED, keys=LED_KEYS, value_bytes=load.VALUE_BYTES)
         cluster.kill([away])
         say(f"Loading {records:,} records while {away.name} is away")
-        fill(options, leader, "load-records", keys=records, value_bytes=RECORD_BYTES)
+        fill(options, leader, "load-records", first_key=keys[COPIED], keys=keys[COPIED] + records, value_bytes=RECORD_BYTES)
         fill(options, leader, "load", keys=keys[COPIED], value_bytes=load.VALUE_BYTES)
         # What loading has left to merge is no cost of catching up.
         stores.cpu_at_rest([node for node in cluster.nodes if node is not away], "the cluster")

@@ -173,7 +173,8 @@ def restart_seconds(options, store, keys):
     a linearizable read."""
     node = store.nodes[0]
     process = load.start(load.words(
-        options.tools, [node.endpoint], "put", RESTART_CLIENTS, seconds=3600, keys=keys, value_bytes=VALUE_BYTES))
+        options.tools, [node.endpoint], "load-records", RESTART_CLIENTS, seconds=3600, keys=keys,
+        first_key=max(0, keys - 1_000_000), batch=1, value_bytes=VALUE_BYTES))
     ended = threading.Thread(target=process.communicate)
     ended.start()
     time.sleep(max(1, options.seconds))
