@@ -46,7 +46,7 @@ NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds", "login
 CHANGED = {
     # An order whose signature fails was stored, and refused only at its release.
     "later requests": {"an unsigned order": {"status": 400, "codes": [["value", "INVALID_VALUE"]]},
-                       "the release of the unsigned order": {"status": 400, "codes": [["not-found", "PRESCRIPTION_NOT_FOUND"]]}},
+                       "the release of the unsigned order": {"status": 400, "codes": [["not-found", "RESOURCE_NOT_FOUND"]]}},
     # The fixtures have no stored value, so they get the new default.
     "stored settings": {"scr-refuse": "patient-mismatch"},
 }

@@ -342,7 +342,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         roles = cluster.admin("role", "list")
         cluster.use(*old)
         assert cluster.admin("role", "list") == roles
-        cluster.admin("snapshot", "create", clusters.folder / "point", "--allow-unencrypted")
+        cluster.admin("snapshot", "create", clusters.folder / "point", *([] if released else ["--allow-unencrypted"]))
         cluster.use(binaries)
 
     with check("no member has an alarm"):

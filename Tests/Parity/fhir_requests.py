@@ -132,7 +132,9 @@ def create_from_other_formats(s: Session) -> None:
 def update(s: Session) -> None:
     path, patient = _resource(s, 0.3)
     current = s.look_up("administrator", path)
-    resource = parsed(current) or {"resourceType": path.split("/")[2], "id": path.split("/")[3]}
+    # Without the stored labels, 0.5.0 would remove them.
+    if not (resource := parsed(current)):
+        return
     version = s.chance.choice(({}, {"If-Match": current.header("etag")}, {"If-Match": 'W/"1"'}))
     s.send(WRITERS, "PUT", path, resource | {"language": s.chance.choice(("en", "cy"))}, version, patient)
 
@@ -143,7 +145,13 @@ def change_patient(s: Session) -> None:
     marks = population.marks_of(s.chance.choice(population.STATES))
     if s.chance.random() < 0.2:
         marks |= population.link(s.population.anyone().number, s.chance.choice(population.LINK_FORMS))
-    s.send(WRITERS, "PUT", f"/{s.configuration.base('pds')}/Patient/{number}", s.population.invent(number).resource | marks, patient=number)
+    path = f"/{s.configuration.base('pds')}/Patient/{number}"
+    current = s.look_up("administrator-override", path)
+    # Both releases replace the labels only if the request has the version and a `meta`.
+    if current.status != 410:
+        version = {"If-Match": current.header("etag")} if current.status == 200 else {}
+        resource = s.population.invent(number).resource | {"meta": {"versionId": "1"}} | marks
+        s.send(WRITERS, "PUT", path, resource, version, number)
     s.look_up("pds.worker", f"{PDS}/Patient/{number}")
 
 

@@ -9,6 +9,7 @@ from urllib.parse import unquote, urlsplit
 import grpc
 from lib import etcd
 from Parity.equivalence import HTTP_DATE, Equivalence
+from Parity.notices import has_notice, have_same_size, without_notices, without_size
 from Parity.servers import Server, Site
 from Parity.wire import SECONDS, Connection, Request, Response
 
@@ -44,6 +45,11 @@ class Pair:
         """Returns the old server's response. The request names that server's ids."""
         olds, news = self._send(kind, request, port)
         self.statuses[kind][olds[-1].status] += 1
+        # A notice in the body shows only as its size.
+        if request.method == "HEAD" and olds[-1].status == news[-1].status == 200 and not have_same_size(olds[-1], news[-1]):
+            whole = self._send(kind, replace(request, method="GET"), port)[1][-1]
+            if has_notice(whole) and have_same_size(whole, news[-1]):
+                olds, news = ([without_size(each) for each in side] for side in (olds, news))
         headers = [(name, value[:80]) for name, value in request.headers]
         self.compare_responses(kind, olds, news, f"{caller}: {request.method} {request.target[:400]} {headers} {request.body!r:.400}")
         return olds[-1]
@@ -88,6 +94,8 @@ class Pair:
         return repr((call.code().name, result, sorted(call.initial_metadata()), sorted(call.trailing_metadata())))
 
     def compare_responses(self, kind: str, olds: list[Response], news: list[Response], request: str) -> None:
+        if len(olds) == len(news):
+            olds, news = map(list, zip(*map(without_notices, olds, news), strict=True))
         old_lines, new_lines = ([f"{each.version} {each.status or ''}".strip() for each in side] for side in (olds, news))
         if old_lines != new_lines:
             self.note(f"{kind}: {', '.join(old_lines)} became {', '.join(new_lines)}",

@@ -40,10 +40,9 @@ class Configuration:
 
 
 CONFIGURATIONS = {
-    "secured": Configuration(True, True, ("--fhir-handling=strict", f"--fhir-trusted-proxies={HOST}")),
-    "secured-one-base": Configuration(True, False, ("--fhir-base-url=https://spine.example/fhir", "--fhir-cors-origins=https://app.example",
-                                                    "--fhir-handling=lenient")),
-    "plain": Configuration(False, False, ("--fhir-handling=lenient",))}
+    "secured": Configuration(True, True, (f"--fhir-trusted-proxies={HOST}",)),
+    "secured-one-base": Configuration(True, False, ("--fhir-base-url=https://spine.example/fhir", "--fhir-cors-origins=https://app.example")),
+    "plain": Configuration(False, False)}
 
 
 class Server(Cluster):
@@ -83,7 +82,7 @@ class Site:
         flags = [*configuration.flags, *([*CLAIM_FLAGS, "--fhir-jwks", keys] if configuration.is_secured else []), "--auth-token-ttl=43200",
                  *(f"--{service}-base={configuration.base(service)}" for service in callers.SERVICE_BASES)]
         # From level 5, each server writes marks and exceptions in the background, at moments of its own.
-        flags.append("--max-cluster-level=4")
+        flags += ["--max-cluster-level=4", "--fhir-handling=strict"]
         source, self.old, self.new = (clusters.new(Server, nodes=1, secure=configuration.is_secured, flags=flags) for _ in range(3))
         source.programs["n1"] = self.old.programs["n1"] = released / "spined"
         # Stored resources need not be valid.

@@ -39,6 +39,9 @@ class Session:
         request = self._request(caller, patient, method, target, body, headers)
         if chance.random() < VARIED:
             variations.vary(request, chance)
+            # Without the version, only 0.5.0 would remove labels.
+            if method == "PUT" and headers and "If-Match" in headers:
+                request.set("If-Match", headers["If-Match"])
         response = self.pair.exchange(self.kind, request, caller, port)
         if method != "GET" and chance.random() < REPEATED:
             self.pair.exchange("repeated write", request, caller, port)
