@@ -1,4 +1,4 @@
-"""Takes out of both responses the notices about a doubtful patient, which 0.5.0 lacks on some routes, and for a doubtful merge."""
+"""Takes out of both responses the notices about a doubtful patient, which 0.5.0 lacks on some routes or words differently."""
 
 import json
 import re
@@ -7,7 +7,10 @@ from typing import Any
 
 from Parity.wire import Response
 
-NOTICE = re.compile("This NHS number has been invalidated|not compared with PDS|Check that they are one person")
+NOTICE = re.compile("This NHS number has been invalidated|not compared with PDS|Check that they are one person"
+                    "|do not match PDS's record|may be a twin's")
+# It has been added to the refusal of a cross-origin request.
+REWORDED = re.compile(rb"(?<=must be this server\. )For FHIR, a")
 
 
 def _is_notice(item: Any) -> bool:
@@ -45,12 +48,14 @@ def without_size(response: Response, *others: str) -> Response:
 
 
 def without_notices(old: Response, new: Response) -> tuple[Response, Response]:
+    if REWORDED.search(new.body):
+        return without_size(old), without_size(replace(new, body=REWORDED.sub(b"A", new.body)))
     if not has_notice(new):
         return old, new
     try:
         bodies = [json.dumps(_stripped(json.loads(each.body, parse_float=str))).encode() for each in (old, new)]
     except ValueError:
         # XML, or no body. A record with a notice never gives 304.
-        return old, old
+        return (replace(old, body=b"", headers={}),) * 2
     first, second = (without_size(replace(each, body=body), "warning") for each, body in zip((old, new), bodies, strict=True))
     return first, second
