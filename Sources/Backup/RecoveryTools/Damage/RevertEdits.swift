@@ -23,7 +23,7 @@ struct SubscriptionVersion {
     }
 
     /// Only an `end` that the client chose makes the server switch a Subscription off. A token's expiry does not.
-    static func hasOwnEnd(_ tree: JSONValue) -> Bool {
+    private static func hasOwnEnd(_ tree: JSONValue) -> Bool {
         tree["end"] != nil
             && !tree.items("extension").contains {
                 $0["url"] == "urn:spine:renew-by" && $0["valueInstant"] == tree["end"]

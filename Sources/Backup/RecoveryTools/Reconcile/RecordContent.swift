@@ -50,13 +50,18 @@ enum RecordContent {
             meta["extension"] = others.isEmpty ? nil : .array(others)
             tree["meta"] = meta.members.isEmpty ? nil : .object(meta)
         }
-        // The server changes a Subscription's status when its deliveries start, fail or end.
+        // The server changes a Subscription's status when its deliveries start, fail or reach the client's own end.
         if type == "Subscription",
             tree["status"] != "off" || tree["error"] != nil
-                || SubscriptionVersion.hasOwnEnd(.object(tree))
+                || tree["end"] != nil && tree["end"] != renewBy(tree)
         {
             (tree["status"], tree["error"]) = (nil, nil)
         }
         return .object(tree)
+    }
+
+    private static func renewBy(_ subscription: JSONObject) -> JSONValue? {
+        let stated = subscription["extension"]?.array?.first { $0["url"] == "urn:spine:renew-by" }
+        return stated?["valueInstant"]
     }
 }
