@@ -3,7 +3,7 @@
 import base64
 import uuid
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 JSON = dict[str, Any]
@@ -50,8 +50,8 @@ def concept(system: str, code: str, display: str | None = None) -> JSON:
     return {"coding": [{"system": system, "code": code} | ({"display": display} if display else {})]}
 
 
-def now() -> str:
-    return datetime.now(UTC).isoformat(timespec="seconds")
+def now(later_seconds: int = 0) -> str:
+    return (datetime.now(UTC) + timedelta(seconds=later_seconds)).isoformat(timespec="seconds")
 
 
 def organisation(code: str) -> JSON:
@@ -141,7 +141,7 @@ class Prescription:
     person: tuple[str, str, str, str] = ("Testpatient", "Sample", "unknown", "1970-01-01")
     """The patient's family name, given name, gender and date of birth."""
     end: str | None = None
-    """The last day of its validity."""
+    """The last day or second of its validity."""
     is_urgent: bool = False
     _begun: set[tuple[str, int]] = field(default_factory=set, repr=False, compare=False)
     """Each item and issue with a partial supply, after which only the rest is dispensed."""

@@ -8,6 +8,7 @@ from itertools import islice
 from urllib.parse import quote
 
 from . import demographics, prescriptions, processes, services
+from .cluster import ClusterError
 from .prescriptions import DISPENSE, FREE, JSON, PRESCRIBE, RELEASE, Prescription
 
 DIRECTORY = "/organisation-data-terminology-api"
@@ -33,11 +34,11 @@ class Exceptions:
             nominated = {"not-nominated": None, "held-by-closed-pharmacy": CLOSED_PHARMACY, "possible-double-supply": CLOSED_PHARMACY}.get(kind, pharmacy)
             self.of_kind[kind] = Prescription(prescriptions.prescription_id(0x5B000000001 + index, practice), NUMBERS[patient], practice,
                                               nominated, [fixed_id(f"item-{kind}")], person=PEOPLE[patient])
-        expired = self.of_kind["uncollected"]
-        expired.start, expired.end = day(-40), day(-10)
+        self.of_kind["uncollected"].start = day(-40)
 
     def load(self, client: services.Client, sign: Callable[[JSON], JSON]) -> None:
         """PDS must have `PEOPLE`, who nominate the pharmacy."""
+        self._order_and_let_expire(client, sign, self.of_kind["uncollected"])
         for kind, each in self.of_kind.items():
             if not self._history(client, each):
                 client.ok("POST", PRESCRIBE, sign(each.order()))
@@ -60,6 +61,19 @@ class Exceptions:
         listing = f"{prescriptions.EXCEPTIONS}?organisation={twice.prescriber}&acknowledged=true"
         processes.wait_until("the sample's exceptions", lambda: {each["kind"] for each in client.ok("GET", listing)["exceptions"]} >= set(KINDS),
                              services.RETRY_SECONDS, pause=0.2)
+
+    def _order_and_let_expire(self, client: services.Client, sign: Callable[[JSON], JSON], prescription: Prescription) -> None:
+        """The server refuses an order that has already expired, so a slow machine needs a longer validity."""
+        for seconds in (1, 8, 60):
+            if self._history(client, prescription):
+                break
+            prescription.end = prescriptions.now(seconds)
+            try:
+                client.ok("POST", PRESCRIBE, sign(prescription.order()))
+            except ClusterError as error:
+                if "PRESCRIPTION_EXPIRED" not in str(error):
+                    raise
+        processes.wait_until("the order's expiry", lambda: prescriptions.now() > (prescription.end or ""), services.RETRY_SECONDS, pause=0.1)
 
     @staticmethod
     def _history(client: services.Client, prescription: Prescription) -> list[JSON]:

@@ -5,11 +5,11 @@ import threading
 from typing import TYPE_CHECKING, Any
 
 from lib import prescriptions as rx
-from NHS import eps_client, organisations, people
+from NHS import eps_client, organisations
 
 from .deployment import PDS_BASE
 from .moving_in import answer_a_questionnaire, migrate, switch_a_parameter
-from .prescriptions import PHARMACIES, signed
+from .prescriptions import PHARMACIES
 from .rest import REST
 from .tables import tabulate
 from .timing import POLL_SECONDS
@@ -75,13 +75,19 @@ class Housekeeping:
 
     def _remove_one(self) -> Any:
         """Returns its patient."""
-        expired = eps_client.new(start=people.day(-9), end=people.day(-2))
+        def order() -> None:
+            """An order that expires on its way is refused. A retry may come after the removal."""
+            expired.end = rx.now(2 * next(attempts))
+            outcome = self.service.request("POST", rx.PRESCRIBE, (200, 400), sign(expired.order()))
+            require("PRESCRIPTION_EXPIRED" not in str(outcome), outcome)
+
+        expired, attempts, sign = eps_client.new(), itertools.count(1), self.world.deployment.signer.signed_locally
         url = f"/{PDS_BASE}/Task/eps-{expired.id.replace('+', '.')}"
-        # A retry may come after the removal.
-        self.service.request("POST", rx.PRESCRIBE, (200, 400), signed(self.service, expired.order()))
+        eventually(f"the order {expired.id}", order)
         eventually(f"the removal of {expired.id}", lambda: require(
             self.root.request("GET", url, (200, 404, 410))["resourceType"] != "Task", "it exists"), pause=POLL_SECONDS)
-        refusal = self.service.request("POST", rx.PRESCRIBE, (400,), signed(self.service, expired.order()))
+        expired.end = None
+        refusal = self.service.request("POST", rx.PRESCRIBE, (400,), sign(expired.order()))
         if "DUPLICATE_PRESCRIPTION_ID" not in str(refusal):
             raise Failure(f"a second order of {expired.id} got {refusal}")
         return expired.patient
