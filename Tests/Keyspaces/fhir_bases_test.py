@@ -89,9 +89,9 @@ def claiming(server, **more):
     return served(lambda: server.put("Patient/claims", patient("claims", "Idris", meta={"profile": [PROFILE]}, **more)))
 
 
-def set_up(sites, spinectl, folder, flags=()):
-    """Three voters with one created keyspace each, and a storage member with none. The key for tokens is in `folder`."""
-    site = sites([*spinectl.ok("fhir", "keygen", folder / "keys").stdout.split(), *flags])
+def set_up(sites, flags=()):
+    """Three voters with one created keyspace each, and a storage member with none."""
+    site = sites(list(flags))
     for name in (EPS, ERS, "notes"):
         site.ok("keyspace", "create", name, "--replicas", 1)
     storage = site.add_storage("z1")
@@ -105,14 +105,14 @@ def set_up(sites, spinectl, folder, flags=()):
 
 
 @pytest.fixture(scope="module")
-def shared(module_sites, spinectl, module_folder):
+def shared(module_sites):
     """The cluster and its storage member. Tests leave its patients as they are."""
-    return set_up(module_sites, spinectl, module_folder, ["--eps-base", EPS, "--pds-base", ERS, "--console-hosts", "spine.example"])
+    return set_up(module_sites, ["--eps-base", EPS, "--pds-base", ERS, "--console-hosts", "spine.example"])
 
 
 @pytest.fixture
-def own(sites, spinectl, folder):
-    return set_up(sites, spinectl, folder)
+def own(sites):
+    return set_up(sites)
 
 
 @pytest.fixture
@@ -384,8 +384,8 @@ def recovery(site, storage, receiver, clusters, spinectl):
 
 
 @pytest.mark.full
-def test_a_base_notifies_through_a_move_and_is_recovered(sites, clusters, spinectl, folder, receiver):
-    site, storage = set_up(sites, spinectl, folder, ["--fhir-subscription-hosts", receiver.address])
+def test_a_base_notifies_through_a_move_and_is_recovered(sites, clusters, spinectl, receiver):
+    site, storage = set_up(sites, ["--fhir-subscription-hosts", receiver.address])
     moving(site, storage, receiver)
     recovery(site, storage, receiver, clusters, spinectl)
 
@@ -393,6 +393,11 @@ def test_a_base_notifies_through_a_move_and_is_recovered(sites, clusters, spinec
 @pytest.mark.full
 def test_rights_tokens_and_audit_entries_belong_to_a_base(own, spinectl, folder):
     site, storage = own
+    # An issuer would have refused the set-up's requests, which have no token.
+    site.flags += spinectl.ok("fhir", "keygen", folder / "keys").stdout.split()
+    assert not site.stop()
+    site.serve()
+    wait_placed(site, "the restarted replicas")
     old = holder(site, EPS)
     site.ok("member", "drain", old.name)
     wait_placed(site, "the move to the storage member", lambda counts: old.name not in counts and storage.name in counts)
