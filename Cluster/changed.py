@@ -21,7 +21,7 @@ FEATURES = {
     r"NHS\w+": NHS,
     r"FHIR\w+|SpineFHIR|SpineSigning": rf"fhir|swift.api|{NHS}",
     r"WebConsole|CConsoleAssets": r"console",
-    r"Diagnosis|OperatorTools": r"doctor|bundle|context|mirror|\bcert\b",
+    r"Diagnosis|Surveys|OperatorTools": r"doctor|console|bundle|context|mirror|\bcert\b",
     r"RecoveryTools": r"snapshot|restore|backup|revert|drill|audit|recovery",
     r"SpineTesting": r"clientguide|swift.api",
     r"Simulation|simulate": r"simulator",

@@ -216,7 +216,7 @@ def test_a_storage_member_serves_fhir_but_no_hash(site):
 def test_probes_metrics_and_console(site, index):
     node, storage = site.nodes[index], site.nodes[3]
     with check(f"probes and metrics at {node.name}"):
-        paths = ["/health", "/livez", "/readyz", "/version", "/metrics", "/console/api/cluster", "/console/api/metrics",
+        paths = ["/health", "/livez", "/readyz", "/version", "/metrics", "/console/api/cluster", "/console/api/findings",
                  "/console/api/backups"]
         responses = {path: http("GET", node.client + path) for path in paths}
         assert not (failed := {path: response for path, response in responses.items() if response[0] != 200}), failed
