@@ -124,6 +124,7 @@ def text_of(entry: Entry, equivalence: Equivalence) -> str:
 
 def compare(pair: Pair, logs: list[list[Entry]]) -> None:
     (olds, old_denials), (news, new_denials) = map(split_denials, logs)
+    olds = [replace(each, outcome="200") if each.request_id in pair.not_modified and each.outcome == "304" else each for each in olds]
     for old, new in zip(olds, news, strict=False):
         if not pair.compare("audit log: an entry is missing or added", f"{old.request_id} {old.operation}",
                             f"{new.request_id} {new.operation}", f"old {old}\nnew {new}"):

@@ -29,6 +29,8 @@ class Pair:
         self.statuses: dict[str, Counter[int | str]] = defaultdict(Counter)
         # The NHS numbers of PDS updates that named a list item by an id which each server made.
         self.patched_differently: set[str] = set()
+        # The request IDs of conditional reads that only the old server answered with 304, because it had no notice.
+        self.not_modified: set[str] = set()
 
     def close(self) -> None:
         for port in list(self.connections):
@@ -45,6 +47,8 @@ class Pair:
         """Returns the old server's response. The request names that server's ids."""
         olds, news = self._send(kind, request, port)
         self.statuses[kind][olds[-1].status] += 1
+        if olds[-1].status == 304 and has_notice(news[-1]):
+            self.not_modified.add(olds[-1].header("x-request-id"))
         # A notice in the body shows only as its size.
         if request.method == "HEAD" and olds[-1].status == news[-1].status == 200 and not have_same_size(olds[-1], news[-1]):
             whole = self._send(kind, replace(request, method="GET"), port)[1][-1]

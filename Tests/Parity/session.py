@@ -39,6 +39,9 @@ class Session:
         request = self._request(caller, patient, method, target, body, headers)
         if chance.random() < VARIED:
             variations.vary(request, chance)
+            # 0.5.0 treats the URL's parameters of a conditional create differently.
+            if request.method == "POST" and headers and "If-None-Exist" in headers:
+                request.target = request.target.partition("?")[0]
             # Without the version, only 0.5.0 would remove labels.
             if method == "PUT" and headers and "If-Match" in headers:
                 request.set("If-Match", headers["If-Match"])
