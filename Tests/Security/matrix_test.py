@@ -189,7 +189,7 @@ def test_raising_an_alarm_needs_the_operator(callers):
 def test_the_status_routes_are_public(callers):
     """the status routes are public"""
     source = "".join(path.read_text() for path in (ROOT / "Sources/Server/EtcdAPI").glob("HTTPStatusService*.swift"))
-    assert set(re.findall(r'case "(/[\w/-]+)"', source)) == {"/health", "/version", "/metrics", "/measure/idle-group"}
+    assert set(re.findall(r'(?:case|path ==) "(/[\w/-]+)"', source)) == {"/health", "/version", "/metrics", "/measure/idle-group"}
     for route in ("/health", "/version", "/metrics", "/livez", "/readyz"):
         assert http("GET", callers.node.client + route)[0] == 200, route
 
