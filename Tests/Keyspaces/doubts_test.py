@@ -6,7 +6,7 @@ import pytest
 from Harness.calls import eventually
 from Harness.checks import check
 from Harness.faults import Faults
-from Keyspaces.bank import Bank
+from Keyspaces.bank import Bank, account
 from Keyspaces.support import DOCTOR_SKIPS
 from lib import auth
 
@@ -67,14 +67,14 @@ def test_a_contradicted_abort_is_reported_until_it_is_dismissed(lost):
     decider, participant, other = bank.leave_committed(faults, [b"a", b"h"])
     transaction = bank.wait_doubt(other, "no-commit-found")["transaction"]
     site.ok("doubt", "settle", "bank", transaction, "--outcome", "abort", at=other)
-    bank.client(participant).put(b"h", b"later", timeout=30)
+    bank.client(participant).write([account(b"h", 7)], timeout=30)
     site.kill([participant])
     site.start([decider, participant])
     site.wait_serving()
     with check("the list and doctor name it, and the later write stays"):
         assert bank.wait_doubt(other, "contradicted")["parts"][0]["keys"] == ["h"]
         eventually("the finding", lambda: "spinectl doubt dismiss" in advice(bank, other))
-        assert bank.client(other).record(b"h", 30)["value"] == b"later"
+        assert bank.client(other).record(b"h", 30)["value"] == b"7"
     with check("only the role recovery dismisses it, and that is audited"):
         users = auth.Users(site, site.binaries)
         users.add("olive", "operator")

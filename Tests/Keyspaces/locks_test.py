@@ -9,8 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 from Harness.checks import check, sized
-from Keyspaces.bank import Bank
-from lib import records
+from Keyspaces.bank import Bank, account
 from lib.timing import timing
 
 CLIENTS = 24
@@ -26,7 +25,7 @@ def contend(bank, hot, others, clients, count):
     connections = [bank.client(node) for node in bank.site.nodes]
 
     def work(number):
-        writes = [records.put(key, b"%d" % number) for key in (hot, *others(number))]
+        writes = [account(key, number) for key in (hot, *others(number))]
         committed = refused = 0
         while committed < count:
             try:

@@ -125,7 +125,8 @@ def test_a_keyspace_is_split_and_used_across_its_shards(site):
         assert [record["key"] for record in found] == KEYS
         assert failure(client.records, "Query", {"clauses": [TERM], "continuation": b"x" * 30})[0] == "INVALID_ARGUMENT"
     with check("transactions, past reads and pipelines work within a shard"):
-        response = client.txn([{"key": KEYS[1], "target": etcd.MOD, "mod_revision": before[1][3]}],
+        cleared = client.write([records.put(key, value, remove_terms=1) for key, value, *_ in before[1:7]])["revision"]
+        response = client.txn([{"key": KEYS[1], "target": etcd.MOD, "mod_revision": cleared}],
                               [{"request_put": {"key": key, "value": b"t"}} for key in KEYS[1:7]])
         assert response["succeeded"] and client.get(KEYS[1], revision=response["header"]["revision"] - 1)["kvs"][0]["value"] == before[1][1]
         pipeline = other.pipeline()
@@ -170,7 +171,7 @@ def test_writes_and_checks_cross_shards(site):
         unique = [records.put(b"a", b"1", conditions=[{"term_unused": term}])]
         taken = client.write(unique, records.token(session, 2), 30)
         assert taken["conflict"]["holder"] == b"x"
-        freed = client.write([records.put(b"x", b"2", conditions=[{"term_held_by_this_only": term}])], timeout=30)
+        freed = client.write([records.put(b"x", b"2", conditions=[{"term_held_by_this_only": term}], remove_terms=1)], timeout=30)
         assert freed["revision"] == client.record(b"x", 30)["mod_revision"]
     for one in (client, site.client(), site.client(keyspace="fhir")):
         with check("checks hold or fail in a pipeline, with and without writes"):
