@@ -50,7 +50,8 @@ def without_size(response: Response, *others: str) -> Response:
 def without_notices(old: Response, new: Response) -> tuple[Response, Response]:
     if REWORDED.search(new.body):
         return without_size(old), without_size(replace(new, body=REWORDED.sub(b"A", new.body)))
-    if not has_notice(new):
+    # 0.5.0 also warns of a merge where a name or a gender is merely incomplete.
+    if not has_notice(new) and b"Check that they are one person" not in old.body:
         return old, new
     try:
         bodies = [json.dumps(_stripped(json.loads(each.body, parse_float=str))).encode() for each in (old, new)]
