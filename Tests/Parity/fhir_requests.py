@@ -166,7 +166,11 @@ def merge(s: Session) -> None:
 
 def patch(s: Session) -> None:
     path, patient = _resource(s, 0.3)
-    operations = s.chance.choice(([p.add("/language", "cy")], [p.add("/language", "en")], [p.add("/meta/security", p.security("R")["security"])],
+    labels = p.security("R")["security"]
+    # Only 0.5.0 lets a new list replace the stored labels.
+    is_labelled = "security" in parsed(s.look_up("administrator-override", path)).get("meta", {"security": []})
+    labelling = p.add("/meta/security/-", labels[0]) if is_labelled else p.add("/meta/security", labels)
+    operations = s.chance.choice(([p.add("/language", "cy")], [p.add("/language", "en")], [labelling],
                                   [p.remove("/meta/security")], [p.test("/id", "other")]))
     s.send(WRITERS, "PATCH", path, operations, {"Content-Type": "application/json-patch+json"}, patient)
 
