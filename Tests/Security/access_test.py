@@ -262,6 +262,8 @@ def test_bad_credentials_are_never_printed(spinectl, folder, cluster, users):
     (folder / "login-0").write_text(line)
     assert "only the password" in root.fails("user", "passwd", *endpoints(cluster), "root", "--password-file", folder / "login-0")
     assert "user passwd" in root.fails("user", "unlock", *endpoints(cluster), "other")
+    typed = spinectl.fails("get", *endpoints(cluster), "--credentials", "root:s3cret", "a/k", saying="names no file")
+    assert "s3cret" not in typed
     assert "--credentials" in spinectl.fails("put", *endpoints(cluster), "a/k", "v")
     assert "--credentials" in spinectl.fails("status", *endpoints(cluster))
 

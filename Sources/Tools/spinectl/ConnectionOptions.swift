@@ -130,6 +130,16 @@ struct ConnectionOptions: ParsableArguments, Sendable {
     /// The command line comes first, `--context` included; then the environment; then the rest.
     private func loadCredentials(_ selection: ContextSelection?) throws -> SpineClient.Credentials?
     {
+        // etcdctl's users type the password here, and an error must not repeat it.
+        if let credentials, credentials.contains(":"),
+            !FileManager.default.fileExists(atPath: credentials)
+        {
+            throw SpineError(
+                code: .invalidArgument,
+                message:
+                    "--credentials names no file. Put user:password into a file, or set SPINE_USER and SPINE_PASSWORD"
+            )
+        }
         let stored = selection?.context[.credentials]
         let named = credentials ?? (selection?.isExplicit == true ? stored : nil)
         return try Self.loaded.withLock { loaded in
