@@ -14,7 +14,7 @@ API = "/console/api/"
 
 @pytest.fixture(scope="module")
 def site(module_clusters):
-    cluster = module_clusters.new().serve()
+    cluster = module_clusters.new(sandbox=False).serve()
     return cluster
 
 
@@ -72,7 +72,7 @@ def test_findings_are_doctors(site):
     with check("the console has doctor's findings, and each member's flags"):
         shown = eventually("the same findings", agreed)
         assert "scheduled backups are not running" in [each["summary"] for each in shown["findings"] if each["severity"] == "critical"]
-        assert shown["flags"] == {member["id"]: ["--sandbox"] for member in get(first, "cluster")["members"]}
+        assert shown["flags"] == {member["id"]: [] for member in get(first, "cluster")["members"]}
     with check("a dead member comes first"):
         site.kill([third])
         eventually("the death", lambda: (report := agreed()) and report["findings"][0]["summary"].startswith("n3 is unreachable"))
