@@ -9,8 +9,8 @@ from Parity.wire import Response
 
 NOTICE = re.compile("This NHS number has been invalidated|not compared with PDS|Check that they are one person"
                     "|do not match PDS's record|may be a twin's")
-# It has been added to the refusal of a cross-origin request.
-REWORDED = re.compile(rb"(?<=must be this server\. )For FHIR, a")
+# The advice in the refusal of a cross-origin request, which 0.5.0 gives only at the FHIR port.
+REWORDED = re.compile(rb"\. (For FHIR, a|A) web application's origin belongs in --fhir-cors-origins")
 
 
 def _is_notice(item: Any) -> bool:
@@ -49,7 +49,8 @@ def without_size(response: Response, *others: str) -> Response:
 
 def without_notices(old: Response, new: Response) -> tuple[Response, Response]:
     if REWORDED.search(new.body):
-        return without_size(old), without_size(replace(new, body=REWORDED.sub(b"A", new.body)))
+        first, second = (without_size(replace(each, body=REWORDED.sub(b"", each.body))) for each in (old, new))
+        return first, second
     # 0.5.0 also warns of a merge where a name or a gender is merely incomplete.
     if not has_notice(new) and b"Check that they are one person" not in old.body:
         return old, new
