@@ -28,6 +28,19 @@ struct MergeComparison: Sendable {
         }
     }
 
+    /// Returns the other records of a Patient's person, which a merge joins too. A Patient without details would otherwise
+    /// be a bridge between any two people. They get the Patient's death, which only a survivor records.
+    static func merged(with id: String, _ patient: JSONObject, in view: SearchView) throws
+        -> [JSONObject]
+    {
+        let ids: [String] = try view.patientRecords.identity(ofPatient: id)?.ids ?? []
+        return try ids.filter { $0 != id }.compactMap(view.patientRecords.patient).map {
+            var tree: JSONObject = $0.tree
+            for name in ["deceasedBoolean", "deceasedDateTime"] { tree[name] = patient[name] }
+            return tree
+        }
+    }
+
     /// - Parameter override: the request's reason for joining strangers.
     /// - Throws: 422 for strangers, unless there is a reason or this is a sandbox.
     func warnings(override: String?, in db: Database) throws(FHIRFailure) -> [String] {
@@ -141,15 +154,25 @@ extension MergeComparison {
         throws
     {
         var (targets, last): ([JSONObject], JSONObject?) = ([], source.tree)
+        var survivor: String?
         for _ in 0..<PatientIdentity.linksMax {
             guard let id = last.flatMap(PatientIdentity.successor), id != source.id else { break }
             let versions: [JSONObject?] = [
                 try view.lastContent(of: KeptResource.key("Patient", id)), written[id],
             ]
             targets += versions.compactMap(\.self)
-            last = versions[1] ?? versions[0]
+            (last, survivor) = (versions[1] ?? versions[0], id)
         }
-        self.init([source.tree, try view.lastContent(of: source.key)].compactMap(\.self), targets)
+        if let survivor, let last { targets += try Self.merged(with: survivor, last, in: view) }
+        var sources: [JSONObject] = [source.tree]
+        if let stored = try view.lastContent(of: source.key) {
+            sources.append(stored)
+            // A source that changes its link leaves its former survivor behind.
+            if PatientIdentity.successor(of: stored) == nil {
+                sources += try Self.merged(with: source.id, stored, in: view)
+            }
+        }
+        self.init(sources, targets)
     }
 
     private static func earlierLinks(

@@ -61,7 +61,7 @@ package struct PatientMerge: Sendable {
     package func merge(override: String?) async throws -> (survivor: Resource, warnings: [String]) {
         try await db.transact {
             let plan = try await db.withView(for: .read, plan)
-            let comparison = MergeComparison([plan.old.stored.tree], [plan.new.stored.tree])
+            let comparison: MergeComparison = plan.comparison
             let warnings: [String] = try comparison.warnings(override: override, in: db)
             var changes: WriteSet = try writes(plan)
             changes.joinsStrangers = comparison.areStrangers
@@ -79,6 +79,7 @@ package struct PatientMerge: Sendable {
     private struct Plan: Sendable {
         var old: Side
         var new: Side
+        var comparison: MergeComparison
         var fence: Record?
 
         var people: [PatientIdentity] { [old.person, new.person] }
@@ -146,8 +147,11 @@ package struct PatientMerge: Sendable {
         }
         try checkRegistry(old.person, in: view)
         try checkLimits(old.person, new.person, in: view)
+        let records: [[JSONObject]] = try [old.stored, new.stored].map {
+            try [$0.tree] + MergeComparison.merged(with: $0.key.id, $0.tree, in: view)
+        }
         return Plan(
-            old: old, new: new,
+            old: old, new: new, comparison: MergeComparison(records[0], records[1]),
             fence: try view.record(Self.fenceKey))
     }
 
