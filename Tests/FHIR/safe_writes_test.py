@@ -152,6 +152,17 @@ def test_a_written_link_is_compared_too(base, how):
     assert send(base, how, "PUT", later, resource(later, **BEN))[0] == 201
 
 
+def test_a_patient_without_details_is_no_bridge(base):
+    ben, blank, ada = new(base, BEN), new(base, {}), new(base, ADA)
+    expect(200, base.call("POST", "Patient/$merge", pair(ben, blank)))
+    for source, target, details in ((blank, ada, {}), (ada, blank, ADA)):
+        assert "X-Merge-Override" in str(expect(422, base.call("POST", "Patient/$merge", pair(source, target))))
+        assert "X-Merge-Override" in str(expect(422, base.call("PUT", source, resource(source, **details, link=link(target)))))
+    for name, details in ((blank, {}), (again := new(base, BEN), BEN)):
+        base.put(name, **details, deceasedBoolean=True)
+    expect(200, base.call("POST", "Patient/$merge", pair(again, blank)))
+
+
 def test_a_sandbox_only_warns(clusters, spinectl):
     base = Site(clusters, spinectl, sandbox=True).base("fhir")
     assert "differ in name" in json.dumps(expect(200, base.call("POST", "Patient/$merge", pair(new(base, BEN), new(base, ADA)))))
@@ -191,6 +202,19 @@ def test_an_update_keeps_security_labels(base, how):
     assert labels(base, name) == ["R"]
     assert send(base, how, "PUT", name, resource(name, meta=labelled("V")))[0] == 200
     assert labels(base, name) == ["V"]
+
+
+def test_a_binary_keeps_the_label_of_its_context(base):
+    letter = new(base, {"meta": labelled("R"), "code": {"text": "A letter"}}, "Basic")
+    name, text = f"Binary/n{next(serial)}", {"Content-Type": "text/plain"}
+    assert base.call("PUT", name, b"first", text | {"X-Security-Context": letter}).status == 201
+    for is_deleted in (False, True):
+        if is_deleted:
+            assert base.call("DELETE", name).status == 204
+        assert base.call("PUT", name, b"second", text).status in (200, 201)
+        assert base.call("GET", name, scope="user/*.rs").status == 403
+    assert base.call("PATCH", name, [{"op": "remove", "path": "/securityContext"}], {"Content-Type": "application/json-patch+json"}).status == 200
+    assert base.call("GET", name, scope="user/*.rs").status == 200
 
 
 @every_way

@@ -47,6 +47,11 @@ extension KeptResource {
     mutating func inherit(from stored: JSONObject) -> String? {
         tree = SubscriptionSecrets.restored(tree, from: stored)
         guard keepsLabels else { return nil }
+        // A Binary has the label of its context, and an upload of raw content need not repeat that.
+        if type == "Binary", tree["securityContext"] == nil, let context = stored["securityContext"]
+        {
+            tree.set("securityContext", to: context, after: "contentType")
+        }
         let sent: [JSONValue] = tree["meta"]?["security"]?.array ?? []
         for name in Self.labelNames { tree = Self.merging(name, of: stored, into: tree) }
         guard wasRead || !sent.isEmpty,

@@ -196,7 +196,7 @@ final class Commit: Sendable {
                 // An update needs only these elements, and may replace a much larger resource.
                 let members = json?.object?.members.filter {
                     isEdit || $0.name == "meta" || $0.name == "channel" || $0.name == "link"
-                        || $0.name.hasPrefix("deceased")
+                        || $0.name == "securityContext" || $0.name.hasPrefix("deceased")
                 }
                 versions[key] = (record.modRevision, members.map { JSONObject($0) })
             }
@@ -210,10 +210,11 @@ final class Commit: Sendable {
         guard !keys.isEmpty else { return [:] }
         return try await db.anonymous.withView { view in
             try keys.reduce(into: [:]) { found, key in
-                guard let labels = try view.lastContent(of: key)?["meta"]?["security"] else {
-                    return
-                }
-                found[key] = JSONObject(["meta": ["security": labels]])
+                guard let last = try view.lastContent(of: key) else { return }
+                var kept = JSONObject()
+                kept["meta"] = last["meta"]?["security"].map { ["security": $0] }
+                kept["securityContext"] = last["securityContext"]
+                found[key] = kept
             }
         }
     }
