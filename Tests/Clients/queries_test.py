@@ -238,7 +238,7 @@ def test_feed_tells_each_change_once(cluster, client, chance):
         names = sorted(chance.sample([b"f/%d" % name for name in range(5)], 2))
         writes = [{"key": names[0], "delete": {}} if chance.random() < 0.2 else
                   put(names[0], b"%d" % number, [(b"t", b"%d" % number)], content_type=b"a/b"),
-                  put(names[1], bytes(20_000))]
+                  put(names[1], bytes(20_000), remove_terms=1)]
         answer = client.write(writes, timeout=30)
         for write, result in zip(writes, answer["results"]):
             if "put" in write or result["existed"]:
