@@ -9,8 +9,8 @@ from Parity.wire import Response
 
 NOTICE = re.compile("This NHS number has been invalidated|not compared with PDS|Check that they are one person"
                     "|do not match PDS's record|may be a twin's")
-# The advice in the refusal of a cross-origin request, which 0.5.0 gives only at the FHIR port.
-REWORDED = re.compile(rb"\. (For FHIR, a|A) web application's origin belongs in --fhir-cors-origins")
+# The advice in the refusal of a cross-origin request, which 0.5.0 gives only at the FHIR port; and the hosts that only this release knows.
+REWORDED = re.compile(rb"\. (For FHIR, a|A) web application's origin belongs in --fhir-cors-origins|(?<=or a host of )a listen URL, ")
 
 
 def _is_notice(item: Any) -> bool:
