@@ -3,7 +3,7 @@
 import PackageDescription
 
 // Targets stand in rings (docs/ARCHITECTURE.md): pure, edge, shell, executables, tests.
-// Imports go downwards only. Tests/HygieneTests holds the rules that a manifest cannot state.
+// Imports go downwards only. Tests/Unit/HygieneTests holds the rules that a manifest cannot state.
 
 let strict: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
@@ -472,10 +472,10 @@ let package = Package(
                 "SpineClient", "SpineTesting", arguments, log, metrics, metricsTesting, tracing,
                 memoryTracing, lifecycle, unixSignals, "SpineFHIR", "SpineSigning",
             ],
-            path: "Tests/Clients/Guide", swiftSettings: strict),
+            path: "Tests/Process/Clients/Guide", swiftSettings: strict),
         .executableTarget(
             name: "clientload", dependencies: ["SpineClient", arguments],
-            path: "Tests/Durability/ClientLoad", swiftSettings: strict),
+            path: "Tests/Process/Durability/ClientLoad", swiftSettings: strict),
         .executableTarget(
             name: "microbench",
             dependencies: [
@@ -507,11 +507,11 @@ let package = Package(
         test("MultiRaftTests", ["MultiRaft", "Consensus", "Primitives"]),
         test("ReplicatedLogTests", ["ReplicatedLog", "Primitives"]),
         // Damages RocksDB directories, and says what becomes of them: StorageEngineTests runs it.
-        .target(name: "FailingFiles", path: "Tests/FailingFiles"),
+        .target(name: "FailingFiles", path: "Tests/Unit/FailingFiles"),
         .executableTarget(
             name: "storage-damage",
             dependencies: ["FailingFiles", "RocksDBEngine", "StorageEngine", "Primitives"],
-            path: "Tests/StorageDamage",
+            path: "Tests/Unit/StorageDamage",
             swiftSettings: strict),
         test("StorageEngineTests", ["StorageEngine", "RocksDBEngine", "Primitives"]),
         test("RecordModelTests", ["RecordModel", "Primitives"]),
@@ -601,29 +601,31 @@ let folders: [String: Set<String>] = [
     ],
     "Platform": [
         "Coordination",
-        "BearerTokens", "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
+        "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
         "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion",
     ],
     "Server": [
-        "AccessControl", "AdminAPI", "AuditTrail", "CConsoleAssets", "EtcdAPI", "NodeRuntime",
-        "PeerProtocol", "RecordsAPI", "Routing", "StoreAPI", "WebConsole", "spined",
+        "AccessControl", "AdminAPI", "AuditTrail", "EtcdAPI", "NodeRuntime", "PeerProtocol",
+        "RecordsAPI", "Routing", "StoreAPI",
     ],
     "FHIR": [
         "FHIRAPI", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
         "FHIRDatabase", "FHIRServer", "FHIRTerminology", "FHIRValidation", "TimeZones",
+        "BearerTokens",
     ],
     "NHS": ["NHSAPI", "NHSRecords", "NHSStore"],
-    "Backup": [
-        "BackupRepository", "BoltFile", "ObjectStorage", "RecoveryTools", "SnapshotArchive",
-    ],
+    "Backup": ["BackupRepository", "BoltFile", "ObjectStorage", "SnapshotArchive"],
     "Client": ["SpineClient", "SpineFHIR", "SpineSigning", "SpineTesting"],
     "Tools": [
-        "Diagnosis", "FHIRTools", "OperatorTools", "Programs", "Surveys", "simulate", "spinectl",
+        "CConsoleAssets", "Diagnosis", "FHIRTools", "OperatorTools", "Surveys", "WebConsole",
     ],
+    "Recovery": ["RecoveryTools"],
+    "Programs": ["Programs", "simulate", "spinectl", "spined"],
 ]
-for target in package.targets where target.path == nil && !target.isTest {
+for target in package.targets where target.isTest { target.path = "Tests/Unit/\(target.name)" }
+for target in package.targets where target.path == nil {
     guard let folder = folders.first(where: { $0.value.contains(target.name) })?.key else {
         fatalError("the target \(target.name) is in no folder of Sources")
     }

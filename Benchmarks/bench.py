@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("Cluster", "Tests")]
+sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("Cluster", "Tests/Process")]
 from publishing import command as publish  # noqa: E402
 from suites import micro, progress, results, stores  # noqa: E402
 from lib import processes  # noqa: E402

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-PYTHON_PATH = ("Cluster", "Tests", "Benchmarks")
+PYTHON_PATH = ("Cluster", "Tests/Process", "Benchmarks")
 # Every area runs these programs, so only a change to their own sources counts.
 PROGRAMS = {"spined", "spinectl"}
 # These run every feature.
@@ -43,7 +43,7 @@ class Tree:
         self.targets = {
             folder.name: {name for file in folder.rglob("*.swift")
                           for name in re.findall(r"(?m)^(?:[@\w]+ )*import (?:[a-z]+ )?(\w+)", file.read_text())}
-            for folder in [*root.glob("Sources/*/*"), *root.glob("Tests/*Tests")]}
+            for folder in [*root.glob("Sources/*/*"), *root.glob("Tests/Unit/*Tests")]}
         self.scripts = {str(file.relative_to(root)): file.read_text()
                         for folder in PYTHON_PATH for file in (root / folder).rglob("*.py")}
         self.uses = {path: self.used_by(path) for path in self.scripts}
@@ -71,13 +71,13 @@ class Tree:
 
     def of_file(self, path: str) -> set[str]:
         everything = {"unit", "consensus", *self.areas}
-        target = re.match(r"(?:Sources/\w+|Tests)/(\w+)/", path)
+        target = re.match(r"(?:Sources/\w+|Tests/Unit)/(\w+)/", path)
         if target and target[1] in self.targets and (path.startswith("Sources/") or target[1].endswith("Tests")):
             return self.of_target(target[1])
         if path.endswith(".md"):
             readers = {script for script, text in self.scripts.items() if f'{Path(path).name}"' in text}
             return {"docs"} | self.running(readers)
-        if path in self.scripts and "Tests/Harness/fixtures.py" not in dependents({path}, self.uses):
+        if path in self.scripts and "Tests/Process/Harness/fixtures.py" not in dependents({path}, self.uses):
             return self.running({path}) or everything
         return everything
 

@@ -64,7 +64,7 @@ stages() {
     shift
     awk -v pattern="^($*)\$" 'NF > 3 && $3 ~ pattern' <<<"$selected" >"$scratch/queue"
     [ -s "$scratch/queue" ] || return 0
-    "$PYTHON" -P Tests/lanes.py "$count" "$SCRIPT_LIMIT" --quiet --bin="$BIN" --simulator="$TESTED/simulate" \
+    "$PYTHON" -P Tests/Process/lanes.py "$count" "$SCRIPT_LIMIT" --quiet --bin="$BIN" --simulator="$TESTED/simulate" \
         --planted="$PLANTED/simulate" ${PAIRED_BIN:+"--released=$PAIRED_BIN"} "${whole[@]}" <"$scratch/queue" &
     child=$!
     wait "$child" || tally 0 1 0
@@ -136,8 +136,8 @@ joined tools
 if wanted unit; then
     # Targets that use event loops or clients have timeouts, so they run apart from the others: a few CPU-bound tests can hold
     # every thread of the task pool for longer than that.
-    talking="$(grep -rlE '^(@testable )?import (NIO|SpineFHIR|SpineTesting)' Tests/*Tests | cut -d / -f 2 | sort -u)"
-    unit_group "formats, logs and stores" "$(basename -a Tests/*Tests | grep -vxF "$talking" | grep -vxE "$CONSENSUS_TESTS")"
+    talking="$(grep -rlE '^(@testable )?import (NIO|SpineFHIR|SpineTesting)' Tests/Unit/*Tests | cut -d / -f 3 | sort -u)"
+    unit_group "formats, logs and stores" "$(basename -a Tests/Unit/*Tests | grep -vxF "$talking" | grep -vxE "$CONSENSUS_TESTS")"
     unit_group "clients and nodes" "$talking"
     [[ ! RecoveryTests =~ ^($unit_targets)$ ]] ||
         unit_tests "generated attacks" "$TESTED"/*.xctest --testing-library swift-testing --filter "$ATTACK_TESTS"

@@ -24,16 +24,16 @@ UNIT_TESTS = ROOT / ".build/quick/release"
 IDLE_GROUPS = "Benchmarks/idle-groups.py"
 # The test file or script of each scenario, and its arguments besides the programs to test.
 SCENARIOS = {
-    "leases": ["Tests/Durability/lease_test.py"],
-    "watches": ["Tests/Clients/watch_test.py"],
-    "limits": ["Tests/Clients/limits_test.py"],
-    "queries": ["Tests/Clients/queries_test.py"],
-    "failures": ["Tests/Durability/failures_test.py"],
-    "lock-queues": ["Tests/Keyspaces/locks_test.py"],
-    "idle-archive": ["Tests/Recovery/increments_test.py::test_an_idle_cluster_writes_little"],
+    "leases": ["Tests/Process/Durability/lease_test.py"],
+    "watches": ["Tests/Process/Clients/watch_test.py"],
+    "limits": ["Tests/Process/Clients/limits_test.py"],
+    "queries": ["Tests/Process/Clients/queries_test.py"],
+    "failures": ["Tests/Process/Durability/failures_test.py"],
+    "lock-queues": ["Tests/Process/Keyspaces/locks_test.py"],
+    "idle-archive": ["Tests/Process/Recovery/increments_test.py::test_an_idle_cluster_writes_little"],
     "idle-300": [IDLE_GROUPS, "--groups", "300", "--seconds", "20"],
     "idle-10000": [IDLE_GROUPS, "--slow-elections"],
-    "simulator": ["Tests/Simulation/simulate_test.py"],
+    "simulator": ["Tests/Process/Simulation/simulate_test.py"],
     "log": ["--filter", "appendsDoNotCostMoreWithManyGroups|smallSyncsAreCheap"],
 }
 QUICK = ["watches", "idle-300"]

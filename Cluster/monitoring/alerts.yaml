@@ -1,5 +1,5 @@
 # Prometheus alert rules for spined. Targets need the labels job="spined" and cluster="NAME"; see
-# docs/operations/monitoring.md. Tests/Monitoring/rule_cases.py has the tests of each rule.
+# docs/operations/monitoring.md. Tests/Process/Monitoring/rule_cases.py has the tests of each rule.
 groups:
   - name: spine-availability
     rules:

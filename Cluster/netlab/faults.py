@@ -20,7 +20,7 @@ from .trial import Fault, Trial
 LOSS_PERCENT = 10
 # Just below the limit of docs/operations/clocks.md.
 SKEW_MILLISECONDS = 490
-PRELOAD_SOURCES = Path(__file__).parents[2] / "Tests/Durability"
+PRELOAD_SOURCES = Path(__file__).parents[2] / "Tests/Process/Durability"
 # See `partition_one_way`.
 DATA = "tcp flags & psh == psh"
 

@@ -21,7 +21,7 @@ import fuzz_yaml
 
 ROOT = Path(__file__).resolve().parents[2]
 INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288, "documents": 8192}
-SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
+SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/Unit/RPCTests/Fuzzing", "Tests/Fuzz")
 
 
 def commands(debug: Path) -> dict[str, Any]:

@@ -7,9 +7,9 @@ import runpy
 from fuzz_fhir import PATIENT, ROOT, RX
 
 INSTRUMENTED = ("JSON", "NHSRecords", "FHIRProfiles", "FHIRTools")
-HARNESS = ("Tests/FuzzDocuments/LibFuzzerEntry.swift",)
+HARNESS = ("Tests/Fuzz/Documents/LibFuzzerEntry.swift",)
 
-FORMS = runpy.run_path(str(ROOT / "Tests/FHIR/questionnaire_cases.py"))
+FORMS = runpy.run_path(str(ROOT / "Tests/Process/FHIR/questionnaire_cases.py"))
 SIGNATURE = (
     '<Signature xmlns="http://www.w3.org/2000/09/xmldsig#"><SignedInfo>'
     '<CanonicalizationMethod Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"/>'

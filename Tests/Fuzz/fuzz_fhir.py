@@ -19,19 +19,19 @@ from lib import prescriptions
 INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation",
                 "AccessModel", "FHIRSearch", "NHSRecords")
 HARNESS = (
-    "Tests/FuzzFHIR/LibFuzzerEntry.swift",
-    "Tests/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",
-    "Tests/FHIRPathTests/Fuzzing/ViewFuzzer.swift",
-    "Tests/FHIRValidationTests/FuzzValidator.swift",
-    "Tests/FHIRXMLTests/FuzzFHIRXML.swift",
-    "Tests/FHIRXMLTests/Support.swift",
-    "Tests/FHIRPatchTests/FuzzPatch.swift",
-    "Tests/XMLReadingTests/FuzzXMLReader.swift",
-    "Tests/FHIRServerTests/FuzzSearch.swift",
-    "Tests/AccessTests/SMARTFuzz.swift",
-    "Tests/FHIRServerTests/FuzzNHS.swift",
-    "Tests/FHIRServerTests/FuzzSCR.swift",
-    "Tests/FHIRServerTests/FuzzEPS.swift",
+    "Tests/Fuzz/FHIR/LibFuzzerEntry.swift",
+    "Tests/Unit/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",
+    "Tests/Unit/FHIRPathTests/Fuzzing/ViewFuzzer.swift",
+    "Tests/Unit/FHIRValidationTests/FuzzValidator.swift",
+    "Tests/Unit/FHIRXMLTests/FuzzFHIRXML.swift",
+    "Tests/Unit/FHIRXMLTests/Support.swift",
+    "Tests/Unit/FHIRPatchTests/FuzzPatch.swift",
+    "Tests/Unit/XMLReadingTests/FuzzXMLReader.swift",
+    "Tests/Unit/FHIRServerTests/FuzzSearch.swift",
+    "Tests/Unit/AccessTests/SMARTFuzz.swift",
+    "Tests/Unit/FHIRServerTests/FuzzNHS.swift",
+    "Tests/Unit/FHIRServerTests/FuzzSCR.swift",
+    "Tests/Unit/FHIRServerTests/FuzzEPS.swift",
 )
 
 PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-01",'

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 INSTRUMENTED = ("Primitives", "RecordModel", "RecordStore", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository", "RecoveryTools")
-HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift")
+HARNESS = ("Tests/Fuzz/Recovery/LibFuzzerEntry.swift", "Tests/Unit/RecoveryTests/FuzzRecovery.swift")
 
 TIME = "2024-02-29T23:30:00.25+01:00"
 PACK = {"sha256": "0" * 64, "bytes": 9, "uncompressedBytes": 9, "rowCount": 1}

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 INSTRUMENTED = ("YAMLReading", "AccessModel", "BearerTokens")
-HARNESS = ("Tests/FuzzYAML/LibFuzzerEntry.swift", "Tests/YAMLReadingTests/FuzzYAML.swift")
+HARNESS = ("Tests/Fuzz/YAML/LibFuzzerEntry.swift", "Tests/Unit/YAMLReadingTests/FuzzYAML.swift")
 
 SEEDS = (
     "a: {issuer: i, jwks: k, audiences: {fhir: a}, allow: user.all.rs, claims: {scopes: [r]}, roles: {r: 'user/Flag.r?a=b'}}\n",

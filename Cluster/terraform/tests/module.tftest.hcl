@@ -1,4 +1,4 @@
-# Both providers are mocked, so nothing here contacts AWS. Tests/Deployment/terraform_test.py runs this file.
+# Both providers are mocked, so nothing here contacts AWS. Tests/Process/Deployment/terraform_test.py runs this file.
 
 mock_provider "aws" {
   mock_data "aws_region" { defaults = { region = "eu-west-2" } }

@@ -4,7 +4,7 @@ import Primitives
 /// own for a batch: what was committed after the last `flush` may be lost in a crash, but only as a
 /// suffix of the batches. Safe to use from several threads.
 ///
-/// Keys are compared as unsigned bytes. Every engine passes `Tests/StorageEngineTests`.
+/// Keys are compared as unsigned bytes. Every engine passes `Tests/Unit/StorageEngineTests`.
 package protocol StorageEngine: AnyObject, Sendable {
     /// Applies all operations of the batch in order, or none. Later views see it.
     func commit(_ batch: WriteBatch) throws(StorageError)
