@@ -1,1 +1,1 @@
-../../../docs/examples/allergies/Sources/allergies/Allergies.swift
+../../../../docs/examples/allergies/Sources/allergies/Allergies.swift

@@ -1,1 +1,1 @@
-../../../docs/examples/prescriptions/Sources/prescriptions/Prescriptions.swift
+../../../../docs/examples/prescriptions/Sources/prescriptions/Prescriptions.swift
