@@ -17,11 +17,6 @@ SUITES = {"national": "national", "size": "size", "head-to-head": "head_to_head"
           "recovery": "recovery", "backups": "backups", "fail-over": "fail_over", "overload": "overload",
           "records": "records", "catch-up": "catch_up", "scale": "scale", "partitions": "partitions", "micro": "micro",
           "groups": "groups", "transactions": "transactions", "timing": "timing"}
-# The name of each removed suite, and the command that replaces it. Those that a release had run that command.
-REPLACED = {"spine": "national", "native": "head-to-head --only native-get,native-put", "limits": "head-to-head --only put"}
-REMOVED = {"prescriptions": "national", "tracing": "national --profile", "audit": "security", "search": "fhir"}
-# The options that a suite's replacement lacks.
-IGNORED = {"spine": ("requests", "nodes")}
 SERVERS = ["etcd", "spined"]
 # What `--check` can print, in its order. `etcd` stands for the download of release 3.5.
 PRODUCTS = ("spined", "spinectl", "loadgenerator", "microbench", "etcd")
@@ -47,20 +42,6 @@ SHARED = {
     "rounds": {"type": int, "help": "of each measurement (2; quick: 1)"}}
 
 
-def replace_suite(name: str, words: list[str]) -> list[str]:
-    """The command line for the suite that replaces `name`."""
-    parser = argparse.ArgumentParser(prog=f"Cluster/run bench {name}", add_help=False, allow_abbrev=False)
-    for option in IGNORED.get(name, ()):
-        parser.add_argument(f"--{option}", type=int)
-    ignored, words = parser.parse_known_args(words)
-    if "--check" not in words:
-        print(f"warning: suite {name} has been removed; running `Cluster/run bench {REPLACED[name]}`, whose figures differ"
-              + "".join(f"; --{option} is ignored" for option, value in vars(ignored).items() if value is not None),
-              file=sys.stderr)
-    at = words.index(name)
-    return [*words[:at], *REPLACED[name].split(), *words[at + 1:]]
-
-
 def suite_needs(suite: str) -> set[str]:
     return set(PRODUCTS) - {"microbench", *UNUSED.get(suite, "").split()}
 
@@ -80,10 +61,6 @@ def needs(options: argparse.Namespace) -> set[str]:
 
 def main():
     parser = argparse.ArgumentParser(prog="Cluster/run bench")
-    name = next((word for word in sys.argv[1:] if not word.startswith("-")), None)
-    if name in REMOVED:
-        parser.error(f"suite {name} has been removed: use `Cluster/run bench {REMOVED[name]}`")
-    words = replace_suite(name, sys.argv[1:]) if name in REPLACED else sys.argv[1:]
     # Lets Cluster/run refuse a wrong command before it builds, and build only the products that this prints.
     parser.add_argument("--check", action="store_true", help=argparse.SUPPRESS)
     suites = parser.add_subparsers(dest="suite", required=True, metavar="SUITE")
@@ -104,7 +81,7 @@ def main():
         for option in suite.SHARED:
             one.add_argument(f"--{option}", **SHARED[option])
         suite.add_options(one)
-    options = parser.parse_args(words)
+    options = parser.parse_args()
     if options.suite == "publish":
         publish.main(options)
     if options.check:

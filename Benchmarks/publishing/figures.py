@@ -107,17 +107,14 @@ class Figures:
         small, large = self.small, self.large
         peers = {line["case"]: line for line in self.run.of("national")}
         overload = "" if small["holds"] and large["holds"] else " (**unreliable:** the machine was overloaded)"
-        # The target is stated against one release. The ratio to any other build has none.
-        baseline = f"release {national_report.BASELINE_RELEASE}"
-        earlier: dict[str, Line] = {baseline: {}}
-        earlier |= {versions.name_of_printed(line["version"]): line for line in self.run.of("national", "before")}
+        earlier = {versions.name_of_printed(line["version"]): line for line in self.run.of("national", "before")}
         return self.ledger.ratios([
             Ratio(f"CPU of a national request ÷ PostgreSQL's storage work{overload}", "µs",
                   (large["cpu_us"], figure(peers, "postgresql.cpu_us")), Target(national_report.POSTGRESQL_RATIO_MAX)),
             Ratio("CPU of a saturated PDS read ÷ nginx's", "µs", (figure(peers, "nginx.spined_cpu_us"), figure(peers, "nginx.cpu_us")),
                   Target(national_report.NGINX_RATIO_MAX)),
-            *(Ratio(f"Highest national rate ÷ that of {name}", "a second", (large["highest"]["rate"] or 0, line.get("rate")),
-                    Target(national_report.RATE_RATIO_MIN, is_minimum=True) if name == baseline else None) for name, line in earlier.items()),
+            *(Ratio(f"Highest national rate ÷ that of {name}", "a second", (large["highest"]["rate"] or 0, line["rate"]))
+              for name, line in earlier.items()),
             *(Ratio(f"Saturated rate ÷ that of {name}", "a second", (figure(large, "saturated.rate"), line["saturated"]["rate"]))
               for name, line in earlier.items() if "saturated" in line),
             Ratio(f"CPU of a request with {large['patients']:,} patients ÷ with {small['patients']:,}{overload}", "µs",

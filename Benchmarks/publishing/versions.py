@@ -1,13 +1,10 @@
-"""The names under which builds are published. Releases up to 0.4.0 print a development version, and 0.3.0 even an earlier one's."""
+"""The names under which builds are published. A release prints a development version, so its commit tells."""
 
 import re
 
 from suites.results import ROOT
 
 from .run import Refusal
-
-# 0.2.0 prints the same, but has no prescriptions, so it cannot be a baseline of `national`.
-MISNAMED = {"0.2.0-dev": "0.3.0"}
 
 
 def of_tree() -> str:
@@ -18,11 +15,10 @@ def of_tree() -> str:
 
 
 def name(version: str, commit: str = "") -> str:
-    """Such as "release 0.4.0", or "a development build of release 0.5.0"."""
+    """Such as "release 0.5.0", or "a development build of release 0.6.0"."""
     for release, released, _ in map(str.split, (ROOT / "Cluster/releases.txt").read_text().splitlines()):
         if re.fullmatch(f"{released}[0-9a-f]*", commit):
             return f"release {release}"
-    version = MISNAMED.get(version, version)
     if not (found := re.fullmatch(r"(\d+\.\d+\.\d+)(-dev)?", version)):
         raise Refusal(f"the results have the unknown version {version!r}")
     return f"{'a development build of ' if found[2] else ''}release {found[1]}"

@@ -19,8 +19,8 @@ from .scale_cluster import PATIENCE_SECONDS, ScaledCluster
 SHARED = ("quick", "seconds")
 BASE = "fhir-many"
 DEAD_AFTER_SECONDS = 5
-# Partitions a second in release 0.3.0, on two cores.
-EARLIER_REBUILD_RATE = 11 / 32
+# Partitions a second, on two cores.
+REBUILD_RATE_MIN = 110 / 32
 # An archive is idle after this long without a change, and then stores one segment in each such period.
 IDLE_ARCHIVE_SECONDS = 60
 
@@ -124,5 +124,5 @@ def run(options: argparse.Namespace, results: Results) -> None:
     print_bars([
         (f"idle CPU with {partitions} partitions over without", found["idle_cpu_percent"] / empty if empty else None, "<=", 2),
         ("manifest of a segment without changes, KB", found["manifest_bytes"] / 1000, "<=", 4),
-        ("partitions rebuilt a second", None if options.quick else found["rebuilt"] / found["rebuild_seconds"], ">=", 10 * EARLIER_REBUILD_RATE),
+        ("partitions rebuilt a second", None if options.quick else found["rebuilt"] / found["rebuild_seconds"], ">=", REBUILD_RATE_MIN),
         ("lines from doctor with one member down", found["doctor_lines"], "<=", 30)])

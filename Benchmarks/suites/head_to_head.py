@@ -138,8 +138,6 @@ def reprint(options, results):
             results.failures.append(line["failure"])
         else:
             line["histogram"] = Histogram.decoded(line["histogram"])
-            # Not there in files of earlier versions.
-            line.setdefault("sync_us", None)
             runs.setdefault((line["case"], line["clients"], line["server"]), []).append(line)
     if not runs:
         raise ClusterError(f"--report {options.report}: there is no figure of head-to-head in it")

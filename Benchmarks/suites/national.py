@@ -76,7 +76,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
                         help=f"of each round of the steady phase ({PLAN.steady}; quick: {QUICK_PLAN.steady})")
     parser.add_argument("--seed", type=int, default=1, help="of the population and the requests (1)")
     parser.add_argument("--before", type=Path, metavar="DIR",
-                        help="a directory with another spined and spinectl, such as 0.3.0's: compare the saturated and the highest rate")
+                        help="a directory with another spined and spinectl: compare the saturated and the highest rate")
     parser.add_argument("--nginx", type=Path, metavar="PROGRAM", help="compare the CPU of a saturated PDS read with this nginx's")
     parser.add_argument("--no-postgresql", action="store_true", help="leave out the comparison with PostgreSQL")
     parser.add_argument("--profile", action="store_true",
@@ -169,14 +169,13 @@ def run(options: argparse.Namespace, results: Results) -> None:
     print(f"Latency over time: {chart}")
 
 
-def prepare(subject: Subject, indexes_all: bool = False) -> float:
+def prepare(subject: Subject) -> float:
     """Returns the bytes of one member's state after the load, without the Raft log."""
     cluster = subject.cluster
     cluster.serve()
     cluster.create_bases()
     cluster.verify_signatures()
-    if not indexes_all:
-        cluster.leave_unindexed()
+    cluster.leave_unindexed()
     subject.workload.load(cluster.url(cluster.BASES["pds"]), cluster.tls, spine_people.shuffled(range(subject.workload.size)),
                           cluster.loader_token())
     subject.workload.seed(subject.send)
@@ -217,12 +216,11 @@ def measure_before(cluster: NationalCluster, plan: Plan, ours: Subject) -> Figur
     ours.cluster.stop()
     try:
         version = Spinectl(cluster.binaries).ok("--version").stdout.strip()
-        # 0.3.0, which calls itself 0.2.0-dev, cannot switch a parameter off.
-        prepare(subject, indexes_all=version.split()[-1].startswith(("0.1.", "0.2.", "0.3.")))
+        prepare(subject)
         subject.steady = [subject.measure_mix(plan.rate, plan.lead_in, plan.steady) for _ in range(plan.rounds)]
         [saturated] = measure_saturated(plan, [subject])
         highest = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
-        return highest | {"version": version, "has_policy": cluster.policy()[0], "saturated": saturated,
+        return highest | {"version": version, "saturated": saturated,
                           "cores_used_by_others": max(each["cores_used_by_others"] for each in (saturated, *highest["steps"]))}
     finally:
         cluster.kill()

@@ -9,7 +9,6 @@ from .results import Results, print_bars, ratio, table
 
 # The targets, which the published page shares.
 POSTGRESQL_RATIO_MAX, NGINX_RATIO_MAX, GROWTH_MAX = 2.5, 8, 1.2
-BASELINE_RELEASE, RATE_RATIO_MIN = "0.4.0", 3
 ROWS = {
     "server CPU per request, all members, µs": "cpu_us",
     "p50, ms": "p50_ms",
@@ -64,14 +63,12 @@ def report(results: Results, sizes: Sequence[Figures], peers: dict[str, Figures]
         print(f"PostgreSQL {peer['version']} with two standbys, only the storage work of the mix at {titles[-1]} patients: "
               f"{peer['cpu_us']:,.0f} µs of CPU per request, p50 {peer['p50_ms']:.1f} ms, p99 {peer['p99_ms']:.1f} ms.\n")
     if before := peers.get("before", {}):
-        print(f"The programs of --before ({before['version']}, {'with' if before['has_policy'] else 'without'} the record policy) "
+        print(f"The programs of --before ({before['version']}) "
               f"hold {before['rate'] or 0:,.0f} requests/s. Their limit: {before['limit']}. Saturated, they serve "
               f"{before['saturated']['rate']:,.0f} requests/s for {before['saturated']['cpu_us']:,.0f} µs of CPU each.\n")
     if nginx := peers.get("nginx", {}):
         print(f"A saturated PDS read costs {nginx['spined_cpu_us']:,.0f} µs of CPU, and nginx sends its bytes for {nginx['cpu_us']:,.0f} µs.\n")
     print_bars([("CPU of a request over PostgreSQL's storage work", ratio(large["cpu_us"], peer.get("cpu_us", 0)), "<=", POSTGRESQL_RATIO_MAX),
-                (f"highest rate that holds over that of --before (the target is for {BASELINE_RELEASE})",
-                 ratio(large["highest"]["rate"] or 0, before.get("rate", 0)), ">=", RATE_RATIO_MIN),
                 ("CPU of a saturated PDS read over nginx's", ratio(nginx.get("spined_cpu_us", 0), nginx.get("cpu_us", 0)), "<=", NGINX_RATIO_MAX),
                 (f"CPU of a request at {large['patients'] / small['patients']:g} times the population",
                  ratio(large["cpu_us"], small["cpu_us"]), "<=", GROWTH_MAX),

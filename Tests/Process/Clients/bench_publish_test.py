@@ -130,7 +130,6 @@ def test_the_targets_are_those_of_today(lines):
     change(lines, "national", "300 patients", cpu_us=250, holds=True)
     change(lines, "national", "3000 patients", cpu_us=301, holds=True, highest={"rate": 290, "cpu_us": 1, "limit": ""})
     change(lines, "national", "postgresql", cpu_us=140)
-    add_line(lines, "national", "before", version="spinectl 0.4.0-dev (commit f657c308)", rate=100)
     add_line(lines, "national", "nginx", spined_cpu_us=420, cpu_us=60)
     for case, ours in (("put", 70), ("get", 50)):
         change_case(lines, case, 256, "spined", server_cpu_us=ours)
@@ -144,7 +143,6 @@ def test_the_targets_are_those_of_today(lines):
     expected = {
         "CPU of a national request ÷ PostgreSQL's storage work": ["2.15", "≤ 2.5", "met"],
         "CPU of a saturated PDS read ÷ nginx's": ["7.00", "≤ 8", "met"],
-        "Highest national rate ÷ that of release 0.4.0": ["**2.90**", "≥ 3", "**missed**"],
         "CPU of a request with 3,000 patients ÷ with 300": ["**1.204**", "≤ 1.2", "**missed**"],
         "CPU of a put ÷ etcd's, 256 clients": ["0.35", "≤ 0.35", "met"],
         "CPU of a secured put ÷ etcd's, 256 clients": ["0.44", "≤ 0.45", "met"],
@@ -173,7 +171,7 @@ def test_a_figure_that_was_not_measured_is_left_out_and_named_once(lines):
     texts = pages.render(Run(lines))
     page = texts["docs/benchmarks.md"]
     for title in ("÷ PostgreSQL's storage work", "Highest rate with", "Export, resources", "÷ a get, 64 clients", "Watch, 100 clients",
-                  "First load's rate", "`first-load`", "÷ nginx's", "÷ that of release 0.4.0", "until the first PDS read", "CPU per saturated request"):
+                  "First load's rate", "`first-load`", "÷ nginx's", "until the first PDS read", "CPU per saturated request"):
         assert (page.count(title), block(page, "gaps").count(title)) == (1, 1), title
     drawn = page + "".join(texts[name].split(pages.BEGIN)[1].split(pages.END)[0] for name in pages.BLOCKS)
     assert not re.findall(r"(?m)^\|.*(?:\| +\|| - |None).*", drawn)
@@ -186,14 +184,14 @@ def test_a_table_refuses_an_empty_cell(cell):
 
 
 @pytest.mark.parametrize(("printed", "name"), [
-    ("spinectl 0.2.0-dev", "release 0.3.0"), ("spinectl 0.4.0-dev (commit f657c308)", "release 0.4.0"),
-    ("spinectl 0.4.0-dev (commit f657c308-modified)", "a development build of release 0.4.0"),
+    ("spinectl 0.5.0-dev (commit 99ac6684)", "release 0.5.0"),
+    ("spinectl 0.5.0-dev (commit 99ac6684-modified)", "a development build of release 0.5.0"),
     ("spinectl 0.5.0-dev (commit 0123abcd)", "a development build of release 0.5.0"), ("spinectl 0.6.0 (commit 0123abcd)", "release 0.6.0")])
 def test_a_baseline_has_its_releases_name(lines, printed, name):
     add_line(lines, "national", "before", version=printed, rate=100)
     page = page_of(lines)
     assert f"÷ that of {name}" in block(page, "national-targets") and "-dev" not in page
-    assert any("÷ that of" in title for title in verdicts(page)) == (name == "release 0.4.0")
+    assert not any("÷ that of" in title for title in verdicts(page))
 
 
 def test_every_page_names_the_release_that_was_measured(lines):
@@ -279,11 +277,11 @@ def test_the_page_says_how_its_puts_were_measured(lines):
 def test_the_saturated_mix_is_shown(lines):
     change(lines, "national", "300 patients", saturated=saturated(900, 2000))
     change(lines, "national", "3000 patients", saturated=saturated(600, 3000))
-    add_line(lines, "national", "before", version="spinectl 0.4.0-dev (commit f657c308)", rate=100, saturated=saturated(200, 6000))
+    add_line(lines, "national", "before", version="spinectl 0.5.0-dev (commit 99ac6684)", rate=100, saturated=saturated(200, 6000))
     page = page_of(lines)
     assert [row[1] for row in rows(page, "national") if "aturated" in row[0]] == ["600", "3,000"]
     assert verdicts(page)["CPU of a saturated request with 3,000 patients ÷ with 300"][0] == "**1.50**"
-    assert "Saturated rate ÷ that of release 0.4.0 is 3.00" in page
+    assert "Saturated rate ÷ that of release 0.5.0 is 3.00" in page
 
 
 def test_the_runbook_scales_the_rates():
@@ -563,24 +561,3 @@ def test_the_suites_accept_the_options_of_a_full_run():
               "        bench.main()")
     result = subprocess.run([sys.executable, "-c", script], cwd=ROOT / "Benchmarks", capture_output=True, text=True, timeout=60, check=False)
     assert result.returncode == 0, result.stderr
-
-
-def test_a_released_suite_runs_its_replacement():
-    script = ("import sys, bench\n"
-              "for line in sys.argv[1:]:\n"
-              "    print(*bench.replace_suite(line.split()[0], line.split()))\n"
-              "    sys.argv[1:] = ['--check', *line.split(), '--bin', '.']\n"
-              "    bench.main()")
-    lines = {"spine --quick --sizes 100,200 --requests 100 --nodes=3 --seed 2": "national --quick --sizes 100,200 --seed 2",
-             "native --servers spined --rounds 1": "head-to-head --only native-get,native-put --servers spined --rounds 1",
-             "limits --quick --seconds 1": "head-to-head --only put --quick --seconds 1"}
-    result = subprocess.run([sys.executable, "-c", script, *lines], cwd=ROOT / "Benchmarks", capture_output=True, text=True,
-                            timeout=60, check=False)
-    assert (result.returncode, result.stdout.splitlines()[::2]) == (0, list(lines.values())), result
-    assert result.stderr.count("warning: suite") == 3 and "--requests is ignored; --nodes is ignored" in result.stderr
-
-
-def test_a_removed_suite_names_its_replacement():
-    result = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", "--check", "prescriptions", "--bin", ROOT],
-                            capture_output=True, text=True, timeout=60, check=False)
-    assert result.returncode == 2 and "use `Cluster/run bench national`" in result.stderr, result
