@@ -59,7 +59,7 @@ def parse_options() -> argparse.Namespace:
     source.add_argument("--package", type=absolute, metavar="FILE", help="a Debian package (default: build one)")
     source.add_argument("--bin", type=absolute, metavar="DIR", help="spined and spinectl, instead of a package")
     parser.add_argument("--released", type=absolute, metavar="DIR",
-                        help="spined 0.1.0, for the upgrade (default: $SPINE_RELEASED_BIN, or build it)")
+                        help="the last release's spined, for the upgrade (default: $SPINE_RELEASED_BIN, or build it)")
     parser.add_argument("--serializable-reads", action="store_true",
                         help="allow stale key-value reads, to see the check fail")
     # For Cluster/run: validates the options before any build, and prints what must be built or installed.

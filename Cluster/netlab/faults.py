@@ -210,7 +210,6 @@ FAULTS = [
           tools=("gcc",), applies_to_etcd=False),
     Fault("rolling-restart", "each member is restarted with SIGTERM while it leads", restart_all),
     Fault("replace", "the leader is killed, loses its disk and is replaced", replace_leader),
-    # The first release is a debug build, which cannot take the full load on two cores.
-    Fault("upgrade", "a rolling upgrade from 0.1.0 under a hold, a rollback, a second upgrade and finalize",
-          upgrade.upgrade_and_roll_back, upgrade.use_first_release, applies_to_etcd=False, rate_max=5),
+    Fault("upgrade", "a rolling upgrade from the last release under a hold, a rollback, a second upgrade and finalize",
+          upgrade.upgrade_and_roll_back, upgrade.use_last_release, applies_to_etcd=False),
 ]

@@ -21,7 +21,7 @@ from . import commands
 from .commands import PATIENCE_SECONDS, LabError, Words
 from .connections import CLIENT_PORT, FHIR_PORT, KEYSPACES, PEER_PORT, SecureClient, tls_context
 from .network import ZONE_NUMBERS, Zone, address_of
-from .operations import APIS, BUILT_IN_APIS
+from .operations import APIS
 
 # The defaults of both servers, stated so that a change in either cannot bias the comparison.
 TIMEOUT_FLAGS = ["--heartbeat-interval", "100", "--election-timeout", "1000"]
@@ -215,9 +215,8 @@ class Spine(Store):
                 *self.connection_flags(through or self.members)]
 
     def create_keyspaces(self) -> None:
-        if self.apis != BUILT_IN_APIS:
-            for name, options in KEYSPACES.items():
-                commands.run(self.spinectl("keyspace", "create", name, *options))
+        for name, options in KEYSPACES.items():
+            commands.run(self.spinectl("keyspace", "create", name, *options))
 
     def register_replacement(self, member: Member, old_id: str) -> str:
         others = self.others(member)

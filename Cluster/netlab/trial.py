@@ -90,7 +90,6 @@ class Fault:
     prepare: Callable[[Trial], None] | None = None  # runs before the members start
     tools: tuple[str, ...] = ()
     applies_to_etcd: bool = True
-    rate_max: int | None = None
     # A partial failure, under which each member must either serve as usual or fail its readiness check.
     is_lasting: bool = False
 
@@ -124,8 +123,7 @@ def _set_up(fault: Fault, store_name: str, settings: Settings, folder: Path, sta
     if isinstance(store, Spine):
         store.create_keyspaces()
     stack.callback(trial.load.kill)
-    rate = min(settings.rate, fault.rate_max or settings.rate)
-    trial.load.start(settings.certificates, settings.seed, rate, settings.timeout_seconds, settings.serializable_reads)
+    trial.load.start(settings.certificates, settings.seed, settings.rate, settings.timeout_seconds, settings.serializable_reads)
     trial.load.wait_for_writes("before the fault", in_every_zone=True)
     store.move_leaders(trial.leader)
     time.sleep(WARM_UP_SECONDS)

@@ -1,4 +1,4 @@
-"""The procedure of docs/operations/upgrades.md, from the first release to the binaries under test."""
+"""The procedure of docs/operations/upgrades.md, from the last release to the binaries under test."""
 
 import json
 from collections.abc import Sequence
@@ -8,26 +8,24 @@ from lib import processes
 
 from . import commands
 from .commands import PATIENCE_SECONDS, LabError
-from .operations import BUILT_IN_APIS
 from .stores import Member, Spine
 from .trial import Trial
 
 
-def _first_release(trial: Trial) -> Path:
+def _last_release(trial: Trial) -> Path:
     assert trial.settings.released
     return trial.settings.released / "spined"
 
 
-def use_first_release(trial: Trial) -> None:
-    trial.store.apis = trial.load.apis = BUILT_IN_APIS
+def use_last_release(trial: Trial) -> None:
     for member in trial.store.members:
-        member.server = _first_release(trial)
+        member.server = _last_release(trial)
 
 
 def upgrade_and_roll_back(trial: Trial) -> str:
     store = trial.store
     assert isinstance(store, Spine)
-    old, new = _first_release(trial), store.binaries / "spined"
+    old, new = _last_release(trial), store.binaries / "spined"
     first, rest = trial.leader, store.others(trial.leader)
 
     def restart(members: Sequence[Member], server: Path) -> None:
@@ -37,17 +35,17 @@ def upgrade_and_roll_back(trial: Trial) -> str:
 
     restart([first], new)
     commands.run_until_accepted(store.spinectl("upgrade", "hold", through=[first]))
-    _expect(store, first, level=1, held=True, supported=[1, 1, 6])
+    _expect(store, first, level=5, held=True, supported=[5, 5, 6])
     restart(rest, new)
-    _expect(store, first, level=1, held=True, supported=[6, 6, 6])
+    _expect(store, first, level=5, held=True, supported=[6, 6, 6])
     restart([first, *rest], old)
     restart([first], new)
-    _expect(store, first, level=1, held=True, supported=[1, 1, 6])
+    _expect(store, first, level=5, held=True, supported=[5, 5, 6])
     restart(rest, new)
-    _expect(store, first, level=1, held=True, supported=[6, 6, 6])
+    _expect(store, first, level=5, held=True, supported=[6, 6, 6])
     commands.run(store.spinectl("upgrade", "finalize"))
     _expect(store, first, level=6, held=False, supported=[6, 6, 6])
-    return "9 restarts; the level stayed 1 under the hold and the rollback, and is 6 after finalize"
+    return "9 restarts; the level stayed 5 under the hold and the rollback, and is 6 after finalize"
 
 
 def _expect(store: Spine, upgraded: Member, level: int, held: bool, supported: list[int]) -> None:
