@@ -146,18 +146,7 @@ build_binaries() {
         BUILD_PRODUCTS="$PRODUCTS" stamped "spined spinectl" with_compilers "$1" \
             build_product "$log" "spined and spinectl" --target Programs "${BUILD_OPTIONS[@]}" || return 1
     fi
-    link_binaries "$1"
-}
-
-# Points .build/bin at BIN. Scripts from before the quick build look in .build/release, so that leads to the quick build
-# too while there is no current release build.
-link_binaries() {
-    local PRODUCTS BUILD_OPTIONS
     ln -sfn "${BIN#"$ROOT/.build/"}" "$ROOT/.build/bin"
-    [ "$1" != debug ] || return 0
-    configure release
-    if [ "$1" = quick ] && ! { is_current spined && is_current spinectl; }; then PRODUCTS="$BIN"; fi
-    ln -sfn "${PRODUCTS#"$ROOT/.build/"}" "$ROOT/.build/release"
 }
 
 # build_to_try VERB: the same for a verb that uses the quick build by default.
@@ -166,6 +155,4 @@ build_to_try() {
     [[ "${SPINE_CONFIGURATION:-quick}" == quick && -z "${SPINE_BIN_IN_USE:-}" ]] || return 0
     echo "This is the quick build. It is mostly unoptimised, so its timings are not the product's."
     echo "For the release build, run: SPINE_CONFIGURATION=release Cluster/run $1"
-    [ ! "$ROOT/.build/release" -ef "$BIN" ] ||
-        echo "The programs are in .build/bin. Until there is a release build, .build/release leads to them too."
 }

@@ -29,13 +29,8 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="Cluster/run demo", add_help=False)
     parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--data", type=Path, metavar="DIR")
-    download = parser.add_mutually_exclusive_group()
-    download.add_argument("--definitions", action="store_true")
-    download.add_argument("--generated-only", action="store_true")
-    options = parser.parse_args()
-    if options.generated_only:
-        print("demo: warning: --generated-only is no longer needed; only --definitions downloads data", file=sys.stderr)
-    return options
+    parser.add_argument("--definitions", action="store_true")
+    return parser.parse_args()
 
 
 def fail(reason: str) -> NoReturn:

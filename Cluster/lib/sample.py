@@ -90,7 +90,7 @@ class Sample:
         return True
 
     def summary(self) -> str:
-        more = f"\n{len(sample_exceptions.PEOPLE)} more patients have one prescription exception of each kind." if self._has_exceptions() else ""
+        more = f"\n{len(sample_exceptions.PEOPLE)} more patients have one prescription exception of each kind."
         return (f"{len(PEOPLE)} patients, {len(PRESCRIPTIONS)} prescriptions, {len(POINTERS)} pointers and "
                 f"{len(SUMMARIES)} summaries, all invented.{more}\nNHS numbers: {', '.join(NUMBERS)} (restricted)")
 
@@ -119,13 +119,9 @@ class Sample:
             ("Dispense it", post("dispense", DISPENSE)),
             ("Claim for it", post("claim", CLAIM)),
             ("Track it", self._curl("tracker", f"{TRACKER}/{ready}")),
-            *(attention if self._has_exceptions() else []),
+            *attention,
             ("Get an OpenAPI description; each API has one", self._curl(None, f"{PDS}/openapi.json")),
         ]
-
-    def _has_exceptions(self) -> bool:
-        """A sample that release 0.4.0 loaded has none."""
-        return (self.folder / "free.json").exists()
 
     def _client(self) -> services.Client:
         cluster, tls, token = self.cluster, None, None

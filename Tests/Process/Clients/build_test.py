@@ -92,20 +92,14 @@ def test_building(checkout):
         assert "use quick, release or debug" in checkout.run("build_to_try up", code=2, SPINE_CONFIGURATION="fast")
 
 
-def test_scripts_that_use_the_release_directory_get_current_programs(checkout):
-    with check("the quick build says once what it is, and stands in for a missing release build"):
+def test_one_link_leads_to_the_programs_that_were_chosen_last(checkout):
+    with check("the quick build says once what it is"):
         output = checkout.run("build_to_try up")
         assert output.count("not the product's") == 1 and "SPINE_CONFIGURATION=release Cluster/run up" in output
-        assert (checkout.build_in("bin"), checkout.build_in("release")) == ("quick", "quick")
-    with check("a release build takes its directory back"):
+        assert checkout.build_in("bin") == "quick" and not os.path.lexists(checkout.root / ".build/release")
+    with check("a release build takes the link"):
         assert "not the product's" not in checkout.run("build_to_try up", SPINE_CONFIGURATION="release")
-        assert (checkout.build_in("bin"), checkout.build_in("release")) == ("release", "release")
-    with check("it keeps the directory until the sources change"):
-        checkout.run("build_to_try up")
-        assert (checkout.build_in("bin"), checkout.build_in("release")) == ("quick", "release")
-        (checkout.root / "Sources/a.swift").touch()
-        checkout.run("build_to_try up")
-        assert checkout.build_in("release") == "quick"
+        assert checkout.build_in("bin") == "release"
 
 
 def test_modules_get_their_levels(checkout):

@@ -49,12 +49,12 @@ def test_demo(binaries, tmp_path):
     bundle = patients.bundle(1000)
     (tmp_path / "windows.json").write_bytes(codecs.BOM_UTF8 + bundle.replace(b'", "', b'",\r\n"') + b"\r\n")
     (tmp_path / "without-full-url.json").write_bytes(patients.transaction([PATIENT]))
-    result = demo(binaries, "--data", tmp_path, "--generated-only", XDG_CACHE_HOME=str(tmp_path / "cache"))
+    result = demo(binaries, "--data", tmp_path, XDG_CACHE_HOME=str(tmp_path / "cache"))
     check_story(result, steps=5)
     with check("a file with a byte order mark and CRLF loads whole"):
         assert f"committed: 2. Resources created: {len(json.loads(bundle)['entry']) + 1}." in result.stdout
-    with check("--generated-only warns, and nothing is downloaded"):
-        assert "--generated-only is no longer needed" in result.stderr and not (tmp_path / "cache").exists()
+    with check("nothing is downloaded"):
+        assert not (tmp_path / "cache").exists()
 
 
 @pytest.mark.full
