@@ -1,6 +1,6 @@
 """`Cluster/run test --changed [COMMIT]`: prints the areas and unit test targets that the differences from COMMIT affect.
 
-The rows of areas.sh come on standard input. A file that no rule covers selects everything.
+A file that no rule covers selects everything.
 """
 
 import re
@@ -9,12 +9,14 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
+from areas import select
+
 ROOT = Path(__file__).resolve().parents[1]
 PYTHON_PATH = ("Cluster", "Tests/Process", "Benchmarks")
 # Every area runs these programs, so only a change to their own sources counts.
 PROGRAMS = {"spined", "spinectl"}
 # These run every feature.
-WHOLE_SYSTEM = {"demo", "soak", "stored-data", "docs", "tutorial"}
+WHOLE_SYSTEM = {"Operations/demo", "Soak/soak", "Compatibility/stored-data", "Docs/docs", "Docs/tutorial"}
 NHS = r"\bNHS/|\b(pds|eps|scr|nrl)\b|demographics|prescri|national|sample"
 # A pattern of target names, and the words by which a test file shows that it uses them. Other targets affect all areas.
 FEATURES = {
@@ -36,10 +38,10 @@ def dependents(names: set[str], uses: dict[str, set[str]]) -> set[str]:
 
 
 class Tree:
-    """The imports of a checkout. `areas` maps each name to its pytest file."""
+    """The imports of a checkout."""
 
-    def __init__(self, root: Path, areas: dict[str, str]) -> None:
-        self.areas = areas
+    def __init__(self, root: Path) -> None:
+        self.areas = {area.names[0]: area.tests for area in select([]) if area.tests}
         self.targets = {
             folder.name: {name for file in folder.rglob("*.swift")
                           for name in re.findall(r"(?m)^(?:[@\w]+ )*import (?:[a-z]+ )?(\w+)", file.read_text())}
@@ -67,7 +69,7 @@ class Tree:
                       if re.search(words, f"{file} {self.scripts[file]}", re.IGNORECASE)}
             if words != "simulator":
                 found |= WHOLE_SYSTEM
-        return found if "simulate" in affected else found - {"simulator"}
+        return found if "simulate" in affected else found - {"Simulation/simulate"}
 
     def of_file(self, path: str) -> set[str]:
         everything = {"unit", "consensus", *self.areas}
@@ -76,7 +78,7 @@ class Tree:
             return self.of_target(target[1])
         if path.endswith(".md"):
             readers = {script for script, text in self.scripts.items() if f'{Path(path).name}"' in text}
-            return {"docs"} | self.running(readers)
+            return {"Docs/docs"} | self.running(readers)
         if path in self.scripts and "Tests/Process/Harness/fixtures.py" not in dependents({path}, self.uses):
             return self.running({path}) or everything
         return everything
@@ -98,12 +100,8 @@ def changed_files(root: Path, commit: str) -> list[str]:
     return output.split("\0")[:-1]
 
 
-def parse_areas(rows: Iterable[str]) -> dict[str, str]:
-    return {words[0].split(",")[0]: words[3] for words in map(str.split, rows) if len(words) > 3}
-
-
 if __name__ == "__main__":
     try:
-        print(*sorted(Tree(ROOT, parse_areas(sys.stdin)).select(changed_files(ROOT, sys.argv[1]))))
+        print(*sorted(Tree(ROOT).select(changed_files(ROOT, sys.argv[1]))))
     except subprocess.CalledProcessError as error:
         sys.exit(f"test --changed: cannot compare with '{sys.argv[1]}': {error.stderr.strip()}")

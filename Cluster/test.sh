@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `Cluster/run test [--full | --release | --changed [COMMIT] | AREA... | FILE::TEST...]`: builds and runs the areas of areas.sh. The last line is the tally.
+# `Cluster/run test [--full | --release | --changed [COMMIT] | AREA... | FILE::TEST...]`: builds and runs the areas of areas.py. The last line is the tally.
 set -uo pipefail
 
 ROOT="${ROOT:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)}"
@@ -16,12 +16,11 @@ SCRIPT_LIMIT=2400
 LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
 # These unit tests keep every core busy, with --full for minutes, so they run apart from the rest of their target.
 ATTACK_TESTS='^RecoveryTests\.AttackTests/'
+CONSENSUS_TESTS='ConsensusTests|MultiRaftTests|SimulationTests'
 
 . Cluster/install.sh
 . Cluster/build.sh
 . Cluster/steps.sh
-. Cluster/areas.sh
-. Cluster/released.sh
 
 configure "$CONFIGURATION" || exit
 # The unit tests and the simulator stay those of this build when --full chooses the release build's servers.
@@ -32,7 +31,7 @@ is_release=
 # An area that is named runs whole, unless --changed has named it.
 whole=(--full)
 [ "${1:-}" != --short ] || { whole=(); shift; }
-selected="$(select_areas "$@")"
+selected="$("$PYTHON" Cluster/areas.py "$@")" || exit
 # The unit test targets that are named, as a pattern.
 unit_targets="$(printf '%s\n' "$@" | grep -xE '[A-Za-z]+Tests' | paste -sd '|')"
 [[ -n "$unit_targets" && ! " $* " =~ \ (unit|--full)\  ]] || unit_targets='.*'
@@ -44,8 +43,8 @@ wanted() {
 
 if [ $# -eq 0 ]; then
     whole=()
-    select_areas --full | awk '$2 != "-" { print "skipped the area " $1 ": it needs " ($2 == "root" ? "root" : \
-        $2 == "build" ? "another build" : $2 == "long" ? "minutes" : "a " $2) ", and runs with --full" }' >>"$SPINE_SKIPS"
+    "$PYTHON" Cluster/areas.py --full | awk '$2 != "-" { sub(/,.*/, "", $1); print "skipped the area " $1 ": it needs " ($2 == "root" ? "root" : \
+        $2 == "build" ? "another build" : $2 == "full" ? "minutes" : "a " $2) ", and runs with --full" }' >>"$SPINE_SKIPS"
 fi
 
 # build TITLE CONFIGURATION "PROGRAM..." OPTION...: one check. It prints the time of each module that it compiles.
@@ -65,7 +64,7 @@ stages() {
     awk -v pattern="^($*)\$" 'NF > 3 && $3 ~ pattern' <<<"$selected" >"$scratch/queue"
     [ -s "$scratch/queue" ] || return 0
     "$PYTHON" -P Tests/Process/lanes.py "$count" "$SCRIPT_LIMIT" --quiet --bin="$BIN" --simulator="$TESTED/simulate" \
-        --planted="$PLANTED/simulate" ${PAIRED_BIN:+"--released=$PAIRED_BIN"} "${whole[@]}" <"$scratch/queue" &
+        --planted="$PLANTED/simulate" "${whole[@]}" <"$scratch/queue" &
     child=$!
     wait "$child" || tally 0 1 0
     child=
@@ -93,27 +92,26 @@ tools() {
     # In CI nobody would notice that.
     install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
     ! wanted lab || install_packages "${LAB_PACKAGES[@]}"
-    ! wanted openapi pds pds-events nrl scr eps eps-access eps-failover eps-safety eps-published eps-supplier eps-signatures \
-        eps-exceptions nhs-retention ods nhs-access nhs-failover || install_packages "${NHS_PACKAGES[@]}"
+    ! wanted NHS || install_packages "${NHS_PACKAGES[@]}"
     ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}"
-    ! wanted charts kubernetes helm-upgrades terraform || install_packages python3-yaml shellcheck
-    ! wanted load-balancer || install_haproxy
+    ! wanted Deployment || install_packages python3-yaml shellcheck
+    ! wanted balancer || install_haproxy
     if [ "${#whole[@]}" -eq 0 ]; then
         install_conda helm "${KUBERNETES_TOOLS[0]}"
     else
-        ! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
+        ! wanted charts rehearsal Deployment/upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
         ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
     fi
-    ! wanted s3 s3-faults differential-points drill kubernetes soak-long || install_minio
-    ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}"
-    ! wanted alert-rules monitoring alert-runbook || install_prometheus
+    ! wanted Recovery Soak Compatibility demo documents rehearsal || install_minio
+    ! wanted browser || install_packages "${CONSOLE_PACKAGES[@]}"
+    ! wanted Monitoring || install_prometheus
     ! wanted requests || install_conda otel-tui otel-tui=0.7.1
     ! wanted lint || single "lint" 600 bash Cluster/lint.sh
 }
 
 install_packages "${BUILD_PACKAGES[@]}" || exit 1
 beside tools
-if wanted unit apart online last paired alone; then
+if wanted unit apart online last alone; then
     build "$CONFIGURATION, warnings are errors" "$CONFIGURATION" "spined spinectl simulate" --build-tests
     # That built the programs too, so this only sets BIN.
     build_binaries "$CONFIGURATION" || { tally 0 1 0; finish; }
@@ -125,7 +123,7 @@ if [[ " $* " == *" --full "* && -z "${SPINE_CONFIGURATION:-}" ]] || [ -n "$is_re
     for tool in clientguide clientload loadgenerator microbench; do build "release, $tool" release "" --product "$tool"; done
     build_binaries release || { tally 0 1 0; finish; }
 fi
-! wanted planted-bugs || build "simulator with planted bugs" planted simulate --product simulate
+! wanted planted || build "simulator with planted bugs" planted simulate --product simulate
 configure planted
 PLANTED="$PRODUCTS"
 # Some tests call Cluster/run. After an edit or a commit, that must not replace the programs that others are starting.
@@ -145,10 +143,12 @@ fi
 
 stages "$LANES" apart online
 stages "$(((LANES + 1) / 2))" last
-# The other stages get no --released, because some of their tests expect an older release there.
-if wanted paired; then
-    if build_released "$(newest_release)" spined; then PAIRED_BIN="$RELEASED_BIN" stages 1 paired; else tally 0 1 0; fi
-fi
 [ -z "${lanes[consensus]:-}" ] || joined consensus
 stages 1 alone
+if wanted plain; then
+    # As a newcomer or an editor runs them: with none of our wrappers, options or variables.
+    plain=(env -i "PATH=$PATH" "HOME=$HOME" swift)
+    single "plain swift build" "$PRODUCT_BUILD_SECONDS" "${plain[@]}" build --scratch-path .build/plain --quiet &&
+        UNIT_LIMIT=14400 unit_tests "plain swift test" "${plain[@]}" test --scratch-path .build/plain
+fi
 finish

@@ -2,7 +2,6 @@
 
 import http.client
 import json
-import re
 import shlex
 import shutil
 import signal
@@ -220,15 +219,9 @@ class Spine(Store):
 
     def register_replacement(self, member: Member, old_id: str) -> str:
         others = self.others(member)
-        if re.search(r"^\s+replace\s", commands.run([self.binaries / "spinectl", "member", "--help"]), re.MULTILINE):
-            used, words = "member replace", ["replace", member.name]
-        else:
-            commands.run_until_accepted(self.spinectl("member", "remove", old_id, through=others))
-            used = "member remove and add"
-            words = ["add", member.name, "--peer-urls", member.url(PEER_PORT), "--zone", member.zone.name]
-        printed = json.loads(commands.run_until_accepted(self.spinectl("member", *words, through=others)))
+        printed = json.loads(commands.run_until_accepted(self.spinectl("member", "replace", member.name, through=others)))
         member.identity_flags = shlex.split(" ".join(printed["options"]))
-        return used
+        return "member replace"
 
 
 class Etcd(Store):

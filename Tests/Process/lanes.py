@@ -1,6 +1,6 @@
 """Runs the areas of `Cluster/run test` a few at a time, and prints the output of each in one piece.
 
-    lanes.py LANES SECONDS PYTEST-OPTION... < rows of Cluster/areas.sh
+    lanes.py LANES SECONDS PYTEST-OPTION... < rows of Cluster/areas.py
 
 Starting Python and importing pytest and gRPC costs more than the tests of many areas. So this process imports them once,
 and forks for each area. An area of the stage `apart` or `last` gets a network of its own, because some tests use fixed ports.
@@ -124,7 +124,7 @@ def main():
     gc.freeze()
     # The caller removes the directory of its tally.
     scratch = Path(tempfile.mkdtemp(dir=Path(os.environ["SPINE_TALLY"]).parent))
-    queue = [Area(name, stage, tests, scratch / str(number))
+    queue = [Area(name.split(",")[0], stage, tests, scratch / str(number))
              for number, (name, _, stage, tests) in enumerate(line.split(maxsplit=3) for line in sys.stdin.read().splitlines())]
     sys.exit(run(queue, int(lanes), int(limit), options))
 

@@ -22,6 +22,8 @@ from Harness.checks import check, is_full, sized, skip_check
 from lib.cluster import HOST
 from lib.etcd import Client, prefix_end
 
+pytestmark = pytest.mark.online
+
 SMALL, BULK = b"k/", b"bulk/"
 OPERATIONS = 300
 BULK_KEYS = 3000  # rows of some 700 bytes: enough leaves for a tree of three levels

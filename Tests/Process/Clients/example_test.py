@@ -8,6 +8,8 @@ from Clients.example_support import PACKAGE, can_hide_rocksdb, ok, run, staged, 
 from Harness import ROOT
 from Harness.checks import check
 
+pytestmark = [pytest.mark.build, pytest.mark.online]
+
 EXAMPLE = ROOT / "docs/examples/allergies"
 
 

@@ -7,6 +7,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import areas
 import pytest
 from Harness import ROOT
 from Harness.checks import check
@@ -75,7 +76,7 @@ def python(source):
 
 def run_tests(folder, binaries, source):
     """pytest's result for a file of tests, and what it gives `Cluster/run test`."""
-    (folder / "Tests").mkdir()
+    (folder / "Tests/Process").mkdir(parents=True)
     for name in ("pytest.ini", "conftest.py", "Cluster", "Tests/Process/Harness"):
         (folder / name).symlink_to(ROOT / name)
     (folder / "Tests/sample_test.py").write_text(f"import pytest\nfrom Harness import checks\n{source}")
@@ -160,23 +161,30 @@ def test_ports_are_not_handed_out_again_before_their_servers_start():
     assert all(12000 <= free_base_port(9) < 30000 for _ in range(400)), "a long run does not use them up"
 
 
-def select(*words):
-    command = ["bash", "-c", '. "$0/areas.sh"; select_areas "$@"', CLUSTER, *words]
-    return [line.split() for line in subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()]
-
-
-def test_every_file_of_tests_is_in_an_area():
-    files = sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("Tests/*/*_test.py"))
-    assert sorted(row[3] for row in select("--full") if row[3:]) == files
-    default = select()
-    assert {row[1] for row in select("--full") if row not in default} == {"root", "browser", "build", "long"}
+def test_every_file_of_tests_is_an_area():
+    files = sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("Tests/**/*_test.py"))
+    assert sorted(area.tests for area in areas.select(["--full"]) if area.tests) == files
+    default = areas.select([])
+    assert {area.wait for area in areas.select(["--full"]) if area not in default} == {"root", "browser", "build", "full"}
 
 
 @pytest.mark.parametrize(("word", "files"), [
-    ("s3", ["Tests/Process/Recovery/s3_test.py"]), ("drill", ["Tests/Process/Operations/demo_test.py"]), ("s", []),
-    ("Tests/Process/Recovery/s3_test.py::test_one", ["Tests/Process/Recovery/s3_test.py::test_one"])])
+    ("s3-faults", ["Recovery/s3_faults_test.py"]), ("Recovery/s3", ["Recovery/s3_test.py"]), ("browser", ["Console/browser_test.py"]),
+    ("Docs", ["Docs/docs_test.py", "Docs/tutorial_test.py"]), ("RPCTests", [""]),
+    ("Tests/Process/Recovery/s3_test.py::test_one", ["Recovery/s3_test.py::test_one"])])
 def test_a_word_selects_an_area_or_a_test(word, files):
-    assert [row[3] for row in select(word)] == files
+    assert [area.tests.removeprefix("Tests/Process/") for area in areas.select([word])] == files
+
+
+@pytest.mark.parametrize("word", ["s", "", "MissingTests", "::test"])
+def test_an_unknown_word_is_refused(word):
+    with pytest.raises(LookupError, match=f"unknown option or area '{word}'"):
+        areas.select(["unit", word])
+
+
+def test_the_markers_of_a_file_are_read_without_importing_it(folder):
+    (folder / "a.py").write_text('import missing\npytestmark = [pytest.mark.root, needs("helm"),\n    pytest.mark.online]\nrest = [pytest.mark.full]\n')
+    assert areas.markers(folder / "a.py") == ["root", "online"]
 
 
 def test_lanes_count_every_way_in_which_an_area_ends(folder):

@@ -38,6 +38,8 @@ from Harness.checks import check
 from lib import auth, fhir, processes, records, reindexing, s3
 from lib.secured import SecuredCluster
 
+pytestmark = pytest.mark.first
+
 SECURED = [release for release in RELEASES if release != "0.1.0"]
 WITH_SAFEGUARDS = [version for version, release in RELEASES.items() if release.level >= 4]
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).

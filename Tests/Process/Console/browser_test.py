@@ -19,6 +19,8 @@ pytest.importorskip("selenium", reason="install chromium, chromium-driver and py
 from Console.browser import Browser, Keys
 from selenium.webdriver.support.select import Select
 
+pytestmark = pytest.mark.browser
+
 MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>'
 NAME = "<b>n2</b><script>alert(1)</script>"
 NARRATIVE = '<div xmlns="http://www.w3.org/1999/xhtml"><b>bold</b><img src="http://127.0.0.1:9/pixel" alt="x"/></div>'

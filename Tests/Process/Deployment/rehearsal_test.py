@@ -5,12 +5,15 @@ import signal
 import socket
 import ssl
 
+import pytest
 from Deployment.namespaces import isolated, needs_root
 from Deployment.pods import BRIDGE
 from Deployment.release import CORE, NAMESPACE, STATEFULSET, host
 from Deployment.story import Story
 from Deployment.tools import needs, refusal, run, wait
 from lib import backups, s3
+
+pytestmark = [pytest.mark.root, pytest.mark.first]
 
 
 class Life(Story):

@@ -13,6 +13,8 @@ from Deployment.user_data import check_user_data
 from Harness import ROOT
 from Harness.checks import check
 
+pytestmark = pytest.mark.online
+
 MODULE = ROOT / "Cluster" / "terraform"
 # Without a network.
 TOFU = [*UNSHARE, "tofu"]

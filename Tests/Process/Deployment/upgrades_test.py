@@ -4,12 +4,15 @@ import base64
 import time
 from pathlib import Path
 
+import pytest
 from Deployment.control_plane import IMAGE
 from Deployment.kubelet import NODES
 from Deployment.namespaces import isolated, needs_root
 from Deployment.release import APPS, CORE, NAMESPACE
 from Deployment.story import VALUES, Story
 from Deployment.tools import needs, run, wait
+
+pytestmark = [pytest.mark.root, pytest.mark.first]
 
 # Cluster/kubernetes/spine at commit 960c5a2.
 RELEASED_CHART = Path(__file__).resolve().parent / "chart-0.2.0.tgz"

@@ -21,6 +21,8 @@ from Differential.run import AUTH, DATA, Differs, Run, operations_of
 from Differential.scripts import SCRIPTS
 from Harness.checks import check, sized
 
+pytestmark = pytest.mark.online
+
 # title -> (kinds, program)
 WRITTEN = {title: (DATA, program) for title, _, program in SCRIPTS} | {
     title: (AUTH, program) for title, program in AUTH_SCRIPTS}

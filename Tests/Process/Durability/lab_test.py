@@ -16,6 +16,8 @@ from netlab import sandbox
 from netlab.commands import LabError
 from netlab.operations import APIS
 
+pytestmark = pytest.mark.root
+
 PATIENCE = 120
 
 

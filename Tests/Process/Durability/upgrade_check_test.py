@@ -14,6 +14,8 @@ from lib import prescriptions, processes, services
 from lib.prescriptions import PRESCRIBE, Prescription
 from lib.signing import Authority
 
+pytestmark = pytest.mark.first
+
 AUTHENTICATE, AUTHORITIES, TOKENS = "`spinectl auth enable`; or start spined with --insecure", "eps-authorities", "need a valid token"
 KEY = "--encryption-key-file, or with --allow-unencrypted"
 STEPS = {AUTHENTICATE, AUTHORITIES, TOKENS, KEY}

@@ -8,6 +8,8 @@ from Harness.checks import check
 from Harness.cluster import BASES
 from lib.cluster import HOST
 
+pytestmark = pytest.mark.online
+
 REQUIREMENTS = ("fhirclient==4.4.0", "fhirpy==2.3.1")
 SECONDS = 60
 MRN = "urn:example:mrn"

@@ -27,6 +27,8 @@ from lib.timing import timing
 from NHS import people
 from NHS.clients import PDS
 
+pytestmark = pytest.mark.first
+
 BUCKET, FAR, MARKER, PDF = "documents", "fhir-far", "urn:spine:content", "application/pdf"
 KIB, MIB = 1 << 10, 1 << 20
 THRESHOLD, PART = 2 * KIB, 4 * MIB

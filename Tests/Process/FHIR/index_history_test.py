@@ -10,6 +10,8 @@ from Harness.calls import eventually
 from lib import fhir, reindexing
 from Recovery.support import Site
 
+pytestmark = pytest.mark.full
+
 BASE = "fhir-pds"
 PEOPLE = 300
 FAMILIES, CITIES = ["Ash", "Ashton", "Birch"], ["Leeds", "Sheffield", "Wakefield", "York"]
@@ -77,7 +79,6 @@ def live(cluster, base, model, chance):
     compare(server, model, chance)
 
 
-@pytest.mark.full
 def test_searches_find_what_the_model_has(clusters, tmp_path, seed):
     site, chance = Site(clusters), random.Random(seed)
     source, point = site.cluster(), site.path("point")

@@ -21,6 +21,8 @@ from lib.spinectl import Spinectl
 from NHS import eps_client as e
 from NHS import people
 
+pytestmark = pytest.mark.online
+
 MANUAL = Path(__file__).resolve().parents[3] / "docs" / "reference" / "fhir-views.md"
 # The state and pharmacy of each prescription of `scene`.
 EXPECTED = [("0001", "FA001"), ("0001", "FA001"), ("0002", "FA002"), ("0006", "FA001"), ("0005", ""), ("9001", "FA001"), ("0004", "FA001")]

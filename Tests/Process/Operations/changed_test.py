@@ -9,24 +9,24 @@ from Harness import ROOT
 
 @pytest.fixture(scope="module")
 def tree():
-    rows = subprocess.check_output(["bash", "-c", ". Cluster/areas.sh; select_areas"], cwd=ROOT, text=True)
-    return changed.Tree(ROOT, changed.parse_areas(rows.splitlines()))
+    return changed.Tree(ROOT)
 
 
 @pytest.mark.parametrize("path, selected, left_out", [
-    ("Sources/NHS/NHSAPI/New.swift", "lint pds eps nhs-access soak HygieneTests", "unit leases SimulationTests RPCTests simulator"),
-    ("Sources/FHIR/FHIRPath/New.swift", "FHIRPathTests FHIRServerTests fhir-cases pds", "SimulationTests RPCTests"),
-    ("Sources/Core/Consensus/New.swift", "SimulationTests simulator leases pds NodeRuntimeTests", "FHIRPathTests"),
-    ("Sources/Core/Simulation/New.swift", "SimulationTests simulator", "leases soak"),
-    ("Sources/Platform/RocksDBShim/new.cc", "StorageEngineTests leases", "simulator"),
-    ("Sources/Programs/spinectl/New.swift", "spinectl archive", "SimulationTests"),
-    ("Sources/Core/Deleted/Old.swift", "unit consensus leases", ""),
-    ("Tests/Unit/RPCTests/New.swift", "RPCTests", "grpc soak"),
-    ("Tests/Process/Soak/faults.py", "soak", "leases unit"),
-    ("Cluster/drill.py", "demo", "leases"),
-    ("Cluster/lib/cluster.py", "leases pds", ""),
-    ("docs/tutorial.md", "docs tutorial", "leases unit"),
-    ("Package.swift", "unit consensus leases", ""),
+    ("Sources/NHS/NHSAPI/New.swift", "lint NHS/pds NHS/eps NHS/access Soak/soak HygieneTests",
+     "unit Durability/lease SimulationTests RPCTests Simulation/simulate"),
+    ("Sources/FHIR/FHIRPath/New.swift", "FHIRPathTests FHIRServerTests FHIR/cases NHS/pds", "SimulationTests RPCTests"),
+    ("Sources/Core/Consensus/New.swift", "SimulationTests Simulation/simulate Durability/lease NHS/pds NodeRuntimeTests", "FHIRPathTests"),
+    ("Sources/Core/Simulation/New.swift", "SimulationTests Simulation/simulate", "Durability/lease Soak/soak"),
+    ("Sources/Platform/RocksDBShim/new.cc", "StorageEngineTests Durability/lease", "Simulation/simulate"),
+    ("Sources/Programs/spinectl/New.swift", "Clients/spinectl Recovery/archive", "SimulationTests"),
+    ("Sources/Core/Deleted/Old.swift", "unit consensus Durability/lease", ""),
+    ("Tests/Unit/RPCTests/New.swift", "RPCTests", "Clients/grpc Soak/soak"),
+    ("Tests/Process/Soak/faults.py", "Soak/soak", "Durability/lease unit"),
+    ("Cluster/drill.py", "Operations/demo", "Durability/lease"),
+    ("Cluster/lib/cluster.py", "Durability/lease NHS/pds", ""),
+    ("docs/tutorial.md", "Docs/docs Docs/tutorial", "Durability/lease unit"),
+    ("Package.swift", "unit consensus Durability/lease", ""),
 ])
 def test_selection(tree, path, selected, left_out):
     found = tree.select([path])
@@ -42,8 +42,3 @@ def test_moved_and_untracked_files_count(folder):
 def test_an_unknown_commit_is_refused():
     run = subprocess.run([ROOT / "Cluster/run", "test", "--changed", "no-such-commit"], capture_output=True, text=True, check=False)
     assert run.returncode == 2 and "cannot compare with 'no-such-commit'" in run.stderr
-
-
-def test_every_test_file_is_in_an_area():
-    listed = (ROOT / "Cluster/areas.sh").read_text().split()
-    assert [path for path in ROOT.glob("Tests/**/*_test.py") if str(path.relative_to(ROOT)) not in listed] == []

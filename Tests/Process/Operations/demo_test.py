@@ -12,6 +12,8 @@ from Harness import ROOT
 from Harness.checks import check
 from lib import definitions, fhir, loading, patients, recovery
 
+pytestmark = pytest.mark.first
+
 SCREEN_LINES, SCREEN_COLUMNS = 24, 100
 PATIENT = {"resource": {"resourceType": "Patient"}, "request": {"method": "POST", "url": "Patient"}}
 

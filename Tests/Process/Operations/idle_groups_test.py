@@ -8,6 +8,8 @@ from Harness import ROOT
 from Harness.checks import sized
 from lib.spinectl import is_unoptimised
 
+pytestmark = pytest.mark.alone
+
 
 def idle_groups(binaries, seed, *words):
     command = ["setpriv", "--pdeathsig", "TERM", sys.executable, ROOT / "Benchmarks/idle-groups.py", "--bin", binaries,

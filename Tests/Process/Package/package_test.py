@@ -17,6 +17,8 @@ from Harness.checks import check
 from lib import processes
 from Package.roots import Root, private_network, run
 
+pytestmark = [pytest.mark.root, pytest.mark.online]
+
 TOOLS = ("mmdebstrap", "lintian", "systemd-nspawn", "man", "zsh", "fish", "patchelf")
 INSTALL = "apt-get install -y --no-install-recommends"
 MAIN_PID = "systemctl show --value --property MainPID spined"

@@ -20,6 +20,8 @@ from lib.secured import SecuredCluster, write_secret
 from lib.services import origin
 from lib.spinectl import Spinectl
 
+pytestmark = pytest.mark.first
+
 PAGE = ROOT / "docs/reference/recovery.md"
 RUNBOOK = ROOT / "docs/operations/recovery.md"
 RESTORE = ("Offline", "Release")

@@ -20,6 +20,8 @@ from NHS.clients import PDS
 from Operations.operated import listed, metric, settled
 from Operations.rebuild_test import roll_back, wait_rebuilt
 
+pytestmark = pytest.mark.first
+
 # Offsets in the journal (docs/formats/access.md).
 BOOT, CHECKSUM, RECORDS = slice(16, 52), slice(60, 64), 4096
 

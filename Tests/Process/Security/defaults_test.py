@@ -12,6 +12,8 @@ from Soak import lives, summary_records
 from Soak import prescriptions as dispensing
 from Soak.rest import REST
 
+pytestmark = pytest.mark.first
+
 ADDRESSES = {"--name", "--zone", "--data-dir", "--listen-client-urls", "--advertise-client-urls", "--listen-peer-urls", "--listen-fhir-urls",
              "--initial-advertise-peer-urls", "--initial-cluster", "--initial-cluster-state", "--initial-cluster-token"}
 KEYS = {"--cert-file", "--key-file", "--peer-cert-file", "--peer-key-file", "--peer-trusted-ca-file", "--peer-client-cert-auth",

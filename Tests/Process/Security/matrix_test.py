@@ -14,6 +14,8 @@ from Harness.calls import http
 from Harness.checks import check
 from lib import auth, etcd, records
 
+pytestmark = pytest.mark.first
+
 USERS = {"nobody", "reader", "writer", "stranger", "operator", "backup", "recovery", "auditor", "expunge", "root"}
 EVERYONE = USERS | {"anonymous", "forged"}
 # `reader` reads all of keyspace default, `writer` reads and writes its prefix a/, and `stranger` all of keyspace fhir.

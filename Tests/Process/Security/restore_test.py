@@ -15,6 +15,8 @@ from lib.backups import endpoints, now, wait_archived
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
+pytestmark = pytest.mark.first
+
 USERS = {"service": ["records"], "thief": ["records"], "team": ["recovery"], "reverter": ["recovery", "records"],
          "viewer": ["recovery"]}
 MISFILED = "misfiled-diagnosis"

@@ -12,6 +12,8 @@ import pytest
 from Harness import ROOT
 from Harness.checks import check
 
+pytestmark = [pytest.mark.build, pytest.mark.alone]
+
 LIST = ROOT / "Sources/Core/Primitives/PlantedBug.swift"
 SHIPPED = ("spined", "spinectl")
 # The compiler keeps strings up to 15 bytes in instructions, where no search finds them.

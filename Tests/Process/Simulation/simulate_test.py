@@ -12,6 +12,8 @@ from Harness import ROOT
 from Harness.checks import check
 from lib.timing import timing
 
+pytestmark = pytest.mark.alone
+
 FRESH_SECONDS = 60
 LIMIT_SECONDS = 500
 RUNS_MIN = 20

@@ -4,18 +4,17 @@ import pytest
 
 from Soak.soak_test import soak
 
+pytestmark = [pytest.mark.full, pytest.mark.last]
 
-@pytest.mark.full
+
 def test_a_full_and_a_hung_disk(binaries):
     soak(binaries, "--steps", "4", "--restores", "1", "--only", "full_disk", "--only", "hung_disk")
 
 
-@pytest.mark.full
 def test_lasting_faults(binaries):
     soak(binaries, "--steps", "4", "--restores", "1",
          *(f"--only={name}" for name in ("cut_pair", "cut_one_way", "slow_disk", "skew_clocks", "split", "merge", "revert", "contend")))
 
 
-@pytest.mark.full
 def test_a_rebuild_without_space(binaries):
     soak(binaries, "--steps", "2", "--restores", "1", "--only", "rebuild_without_space")

@@ -4,8 +4,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from Durability import lossyfs
 from Harness.checks import skip_check
+
+pytestmark = pytest.mark.last
 
 
 def soak(binaries, *words):
