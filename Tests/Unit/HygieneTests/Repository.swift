@@ -42,7 +42,7 @@ struct Repository {
         try names(in: "Sources").flatMap { try names(in: "Sources/\($0)") }
     }
 
-    private func names(in folder: String) throws -> [String] {
+    func names(in folder: String) throws -> [String] {
         try FileManager.default.contentsOfDirectory(atPath: root.appending(path: folder).path())
             .filter { !$0.hasPrefix(".") }.sorted()
     }
