@@ -415,12 +415,21 @@ let package = Package(
             ],
             swiftSettings: strict),
 
+        // Converts the data directories of earlier releases. Only `spined` calls it, before it serves.
+        .target(
+            name: "Migrations",
+            dependencies: [
+                "AccessModel", "NodeRuntime", "Primitives", "RecordModel", "RecordStore",
+                "RocksDBEngine", "StorageEngine", "StoreAPI", "WireProtocol", log,
+            ],
+            swiftSettings: strict),
+
         // Executables: composition roots, thin.
         .executableTarget(
             name: "spined",
             dependencies: [
                 "NodeRuntime", "FHIRDatabase", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity",
-                "RecordModel",
+                "RecordModel", "Migrations",
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
@@ -622,7 +631,7 @@ let folders: [String: Set<String>] = [
         "CConsoleAssets", "Diagnosis", "FHIRTools", "OperatorTools", "Surveys", "WebConsole",
     ],
     "Recovery": ["RecoveryTools"],
-    "Programs": ["Programs", "simulate", "spinectl", "spined"],
+    "Programs": ["Migrations", "Programs", "simulate", "spinectl", "spined"],
 ]
 for target in package.targets where target.isTest { target.path = "Tests/Unit/\(target.name)" }
 for target in package.targets where target.path == nil {

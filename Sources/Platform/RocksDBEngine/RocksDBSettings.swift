@@ -39,7 +39,7 @@ package struct RocksDBSettings: Hashable, Sendable {
     package var blockBytes = 16 << 10
 
     /// Bytes of a partition of a table's index or filter: a lookup reads one partition, not the whole. Nil writes
-    /// each as one block, as releases up to 0.3.0 did.
+    /// each as one block, for tests of the migration.
     package var partitionBytes: Int? = 8 << 10
 
     /// Version of the table files, RocksDB's `format_version`: 5 is the newest that 7.8 writes.

@@ -8,6 +8,7 @@ import FHIRServer
 import Foundation
 import Glibc
 import Logging
+import Migrations
 import NIOCore
 import NIOPosix
 import NodeRuntime
@@ -261,11 +262,11 @@ struct Spined: AsyncParsableCommand {
             configuration.joinsExisting || RejoinMark.exists(in: configuration.dataDirectory)
         let manager = ServiceManager(logger: logger)
         manager.starting("Opening the data directory")
-        try UpgradeCheck(
-            safety: safety, listeners: configuration.clientListeners, fhirListeners: fhirURLs,
+        let upgrade = UpgradeCheck(
+            isInsecure: safety.insecure, isSandbox: safety.sandbox, fhirListeners: fhirURLs,
             verifiesClients: !clientSecurity.trustedCaFile.isEmpty,
-            hasIssuer: verifier != nil, epsBase: fhirOptions.epsBase
-        ).run(configuration)
+            hasIssuer: verifier != nil, epsBase: fhirOptions.epsBase)
+        try Migration.run(configuration, check: upgrade, logger: logger)
         let joining = try await ClusterJoining.run(
             configuration, eventLoops: eventLoops, logger: logger)
         let (raise, format, directory) = (signals.raise, log.format, configuration.dataDirectory)

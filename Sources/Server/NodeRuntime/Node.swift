@@ -38,7 +38,6 @@ package final class Node: Sendable {
     let snapshots: SnapshotManager
     private let reclaimer: SpaceReclaimer
     private let purger: Purger
-    private let rewriter: TableRewriter
     private let integrity: IntegrityChecker
     private let activator: RestoreActivator
     /// nil without encryption at rest.
@@ -162,7 +161,6 @@ package final class Node: Sendable {
             directory: directory, directories: directories,
             eventLoops: eventLoops,
             removed: removed)
-        rewriter = TableRewriter(context, storage: storage, stateGuard: stateGuard)
         purger = try Purger(context, storage: storage)
         reclaimer = try SpaceReclaimer(
             context, storage: storage, trimmer: snapshots.trimmer, stateGuard: stateGuard
@@ -211,7 +209,6 @@ package final class Node: Sendable {
         addMetrics { [healing] in healing.metricsText }
         addMetrics { [sickness] in sickness.metricsText }
         addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }
-        addMetrics { [rewriter] in rewriter.metricsText }
         addMetrics { [engine = storage.engine] in engine.statistics.metricsText }
     }
 
@@ -270,7 +267,6 @@ package final class Node: Sendable {
                 membership.reachesAllMembers
             }
         }
-        threads.repair.start("spine-rewrite") { [rewriter] in rewriter.run() }
         _ = await placements.refresh(linearizable: false)
         rotation?.start(in: threads.repair)
         startTasks()
@@ -377,7 +373,6 @@ package final class Node: Sendable {
         placements.host.close()
         reclaimer.close()
         purger.close()
-        rewriter.close()
         storage.engine.cancelCompactRange()
         snapshots.close()
         integrity.close()

@@ -1,5 +1,4 @@
-/// Each member's RocksDB instance. Releases up to 0.3.0 lack these metrics. That is no gap, because `doctor` gates
-/// the steps of a rolling upgrade.
+/// Each member's RocksDB instance.
 extension Examination {
     /// Of index and filter blocks. Data blocks miss as a matter of course when the data exceeds the memory.
     static let cacheHitShareMin = 0.8
@@ -7,7 +6,6 @@ extension Examination {
     static let cacheMissesMin = 50_000.0
     /// With this many lookups between the two scrapes, earlier ones are not considered.
     static let recentCacheLookupsMin = 10_000.0
-    static let unpartitionedBlockBytesMax = 1_048_576.0
     /// Of the member's uptime.
     static let writeStallShareMax = 0.01
     static let writeStallSecondsMin = 10.0
@@ -15,16 +13,6 @@ extension Examination {
     mutating func checkCache() {
         for (member, metrics) in scrapedMembers() {
             let name = member.name
-            if let bytes = metrics.value("spine_rocksdb_unpartitioned_block_bytes"),
-                bytes > Self.unpartitionedBlockBytesMax
-            {
-                let tables = metrics.value("spine_rocksdb_unpartitioned_tables") ?? 0
-                report(
-                    .warning, name,
-                    "a lookup on \(name) can read \(Words.size(bytes)); tables of an earlier "
-                        + "release still to be rewritten: \(Words.whole(tables))",
-                    action: "Wait while the number falls. If it does not, add disk space.", .stalls)
-            }
             var (hits, misses) = Self.metadataLookups(metrics)
             guard misses >= Self.cacheMissesMin else { continue }
             var period = "since it started"

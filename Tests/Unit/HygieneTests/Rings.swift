@@ -85,7 +85,9 @@ enum Rings {
         "AuditTrail",
     ]
     /// Above the shell, for executables.
-    static let tools: Set<String> = ["RecoveryTools", "OperatorTools", "ProductVersion"]
+    static let tools: Set<String> = [
+        "Migrations", "RecoveryTools", "OperatorTools", "ProductVersion",
+    ]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     /// Libraries for services that are built on `SpineClient`.

@@ -162,8 +162,6 @@ import Testing
         ([hits: 390_000, misses: 100_000], "warning cache n2 stalls"),
         ([hits: 0, misses: 49_000], nil),
         ([#"spine_rocksdb_cache_misses_total{kind="data"}"#: 1e9], nil),
-        (["spine_rocksdb_unpartitioned_block_bytes": 1e6], nil),
-        (["spine_rocksdb_unpartitioned_block_bytes": 14e6], "warning cache n2 stalls"),
         (
             [stalled: 0, "spine_rocksdb_pending_compaction_bytes": 9e9],
             "warning write-stalls n2 stalls"

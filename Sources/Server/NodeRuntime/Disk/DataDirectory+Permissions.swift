@@ -3,7 +3,7 @@ import Logging
 
 extension DataDirectory {
     /// Removes the access of other users from the directories that hold records, and from their files.
-    /// Earlier versions, copies and mount points leave them readable.
+    /// Copies and mount points leave them readable.
     ///
     /// A failure is only logged: a mount point may belong to another user.
     func restrictPermissions(logger: Logger) {

@@ -13,8 +13,8 @@ import Synchronization
 ///     DATA-DIR/rejoin      the identity under which a quarantined member starts again (`RejoinMark`)
 ///     DATA-DIR/peers       which data directory each other member has
 ///     DATA-DIR/starts      what tells the last starts apart from those of a copy
-///     DATA-DIR/begun       the log lists every group of this node (`listsGroups`)
-///     DATA-DIR/upgraded    the last start was by this release (`EarlierDirectory`)
+///     DATA-DIR/begun       tells release 0.5.0 that the log lists every group of this node
+///     DATA-DIR/upgraded    the migration has finished (`StoppedDirectory`)
 ///     DATA-DIR/promise     for how long leader leases may count on this member's votes (`VotePromise`)
 ///     DATA-DIR/log/        the replicated log's segments
 ///     DATA-DIR/state/      the RocksDB instance
@@ -44,7 +44,7 @@ final class DataDirectory: Sendable {
         var isEncrypted = false
     }
 
-    /// Added to the format version of an encrypted directory, so that releases without encryption refuse it.
+    /// Added to the format version of an encrypted directory.
     private static let encryptedVersionOffset = 1000
 
     let path: String
@@ -199,7 +199,7 @@ final class DataDirectory: Sendable {
             if isRestored { try removeRestoreCheckpoints(in: path) }
             let numbers = try StartNumbers.count(identity.incarnation, path: path)
             try writeIdentity(identity, path: path)
-            try EarlierDirectory.noteStart(of: identity, in: path)
+            try StoppedDirectory.renewMark(for: identity, in: path)
             try makeDirectory("\(path)/log")
             let stateParent = try DataLayout.stateParent(in: path)
             try makeDirectory("\(stateParent)/state")
@@ -221,20 +221,10 @@ final class DataDirectory: Sendable {
         }
     }
 
-    private static let begunFileName = "begun"
-
-    /// Whether the log lists every group of this node, so that one which it does not list has been forgotten. In a
-    /// directory of an earlier version it lists those alone that have written something.
-    func listsGroups() throws(ConfigurationError) -> Bool {
-        try Self.readFile("\(path)/\(Self.begunFileName)") != nil
-    }
-
     /// To be called when log and state have been made, and every group has begun in the log, all durable.
     func markInitialized() throws(ConfigurationError) {
-        if try !listsGroups() {
-            try Self.replace(Self.begunFileName, in: path, with: "version 1\n")
-        }
         guard !identity.isInitialized else { return }
+        try Self.replace("begun", in: path, with: "version 1\n")
         var marked = identity
         marked.isInitialized = true
         try Self.writeIdentity(marked, path: path)
@@ -308,7 +298,7 @@ final class DataDirectory: Sendable {
         """
     }
 
-    private static func writeIdentity(
+    static func writeIdentity(
         _ identity: Identity, path: String
     ) throws(ConfigurationError) {
         try replace("identity", in: path, with: body(identity))

@@ -1,5 +1,4 @@
 import Glibc
-import Logging
 
 /// Where the state lies in a data directory whose `log/` or `state/` may be a volume of its own
 /// (docs/formats/data-directory.md, "Volumes").
@@ -31,7 +30,7 @@ enum DataLayout {
     /// The parent of `stateDirectories`: the data directory, or `state/` if that is a volume.
     ///
     /// A mount point cannot be renamed and files cannot be moved into it, so on a volume RocksDB
-    /// lies one level further down. A volume with RocksDB's files at its top is used as it is.
+    /// lies one level further down.
     static func stateParent(in path: String) throws(ConfigurationError) -> String {
         let state = "\(path)/state"
         guard access(state, F_OK) == 0 else { return path }
@@ -65,17 +64,5 @@ enum DataLayout {
             if name != ".", name != ".." { names.append(name) }
         }
         return names
-    }
-}
-
-extension DataDirectory {
-    /// For a state that was moved onto a volume by hand, with RocksDB's files at its top.
-    func warnOfUnnestedVolume(logger: Logger) {
-        guard stateParent == path, DataLayout.isVolume(statePath, in: path) else { return }
-        logger.warning(
-            """
-            the state is at the root of a volume, where a snapshot or a rebuild cannot \
-            replace it; stop the node and move the files into a subdirectory named state
-            """, metadata: ["path": "\(statePath)"])
     }
 }

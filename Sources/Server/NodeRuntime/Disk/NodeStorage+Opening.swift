@@ -31,7 +31,6 @@ extension NodeStorage {
         let settings = LogSettings(
             segmentBytes: configuration.logSegmentBytes,
             requireExisting: directory.identity.isInitialized, salvagesDamage: hasPeers)
-        let listsGroups = try directory.listsGroups()
         let log: ReplicatedLog
         var groups: [GroupID: RecoveredGroup]
         do throws(LogError) {
@@ -39,13 +38,8 @@ extension NodeStorage {
             (log, groups, report) = try recoverLog(
                 device, identity, settings, cipher: directory.keys.map(LogCipher.init))
             tell(report, logger)
-            var beginning: [GroupID] = []
-            if !directory.identity.isInitialized {
-                // Nothing has been promised yet. Should a crash have come in between, they begin once more.
-                beginning = seats
-            } else if !listsGroups, !report.mayLackGroups {
-                beginning = seats.filter { groups[$0] == nil && !$0.isPlaced }
-            }
+            // Before that, nothing has been promised. Should a crash have come in between, they begin once more.
+            let beginning: [GroupID] = directory.identity.isInitialized ? [] : seats
             var first = HardState()
             first.term = firstTerm
             try log.append(
@@ -130,7 +124,6 @@ extension NodeStorage {
         mergingLeaves: UInt64, hasPeers: Bool, logger: Logger
     ) throws(ConfigurationError) -> (RocksDBEngine, KeyspaceRegistry) {
         directory.restrictPermissions(logger: logger)
-        directory.warnOfUnnestedVolume(logger: logger)
         let replicas = try ReplicaList.read(in: directory.path)
         var isAnew = false
         if mark.isEverything {

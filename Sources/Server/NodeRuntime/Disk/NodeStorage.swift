@@ -104,10 +104,10 @@ struct NodeStorage: Sendable {
     var stateBytes: Int { Int(engine.diskBytes + engine.memtableBytes) }
 
     /// Whether so many bytes of the disk stay free during one compaction.
-    func hasSpaceToCompact(tableBytes: UInt64 = 0, keeping free: UInt64) -> Bool {
+    func hasSpaceToCompact(keeping free: UInt64) -> Bool {
         // Above RocksDB's `max_compaction_bytes`, which bounds the neighbours that are compacted with a table.
         let compactionBytesMax: UInt64 = 2 << 30
-        let needed = min(engine.diskBytes, tableBytes + compactionBytesMax)
+        let needed = min(engine.diskBytes, compactionBytesMax)
         return directory.reserve.disk?.left ?? .max >= free + needed
     }
 

@@ -12,7 +12,7 @@ package enum RejoinMark {
         "identity", "origin", "addresses", "peers", "starts", "begun", "promise", "rebuild",
         "disputes", "scrub", "restored", "restored-policy", "state.incoming", "state.damaged",
         "state.discarded", "replicas", "restored-keyspaces", RunRecord.fileName,
-        EarlierDirectory.fileName,
+        StoppedDirectory.markName,
     ]
 
     package static func exists(in path: String) -> Bool { access("\(path)/\(fileName)", F_OK) == 0 }

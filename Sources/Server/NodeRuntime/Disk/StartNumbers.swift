@@ -14,7 +14,7 @@ struct StartNumbers: Equatable, Sendable {
     /// that the start has taken place: a crash between the two leaves a number that nobody has heard of,
     /// and the next start draws another one in its place.
     ///
-    /// - Parameter path: the node's data directory. Versions before this file left none.
+    /// - Parameter path: the node's data directory.
     static func count(
         _ incarnation: UInt64, path: String
     ) throws(ConfigurationError) -> StartNumbers {

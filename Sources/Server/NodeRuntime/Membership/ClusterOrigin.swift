@@ -68,7 +68,7 @@ package struct ClusterOrigin: Hashable, Sendable {
 
     // MARK: On disk
 
-    /// - Returns: nil when the directory has none: a first start, or an earlier version's directory.
+    /// - Returns: nil when the directory has none, as at a first start.
     static func read(
         in path: String, from fileName: String = fileName
     ) throws(ConfigurationError) -> ClusterOrigin? {
