@@ -104,17 +104,21 @@ extension SecuredStore {
         record(reading: ranges, admission, context)
     }
 
+    /// Goes by the request's ticket. The records have been read, so the entry is due even if the user has been deleted
+    /// or authentication disabled since the check.
     package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {
-        var (ticket, override): (Admission?, String?) = (anonymousAccess(context), nil)
-        if case .keys(let principal, let admission, _)? = try? authority(context) {
-            ticket = admission
-            override = controller.countBypass(
+        guard let ticket = context.ticket as? Admission, ticket.entry.requirement == .keys,
+            ticket.principal != nil || context.keyspace.isFHIR
+        else { return }
+        let override: String? = ticket.principal.flatMap {
+            controller.countBypass(
                 reading: [.everything], returning: keys().map(KeyRange.key), in: context.keyspace,
-                by: principal)
+                by: $0)
         }
-        guard let ticket, ticket.auditsReads(of: context.keyspace) || override != nil else {
-            return
-        }
+        guard
+            override != nil || ticket.auditsReads(of: context.keyspace)
+                || controller.policy.auditsReads(of: context.keyspace)
+        else { return }
         record(reading: keys().map(KeyRange.key), ticket, override: override, context)
         ticket.auditsScans.store(true, ordering: .releasing)
     }
@@ -248,7 +252,7 @@ extension SecuredStore {
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
         guard let admission = context.ticket as? Admission, admission.entry.requirement == .keys,
-            mayAudit(reading: context.keyspace)
+            admission.auditsReads(of: context.keyspace) || mayAudit(reading: context.keyspace)
         else { return store.scan(found, context, body, completion: completion) }
         store.scan(found, context, body) { [self] result in
             guard admission.auditsScans.load(ordering: .acquiring), controller.audit.mustWait else {
