@@ -77,7 +77,7 @@ extension TransferCommand {
     fileprivate var addsRecords: Bool {
         switch step {
         case .begin, .copy: true
-        case .open, .abandon, .fence, .release: false
+        case .open, .abandon, .discard, .fence, .release: false
         }
     }
 }

@@ -173,8 +173,10 @@ package final class RecordStore: Sendable {
     /// The same, and what it changed.
     ///
     /// - Parameter capturing: false leaves the events out: somebody may read them from disk.
+    /// - Parameter willErase: called before the commit of a batch whose erased versions need a purge. After the commit,
+    ///   a flush and a crash could leave no entry to replay.
     package func applySome(
-        _ entries: ArraySlice<LogEntry>, capturing: Bool
+        _ entries: ArraySlice<LogEntry>, capturing: Bool, willErase: () -> Void = {}
     ) throws(RecordStoreError) -> (applied: [AppliedEntry], changes: ShardChanges) {
         let before = shared.withLock { shared in
             precondition(!shared.isApplying, "two calls of apply at once in group \(group)")
@@ -206,6 +208,7 @@ package final class RecordStore: Sendable {
             marks.append(writer.state.mark)
             if max(writer.pending.bytesWritten, writer.answerBytes) >= Self.batchBytesMax { break }
         }
+        if writer.needsPurge { willErase() }
         if writer.pending.hidesEngine {
             // A `StagedRestore` must not be installed after the wipe that ends its attempt.
             try removing.withLock { _ throws(RecordStoreError) in

@@ -64,12 +64,14 @@ package struct Mirror {
             )
         }
         // An interrupted abort may have left a fence in flight, which no later mirror could release.
-        if status.state.phase == .abandoned, !isEtcd {
+        if status.state.phase == .abandoned, !status.state.isDiscarded, !isEtcd {
             do { try Self.release(source, fencedFor: status.state.id) } catch {
                 try releaseFailed(error)
             }
         }
-        guard status.state.phase == .serving else { return try rejoin(status, id: id) }
+        guard status.state.phase == .serving || status.state.isDiscarded else {
+            return try rejoin(status, id: id)
+        }
         guard status.revision == .initial else {
             throw TransferFailure("the target is not empty: it is at revision \(status.revision)")
         }
@@ -173,6 +175,7 @@ package struct Mirror {
                     ? "the cutover is complete; to roll back, start a mirror in the other direction"
                     : "the target is \(state.phase), and follows no source")
         }
+        if state.isDiscarded { return releaseHolds(of: id) }
         let found = try TransferCursor(decoding: state.cursor).origin
         guard found == origin else {
             throw TransferFailure("the target mirrors \(found), not \(origin)")
@@ -188,7 +191,7 @@ package struct Mirror {
         guard state.id == id, state.phase == .abandoned || isEmptied else {
             throw TransferFailure("the target was opened meanwhile; the source stays fenced")
         }
-        if !isEtcd, !isEmptied { try Self.release(source, fencedFor: id) }
+        if !isEtcd, !isEmptied, !state.isDiscarded { try Self.release(source, fencedFor: id) }
         releaseHolds(of: id)
     }
 
@@ -211,7 +214,7 @@ package struct Mirror {
         _ target: any TransferParty, id: String, jump: ((Revision) -> Revision)?
     ) throws {
         var state = try target.read(.status).state
-        if state.phase == .abandoned {
+        if state.phase == .abandoned, !state.isDiscarded {
             state = try target.apply(.begin(cursor: state.cursor), for: id, after: state)
         }
         guard state.phase == .following else {

@@ -4,7 +4,7 @@ import Primitives
 /// therefore be proposed twice, late, or by two coordinators.
 package struct TransferCommand: Hashable, Sendable {
     package enum Step: Hashable, Sendable {
-        /// An empty keyspace becomes `loading`, and a fenced or abandoned one `following`.
+        /// An empty or discarded keyspace becomes `loading`, and a fenced or abandoned one `following`.
         case begin(cursor: Bytes)
         /// Stores versions as they are. With a point, the copy is consistent at its revision, and `following`.
         case copy(rows: Bytes, cursor: Bytes, RestoreCommand.Point?)
@@ -12,8 +12,11 @@ package struct TransferCommand: Hashable, Sendable {
         case open(TransferExtras?)
         /// A `loading` target is emptied and serves; a `following` one stays closed.
         case abandon
+        /// A `loading` target is emptied and stays closed, so that the source's clients cannot write to it. It needs
+        /// `ClusterLevel.six`.
+        case discard
         case fence
-        /// Undoes `fence`.
+        /// Undoes `fence`, or opens a discarded target.
         case release
     }
 
@@ -34,6 +37,7 @@ package struct TransferCommand: Hashable, Sendable {
         case .copy: "copy"
         case .open: "open"
         case .abandon: "abandon"
+        case .discard: "discard"
         case .fence: "fence"
         case .release: "release"
         }
@@ -62,6 +66,7 @@ package struct TransferCommand: Hashable, Sendable {
         case .abandon: writer.write(UInt8(4))
         case .fence: writer.write(UInt8(5))
         case .release: writer.write(UInt8(6))
+        case .discard: writer.write(UInt8(7))
         }
     }
 
@@ -84,6 +89,7 @@ package struct TransferCommand: Hashable, Sendable {
         case 4: step = .abandon
         case 5: step = .fence
         case 6: step = .release
+        case 7: step = .discard
         default: throw .invalid(field: "step", offset: at)
         }
     }

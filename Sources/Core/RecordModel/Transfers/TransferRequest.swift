@@ -79,6 +79,9 @@ package struct TransferPage: Hashable, Sendable {
 extension RetentionHold {
     /// Starts the names of the holds that transfers take.
     package static let transferPrefix = "spine/transfer-"
+    /// The hold of a FHIR base whose mirror has left a closed copy. It keeps the changes that the copy needs to follow
+    /// again, and `$expunge` is refused meanwhile, because the copy would keep the record.
+    package static let closedCopyName = "closed-copy"
 
     /// The cluster manages it, and neither backups nor mirrors copy it.
     package var isInternal: Bool {

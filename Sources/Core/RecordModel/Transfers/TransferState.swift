@@ -25,6 +25,9 @@ package struct TransferState: Hashable, Sendable {
     /// Of a target: how far it has come, in the coordinator's encoding.
     package var cursor: Bytes = []
 
+    /// Whether it is a target that was abandoned during its first copy, and is empty.
+    package var isDiscarded: Bool { phase == .abandoned && cursor.isEmpty }
+
     package init() {}
 
     package func encode(into writer: inout ByteWriter) {

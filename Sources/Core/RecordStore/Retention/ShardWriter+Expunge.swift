@@ -28,6 +28,8 @@ extension ShardWriter {
             try checkLocks(changing: lockedForm(of: key, nil, over: live?.record))
         }
         let count = try eraseVersions(of: key, at: timestamp)
+        // Versions that retention has hidden do not count, and may still be in the files.
+        needsPurge = true
         guard count > 0 else { return 0 }
 
         // Also for a key that was already deleted: a watcher or the archive may have its put and not yet

@@ -34,6 +34,7 @@ extension ShardWriter {
             if version.isExpunge {
                 let count = try eraseVersions(of: key, at: timestamp)
                 if count > 0 { auditEvents.append(.expunged(revision: revision, versions: count)) }
+                if count > 0 || isFollowing { needsPurge = true }
                 if isFollowing { expunged[key] = revision }
             }
             let previous = try reading { () throws(RecordStoreError) in try shard.newest(key) }

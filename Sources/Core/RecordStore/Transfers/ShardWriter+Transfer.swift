@@ -30,7 +30,7 @@ extension ShardWriter {
         }
         var next = before
         switch (command.step, before.phase) {
-        case (.begin(let cursor), .serving):
+        case (.begin(let cursor), _) where before.phase == .serving || before.isDiscarded:
             guard state.revision == .initial, state.restore == nil else {
                 throw .transfer("the target is not empty: it is at revision \(state.revision)")
             }
@@ -57,9 +57,14 @@ extension ShardWriter {
         case (.abandon, .loading) where isOwn:
             try wipeRecords(keepsLeases: true)
             (next.phase, next.cursor) = (.serving, [])
-        case (.abandon, .following) where isOwn: next.phase = .abandoned
+        case (.discard, .loading) where isOwn:
+            try wipeRecords(keepsLeases: true)
+            (next.phase, next.cursor, needsPurge) = (.abandoned, [], layout.keyspace.isFHIR)
+        case (.abandon, .following) where isOwn, (.discard, .following) where isOwn:
+            next.phase = .abandoned
         case (.fence, .serving): (next.phase, next.cursor) = (.fenced, [])
-        case (.release, .fenced) where isOwn: next.phase = .serving
+        case (.release, .fenced) where isOwn, (.release, _) where isOwn && before.isDiscarded:
+            next.phase = .serving
         // It only advances the sequence, so that a fence which is still in flight does nothing.
         case (.release, .serving): break
         default:

@@ -45,6 +45,8 @@ final class ShardWriter {
     var actor: String?
     /// The keys that the batch has expunged, each with the revision of its last marker.
     var expunged: [Bytes: Revision] = [:]
+    /// The batch erases versions that must also leave the member's files.
+    var needsPurge = false
 
     let limits: CommandLimits
 

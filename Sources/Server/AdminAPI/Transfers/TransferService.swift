@@ -57,6 +57,11 @@ package struct TransferService: StoreService {
                 Task { [context] in
                     // A new cluster reaches the level moments after its first election.
                     _ = await store.awaitLevel(.two, context)
+                    var command: TransferCommand = command
+                    // Release 0.5.0 cannot apply `discard`, and opens the emptied target instead.
+                    if command.step == .abandon || command.step == .discard {
+                        command.step = store.clusterLevel >= .six ? .discard : .abandon
+                    }
                     submit(.transfer(command), context, call)
                 }
             }
