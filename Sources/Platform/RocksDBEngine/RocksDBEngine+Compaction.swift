@@ -1,3 +1,4 @@
+import Primitives
 import RocksDBShim
 import StorageEngine
 
@@ -22,6 +23,17 @@ extension RocksDBEngine {
             rocksdb_shim_compact_range(
                 handle, span.lower, span.lower.count, span.upper, span.upper.count),
             directory)
+    }
+
+    /// The first step in replacing the MANIFEST, which names the first and last key of every table that it ever
+    /// listed. RocksDB starts a new one only when the old one is too long, so this deletes a key of that length.
+    ///
+    /// - Returns: the span to compact once no earlier view is open. That replaces the MANIFEST, and drops the key.
+    package func overfillManifest() throws(StorageError) -> KeySpan {
+        var batch = WriteBatch()
+        batch.delete(Bytes(repeating: 0, count: rocksdb_shim_manifest_bytes_max()))
+        try commit(batch)
+        return KeySpan(lower: [0], upper: [0, 1])
     }
 
     /// Makes running and later calls of `compactRange` throw. Call it only before closing the engine.

@@ -9,7 +9,6 @@
 #include <rocksdb/write_buffer_manager.h>
 
 #include <algorithm>
-#include <limits>
 
 namespace {
 
@@ -21,6 +20,8 @@ class UncountedJobs final : public rocksdb::EventListener {
 };
 
 }  // namespace
+
+size_t rocksdb_shim_manifest_bytes_max(void) { return 4 << 20; }
 
 rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
     const auto cache = make_block_cache(settings.cache_bytes);
@@ -78,9 +79,8 @@ rocksdb::Options make_options(const rocksdb_shim_settings &settings) {
     options.max_background_compactions = std::max(1, settings.background_jobs - 1);
     // Only one compaction out of level 0 runs at a time, so it is split among threads.
     options.max_subcompactions = std::min(4, options.max_background_compactions);
-    // Only a start creates a new MANIFEST: before 9.5 a write error while switching to one can delete the
-    // MANIFEST in use (facebook/rocksdb#12865).
-    options.max_manifest_file_size = std::numeric_limits<uint64_t>::max();
+    // `GuardedFileSystem` makes the switch to a new MANIFEST safe.
+    options.max_manifest_file_size = rocksdb_shim_manifest_bytes_max();
     options.max_open_files = settings.open_files_max;
     // Hands written pages to the device as a table grows: the sync at its end stays short.
     options.bytes_per_sync = 1 << 20;

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <cstring>
 #include <ctime>
 #include <vector>
 
@@ -40,6 +41,8 @@ void DiagnosticsLog::Logv(const char *format, va_list arguments) {
     const size_t start = line.size();
     line.resize(start + text_count + 1);
     vsnprintf(line.data() + start, text_count + 1, format, arguments);
+    // A manual compaction reports the keys at which it pauses, and they may belong to a record that is expunged.
+    if (strstr(line.data() + start, "Manual compaction from")) return;
     line.back() = '\n';
     if (text_count > 0 && line[line.size() - 2] == '\n') line.pop_back();
 

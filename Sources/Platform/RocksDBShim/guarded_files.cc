@@ -78,6 +78,20 @@ class GuardedFileSystem final : public rocksdb::FileSystemWrapper {
         return target()->UnregisterDbPaths(paths);
     }
 
+    /// Before 9.5, a write error while switching to a new MANIFEST makes RocksDB delete the one in use
+    /// (facebook/rocksdb#12865).
+    IOStatus DeleteFile(
+        const std::string &path, const rocksdb::IOOptions &options, IODebugContext *debug) override {
+        const size_t name = path.rfind('/') + 1;
+        if (path.compare(name, 9, "MANIFEST-") == 0) {
+            std::string current;
+            IOStatus status = rocksdb::ReadFileToString(target(), path.substr(0, name) + "CURRENT", &current);
+            if (!status.ok() && !status.IsPathNotFound()) return status;
+            if (current == path.substr(name) + "\n") return IOStatus::IOError("CURRENT names", path);
+        }
+        return target()->DeleteFile(path, options, debug);
+    }
+
     IOStatus NewRandomAccessFile(
         const std::string &path, const rocksdb::FileOptions &options,
         std::unique_ptr<FSRandomAccessFile> *result, IODebugContext *debug) override {

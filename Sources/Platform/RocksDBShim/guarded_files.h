@@ -5,6 +5,7 @@
 
 #include <memory>
 
-/// Wraps `files`. Reports opens and reads of tables to the calling thread's `ScanGuard`.
+/// Wraps `files`. Reports opens and reads of tables to the calling thread's `ScanGuard`, and keeps the
+/// MANIFEST in use from being deleted.
 std::shared_ptr<rocksdb::FileSystem> make_guarded_file_system(
     const std::shared_ptr<rocksdb::FileSystem> &files);

@@ -180,6 +180,9 @@ rocksdb_shim_status rocksdb_shim_compact_range(
     rocksdb_shim_db *db, const void *lower, size_t lower_count, const void *upper,
     size_t upper_count);
 
+/// Once the MANIFEST is longer, the next change starts a new one, which lists only the live tables.
+size_t rocksdb_shim_manifest_bytes_max(void);
+
 /// Makes running and later calls of `rocksdb_shim_compact_range` fail. For a database that is about to close.
 void rocksdb_shim_cancel_compact_range(rocksdb_shim_db *db);
 

@@ -33,7 +33,9 @@ final class Purger: NodeComponent {
         var cleanSegment: SegmentNumber
         /// From then on the log is not kept for followers.
         var deadline: Int
-        var uncompacted: [KeyspaceID]
+        var uncompacted: [KeySpan]
+        /// The MANIFEST names keys of the old tables, so it is replaced after them.
+        var hasOverfilledManifest: Bool = false
     }
 
     let context: NodeContext
@@ -119,7 +121,7 @@ final class Purger: NodeComponent {
         }
         return Round(
             sequence: storage.engine.sequence, cleanSegment: try storage.log.beginSegment(),
-            deadline: since + 2 * delay, uncompacted: keyspaces)
+            deadline: since + 2 * delay, uncompacted: keyspaces.flatMap(RecordStore.spans))
     }
 
     private func advance(_ round: inout Round?, _ trimmer: LogTrimmer) throws {
@@ -127,10 +129,16 @@ final class Purger: NodeComponent {
         trimmer.releaseSegments(
             below: current.cleanSegment, despiteFollowers: time(nil) >= current.deadline)
         try storage.log.removeFreeSegments()
-        if let keyspace = current.uncompacted.last {
+        if !current.uncompacted.isEmpty {
             guard !storage.engine.hasView(before: current.sequence) else { return }
-            for span in RecordStore.spans(of: keyspace) { try storage.engine.compactRange(span) }
-            round?.uncompacted.removeLast()
+            for span in current.uncompacted.reversed() {
+                try storage.engine.compactRange(span)
+                round?.uncompacted.removeLast()
+            }
+            guard !current.hasOverfilledManifest else { return }
+            round?.uncompacted = [try storage.engine.overfillManifest()]
+            round?.sequence = storage.engine.sequence
+            round?.hasOverfilledManifest = true
         } else if storage.log.oldestSegment >= current.cleanSegment {
             let purged: [KeyspaceID: Int] = replicas.withLock { replicas in
                 defer { (replicas.inRound, replicas.isStored) = ([:], false) }
