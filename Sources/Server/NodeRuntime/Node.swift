@@ -124,8 +124,7 @@ package final class Node: Sendable {
 
         let groups = try GroupSetup.openGroups(
             configuration, context.origin, replicas: recovered.replicas,
-            recovered: recovered.groups, stores: storage.stores,
-            directory: directory, generator: &generator)
+            recovered: recovered.groups, storage: storage, generator: &generator)
         let directories = try MemberDirectories(path: directory.path)
         let links = LinkMonitor(context, roster: roster, levels: level.levels)
         let own = PeerTransport.Own(

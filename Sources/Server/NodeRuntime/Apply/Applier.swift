@@ -53,6 +53,7 @@ final class Applier: Sendable {
     private let stateGuard: StateGuard
     private let board: StatusBoard
     private let purger: Purger?
+    private let marks: AppliedMarks?
     private let fatal: @Sendable (String) -> Void
 
     /// - Parameter takeTurn: as for `GroupCommitter`.
@@ -63,7 +64,7 @@ final class Applier: Sendable {
         leases: Mailbox<LeaseEvent>,
         completions: CompletionTable, remover: Remover, own: NodeID, incarnation: UInt64,
         metrics: NodeMetrics, watchFeed: WatchFeed, stateGuard: StateGuard, board: StatusBoard,
-        purger: Purger? = nil,
+        purger: Purger? = nil, marks: AppliedMarks? = nil,
         repairPatience: UInt64 = 60_000_000_000, fatal: @escaping @Sendable (String) -> Void
     ) {
         self.stores = stores
@@ -82,6 +83,7 @@ final class Applier: Sendable {
         self.stateGuard = stateGuard
         self.board = board
         self.purger = purger
+        self.marks = marks
         self.repairPatience = repairPatience
         self.fatal = fatal
     }
@@ -282,6 +284,7 @@ final class Applier: Sendable {
             consensus.postRegardless(.persisted(group, through: last.index))
             return true
         }
+        marks?.willApply(last, in: group)
         var rest = entries[...]
         // Of a state that is wrong nothing follows, and nobody is answered from it.
         while !rest.isEmpty, store.trust != .distrusted {
@@ -289,9 +292,15 @@ final class Applier: Sendable {
             let start = monotonicNanoseconds()
             do throws(RecordStoreError) {
                 let changes: ShardChanges
+                var erases: Bool = false
                 (applied, changes) = try store.applySome(
-                    rest, capturing: watchFeed.isWatched(group))
-                if !changes.expunged.isEmpty { purger?.add(store.keyspace) }
+                    rest, capturing: watchFeed.isWatched(group)
+                ) {
+                    erases = true
+                    purger?.add(store.keyspace)
+                }
+                // Again, because a purge may have begun before the commit.
+                if erases { purger?.add(store.keyspace) }
                 // Before any client is answered: what it has been told of is no news to its
                 // watchers.
                 watchFeed.post(changes, of: group)
@@ -318,8 +327,6 @@ final class Applier: Sendable {
         for entry in applied {
             if !entry.auditEvents.isEmpty {
                 AuditLog(logger: stateGuard.logger).applied(entry, in: store.keyspace)
-                // A transfer that is still copying reports its expunges only here.
-                for case .expunged in entry.auditEvents { purger?.add(store.keyspace) }
             }
             switch entry.outcome?.result {
             case .success(.compacted), .success(.retained), .success(.held):

@@ -13,6 +13,7 @@ struct NodeStorage: Sendable {
     let log: ReplicatedLog
     let engine: RocksDBEngine
     let stores: KeyspaceRegistry
+    let marks: AppliedMarks
 
     /// What `open` read from the disk. Only the assembly of the node needs it.
     struct Recovered {
@@ -77,6 +78,7 @@ struct NodeStorage: Sendable {
                     + "does not list; \(Replacement.steps(for: origin.node))")
         }
         directory.removeDiscardedState()
+        let marks = try AppliedMarks(directory: directory.path, logger: logger)
         var mark = try RebuildMark.read(in: directory.path)
         let disputes = try Dispute.read(in: directory.path, keys: directory.keys)
         let (engine, stores) = try openState(
@@ -86,7 +88,8 @@ struct NodeStorage: Sendable {
         for group in disputes.keys { stores[group]?.setTrust(.disputed) }
         try directory.markInitialized()
         return (
-            NodeStorage(directory: directory, log: log, engine: engine, stores: stores),
+            NodeStorage(
+                directory: directory, log: log, engine: engine, stores: stores, marks: marks),
             Recovered(
                 origin: origin, members: members, groups: recovered, replicas: replicas, mark: mark,
                 disputes: disputes)

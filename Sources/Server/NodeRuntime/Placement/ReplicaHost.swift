@@ -114,7 +114,7 @@ final class ReplicaHost: NodeComponent {
         let raft = try GroupSetup.openGroup(
             known, replica: entry.replica, bootstrap: entry.bootstrap,
             store: store,
-            settings: GroupSetup.raftSettings(configuration), directory: storage.directory,
+            settings: GroupSetup.raftSettings(configuration), storage: storage,
             seed: generator.next())
         mailboxes.digests.postRegardless(.forget(group))
         mailboxes.leases.postRegardless(.opened(group))

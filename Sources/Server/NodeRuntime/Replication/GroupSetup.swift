@@ -60,7 +60,7 @@ enum GroupSetup {
     static func openGroups(
         _ configuration: NodeConfiguration, _ origin: ClusterOrigin, replicas: ReplicaList,
         recovered: [GroupID: RecoveredGroup],
-        stores: KeyspaceRegistry, directory: DataDirectory,
+        storage: NodeStorage,
         generator: inout some RandomNumberGenerator
     ) throws(ConfigurationError) -> [RaftGroup] {
         // To a node that joined it is an address book, which does not name it.
@@ -76,17 +76,20 @@ enum GroupSetup {
             }
             groups.append(
                 try openGroup(
-                    known, replica: replica, bootstrap: bootstrap, store: stores[group],
+                    known, replica: replica, bootstrap: bootstrap, store: storage.stores[group],
                     settings: settings,
-                    directory: directory, seed: generator.next()))
+                    storage: storage, seed: generator.next()))
         }
         return groups
     }
 
     static func openGroup(
         _ known: RecoveredGroup, replica: ReplicaID, bootstrap: Configuration, store: RecordStore?,
-        settings: RaftSettings, directory: DataDirectory, seed: UInt64
+        settings: RaftSettings, storage: NodeStorage, seed: UInt64
     ) throws(ConfigurationError) -> RaftGroup {
+        var known: RecoveredGroup = known
+        storage.marks.restore(&known, as: replica)
+        let directory: DataDirectory = storage.directory
         do {
             // A group without records has no state that could lack what the log has let go.
             var restored = try RestoredState(

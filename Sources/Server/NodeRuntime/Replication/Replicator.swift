@@ -61,7 +61,8 @@ final class Replicator: NodeComponent {
                 takeTurn: { [turns = mailboxes.turns] in turns.take() },
                 leases: mailboxes.leases, completions: completions, remover: remover, own: id,
                 incarnation: context.incarnation, metrics: metrics, watchFeed: watchFeed,
-                stateGuard: stateGuard, board: board, purger: purger, fatal: context.fatal)
+                stateGuard: stateGuard, board: board, purger: purger, marks: storage.marks,
+                fatal: context.fatal)
             threads.start("spine-apply") { applier.run() }
         }
         mailboxes.prefetches.start(in: threads) { $0.run($1) }
