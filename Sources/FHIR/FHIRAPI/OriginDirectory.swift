@@ -38,7 +38,7 @@ package struct OriginDirectory: Sendable {
         repeat {
             let revision = store.revision(of: .system)
             hasFailed = false
-            guard revision != seen, store.clusterLevel >= .three else { continue }
+            guard revision != seen else { continue }
             let listed = await store.value(.probe(linearizable: false), context) { reader in
                 Result { try reader.range(RangeRequest(range: .prefix(Self.prefix))).records }
             }

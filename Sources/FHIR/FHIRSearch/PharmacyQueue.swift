@@ -16,7 +16,7 @@ package struct PharmacyQueue {
         case expired
         /// For these two, the time is that of the last check.
         case failed, suspended
-        /// It is ready, and goes before the others. No term has this reason. Cluster level 5.
+        /// It is ready, and goes before the others. No term has this reason.
         case urgent
     }
 

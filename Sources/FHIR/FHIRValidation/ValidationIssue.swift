@@ -20,7 +20,7 @@ package struct ValidationIssue: Equatable, Sendable, CustomStringConvertible {
     package var location: String
     /// The cause and the remedy. It can quote the resource, so do not write it to a log.
     package var message: String
-    /// A warning that `$validate` reports as an error. Release 0.2.0 stored such resources, so writes still do.
+    /// A warning that `$validate` reports as an error. Stored resources may have it, so writes accept it.
     package var isTolerated = false
 
     /// As `$validate` reports it.

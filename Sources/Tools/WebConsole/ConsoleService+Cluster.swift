@@ -62,7 +62,7 @@ extension ConsoleService {
     ) -> JSONValue {
         let member = seat.member
         let state = report?.membership.member(member.id)
-        // Learners are not asked by `zones`, and members of release 0.1.0 send no probes.
+        // Learners are not asked by `zones`.
         let isReachable =
             seat.answers || progress.map { $0.silence <= MemberProgress.silenceMax } == true
         var lag = JSONObject()

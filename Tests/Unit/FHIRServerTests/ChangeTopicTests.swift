@@ -252,8 +252,6 @@ extension JSONValue {
             }
             try await fhir.with("user/Subscription.cu").expect("403 " + Self.put("Flag"))
             #expect(try await fhir.get("metadata").says("urn:spine:topic:changes"))
-            fhir.service.setClusterLevel(.four)
-            #expect(try await fhir.run(Self.put("Flag")).says("needs cluster level 5"))
         }
     }
 }

@@ -7,7 +7,7 @@ import NHSRecords
 import RecordModel
 import Testing
 
-/// Definitions and Groups that release 0.3.0 treats differently.
+/// Definitions that earlier releases stored, and that a write would now refuse.
 @Suite struct EarlierReleaseTests {
     private static func definition(_ expression: String, _ bases: [String], type: String = "token")
         -> JSONValue
@@ -71,17 +71,5 @@ import Testing
             }.map { "\(known.url): \($0)" }
         }
         #expect(refused == [])
-    }
-
-    @Test func belowLevelFourAPastMemberIsNotExported() async throws {
-        try await withFHIR { fhir in
-            fhir.service.setClusterLevel(.three)
-            try await fhir.store(
-                "Patient/a\nPatient/b\nGroup/g 'member':[{'entity':{'reference':'Patient/a'}},{'entity':{'reference':'Patient/b'},'period':{'end':'1960'}}]"
-            )
-            #expect(try await fhir.exported("Group/g/$export") == "a g")
-            try await fhir.expect("400 GET Group/g/$export?patient=Patient/b\n204 DELETE Patient/a")
-            #expect(try await fhir.exported("Group/g/$export") == "")
-        }
     }
 }

@@ -5,7 +5,7 @@ import Testing
 
 @testable import FHIRDatabase
 
-/// The expected bytes are in the formats of release 0.4.0, whose members exchange tokens with this build.
+/// The expected bytes are in the formats of release 0.5.0, whose members exchange tokens with this build.
 @Suite struct PageTokenTests {
     private static let after = Search.Cursor.after(
         VersionPosition(revision: Revision(8), subRevision: 2))
@@ -69,8 +69,5 @@ import Testing
         #expect(next.previous(count: 10, offsetMax: 5)?.onlyCursor == .offset(5))
         #expect(next.previous(count: 10, offsetMax: 4) == nil)
         #expect(here.previous(count: 10, offsetMax: 0)?.onlyCursor == .offset(0))
-        #expect(next.forLevelTwo(isByPosition: true).offset == nil)
-        #expect(next.forLevelTwo(isByPosition: true).onlyCursor == Self.after)
-        #expect(next.forLevelTwo(isByPosition: false).onlyCursor == .offset(15))
     }
 }

@@ -85,8 +85,6 @@ import Testing
                     event.hasPrefix(name == "merge" ? "write $merge 200" : "write $unmerge 200"))
                 #expect(event.contains("@ada @ben"))
             }
-            admin.service.setClusterLevel(.three)
-            try await admin.expect("503 \(Self.merge("ada", "ben"))")
         }
     }
 }

@@ -546,15 +546,6 @@ private struct PatientTopic: TopicProvider {
         }
     }
 
-    @Test func aTopicNeedsClusterLevelThree() async throws {
-        try await withHooks { fhir in
-            fhir.service.setClusterLevel(.two)
-            let reply = try await fhir.put("Subscription/s", events)
-            #expect(reply.status == 503 && reply.issue.diagnostics?.contains("level 3") == true)
-            #expect(try await !fhir.hasCursor())
-        }
-    }
-
     @Test func aChangeWhosePreviousVersionWasErasedIsAnError() async throws {
         try await withHooks { fhir in
             try await fhir.store("Patient/9990000018 'deceasedDateTime':'2020-01-01'")

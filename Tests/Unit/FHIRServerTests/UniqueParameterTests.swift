@@ -229,9 +229,6 @@ import Testing
             try await admin.expect(
                 "422 " + Self.define("'type':'date','expression':'Patient.birthDate'"))
             try await admin.with("system/SearchParameter.cruds").expect("403 " + Self.define())
-            admin.service.setClusterLevel(.two)
-            try await admin.expect("422 " + Self.define())
-            admin.service.setClusterLevel(.three)
             try await admin.expect("201 \(Self.define())\n201 \(Self.put("hidden", "1"))")
             let shadow = Self.define(unique: "false").replacing(
                 "PUT SearchParameter/u", with: "POST SearchParameter")

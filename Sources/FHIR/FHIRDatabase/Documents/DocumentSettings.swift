@@ -52,7 +52,7 @@ package struct NamedDocument: Sendable {
 
 extension Database {
     /// nil if new content stays in its record.
-    package var documents: DocumentSettings? { clusterLevel >= .five ? settings.documents : nil }
+    package var documents: DocumentSettings? { settings.documents }
 
     /// The bucket's address and its own message are for the operator, who has them in the log.
     ///

@@ -27,13 +27,13 @@ package struct ExportJob: Sendable {
     package var owner: String?
     /// In a partitioned base, the revisions of all partitions in their order. Each has its own copy of the job.
     var revisions: [Revision] = []
-    /// The Patients that merges linked to the exported ones at kick-off. It needs cluster level 4.
+    /// The Patients that merges linked to the exported ones at kick-off.
     var linked: [String] = []
-    /// It also has the late revisions of `time` above each revision. It needs cluster level 4.
+    /// It also has the late revisions of `time` above each revision.
     var isAtMoment = false
-    /// A Group's members count only within their periods. Checkpoints count patients, so it needs cluster level 4.
+    /// A Group's members count only within their periods. Checkpoints count patients, so a job that was stored without it stays so.
     var usesPeriods = false
-    /// The views of `$sql-export`, in the first partition's copy. It needs cluster level 5.
+    /// The views of `$sql-export`, in the first partition's copy.
     package var views: JSONValue?
 
     package var key: Bytes { Self.keyPrefix + id.utf8 }

@@ -12,7 +12,7 @@ package struct HoldPage: Sendable {
     package var next: (partition: Int, after: Bytes)?
 }
 
-/// Places, lists and clears recovery holds. Each call needs cluster level 4, and may be repeated.
+/// Places, lists and clears recovery holds. Each call may be repeated.
 extension Database {
     /// - Parameter partition: in which the lost writes were made.
     package func placeHolds(_ holds: [RecoveryHold], in partition: Int = PartitionLayout.first)
@@ -59,10 +59,6 @@ extension Database {
     }
 
     private func checkHoldCall(_ partition: Int) throws(FHIRFailure) {
-        guard clusterLevel >= .four else {
-            throw FHIRFailure(
-                422, .notSupported, "Holds need cluster level 4 (spinectl upgrade status)")
-        }
         guard layout.all.contains(partition) else {
             throw FHIRFailure(400, .value, "The base has no partition \(partition)")
         }

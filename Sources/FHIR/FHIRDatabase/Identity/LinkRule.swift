@@ -97,12 +97,9 @@ struct LinkRule: Sendable {
     {
         // The recovery has brought back the marks of the original write, without those that were reviewed.
         guard writes.liftsHoldsOf == nil else { return "" }
-        let marks: [RecoveryHold] = try await db.separationMarks(
+        writes.separations += try await db.separationMarks(
             for: change.id, of: person, isDeletion: change.isDeletion)
-        writes.separations += marks
-        return marks.isEmpty
-            ? ". " + Database.unmarkedWarning
-            : ". GET Patient/\(change.id)/$merge-review lists the marked records"
+        return ". GET Patient/\(change.id)/$merge-review lists the marked records"
     }
 
     private var isEnforced: Bool { db.access.policy.mode == .enforced }

@@ -82,7 +82,6 @@ package struct MergeReview: Sendable {
 
     /// Tells of the marks that the committed undo has placed.
     mutating func noteMarks(in db: Database) async {
-        guard db.clusterLevel >= .five else { return warnings.append(Database.unmarkedWarning) }
         let list: String = "GET Patient/\(source)/$merge-review"
         if (try? await db.marks(.mergePending, on: source))?.isEmpty != true {
             warnings.append(

@@ -49,7 +49,7 @@ extension Nominations: WireValue {
 }
 
 extension Database {
-    /// One linearizable read of the registry. Needs cluster level 4.
+    /// One linearizable read of the registry.
     package func nominations(of pharmacy: String, after cursor: String?) async throws(FHIRFailure)
         -> Nominations
     {

@@ -27,10 +27,6 @@ package struct PatientMerge: Sendable {
     ) async throws {
         // The commit would refuse it too, but a preview has none.
         try Self.admit(to: db, for: from.id)
-        guard db.clusterLevel >= .four else {
-            throw FHIRFailure(
-                .unavailable(reason: "merging needs cluster level 4 (spinectl upgrade status)"))
-        }
         if !(from.identifiers + into.identifiers).isEmpty {
             try db.access.require(.all(.search, of: "Patient"))
         }

@@ -8,26 +8,21 @@ struct RemoteRegistry: Sendable {
     private let owner: RecordOwner
     private let name: String
 
-    /// nil if the base's own Patients stand for the registry. Below cluster level 4 they always do.
+    /// nil if the base's own Patients stand for the registry.
     init?(_ db: Database) {
-        guard let remote = db.services.remoteRegistry, db.clusterLevel >= .four else { return nil }
+        guard let remote = db.services.remoteRegistry else { return nil }
         (self.db, owner, name) = (db, remote.owner, remote.base)
     }
 
     /// One linearizable read.
     ///
-    /// - Parameter withDetails: has no effect below cluster level 5.
     /// - Throws: 503 if the registry's base does not respond.
     func identities(of numbers: Set<String>, withDetails: Bool = false) async throws(FHIRFailure)
         -> RegistryReads.Known
     {
         let call = IdentityCall(numbers: Array(numbers))
-        let found: RegistryReads.Known
-        if withDetails, db.clusterLevel >= .five {
-            found = try await send(DetailedIdentityCall(plain: call)).known
-        } else {
-            found = try await send(call)
-        }
+        let found: RegistryReads.Known =
+            try await withDetails ? send(DetailedIdentityCall(plain: call)).known : send(call)
         guard db.holdMode == .passed else { return found }
         return found.mapValues { identity in
             var stored = identity

@@ -126,8 +126,3 @@ extension Database {
         try await router.execute(txn, in: self)
     }
 }
-
-extension Database {
-    /// Members of release 0.3.0 cannot serve the registry or its events from a partitioned base.
-    package var canHoldRegistry: Bool { router.agreement(in: self) != .unavailable }
-}

@@ -24,7 +24,6 @@ protocol PartitionRouter: AnyObject, Sendable {
     var definitionLease: DefinitionLease? { get }
     /// nil if writes with the same criteria need not take turns.
     var criteriaQueue: CriteriaQueue? { get }
-    func agreement(in db: Database) -> PartitionAgreement
 
     // MARK: Partitions
 
@@ -74,17 +73,7 @@ protocol PartitionRouter: AnyObject, Sendable {
     // MARK: Stored formats
 
     /// Adds the revision of each partition to a job, if its format has them.
-    func addCut(_ revisions: [Revision], isAtMoment: Bool, to job: inout ExportJob)
+    func addCut(_ revisions: [Revision], to job: inout ExportJob)
     /// nil if the cursor's `createRevision` serves as its epoch.
     func storedEpoch(of cursor: SubscriptionCursor) -> Revision?
-}
-
-/// How the partitions of a base come to show one state.
-enum PartitionAgreement {
-    /// One Raft group holds everything.
-    case inherent
-    /// By moments and transactions across groups, from cluster level 4.
-    case byMoments
-    /// Members of release 0.3.0 may be present, which read and write each partition by itself.
-    case unavailable
 }

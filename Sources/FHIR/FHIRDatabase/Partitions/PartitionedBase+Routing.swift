@@ -10,10 +10,6 @@ extension PartitionedBase: PartitionRouter {
     var definitionLease: DefinitionLease? { definitions }
     var criteriaQueue: CriteriaQueue? { criteria }
 
-    func agreement(in db: Database) -> PartitionAgreement {
-        db.clusterLevel >= .four ? .byMoments : .unavailable
-    }
-
     func replica(of partition: Int, in db: Database) async -> Partition? {
         guard case .here(let records, let caches) = await locate(partition, true) else {
             return nil
@@ -122,8 +118,8 @@ extension PartitionedBase: PartitionRouter {
 
     // MARK: Stored formats
 
-    func addCut(_ revisions: [Revision], isAtMoment: Bool, to job: inout ExportJob) {
-        (job.revisions, job.isAtMoment) = (revisions, isAtMoment)
+    func addCut(_ revisions: [Revision], to job: inout ExportJob) {
+        (job.revisions, job.isAtMoment) = (revisions, true)
     }
 
     func storedEpoch(of cursor: SubscriptionCursor) -> Revision? { cursor.epoch }

@@ -52,7 +52,7 @@ package final class PartitionedBase: Sendable {
         definitions = DefinitionLease(lease: definitionLease)
     }
 
-    /// The partitions by number, with the current `FHIRCaller` as the author of writes. Needs cluster level 4.
+    /// The partitions by number, with the current `FHIRCaller` as the author of writes.
     package var groups: any GroupTransport { transport() }
 
     /// Whether this member has seen the marker stored.

@@ -15,8 +15,6 @@ final class SinglePartition: PartitionRouter {
     var definitionLease: DefinitionLease? { nil }
     var criteriaQueue: CriteriaQueue? { nil }
 
-    func agreement(in db: Database) -> PartitionAgreement { .inherent }
-
     func replica(of partition: Int, in db: Database) -> Partition? { db.replica }
 
     func shownNumber(of partition: Int) -> Int? { nil }
@@ -115,7 +113,7 @@ final class SinglePartition: PartitionRouter {
     // MARK: Stored formats
 
     /// `ExportJob.revision` is the whole cut.
-    func addCut(_ revisions: [Revision], isAtMoment: Bool, to job: inout ExportJob) {}
+    func addCut(_ revisions: [Revision], to job: inout ExportJob) {}
 
     func storedEpoch(of cursor: SubscriptionCursor) -> Revision? { nil }
 }

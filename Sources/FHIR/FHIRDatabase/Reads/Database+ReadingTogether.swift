@@ -35,11 +35,8 @@ extension Database {
             return await reads(db)
         }
         do {
-            switch router.agreement(in: self) {
-            case .inherent: return try await readAtRevision(write?.revision, anew)
-            case .byMoments: return try await readAtMoment(after: write, rehearsed, anew)
-            case .unavailable: return await reads(self)
-            }
+            guard readsAtMoments else { return try await readAtRevision(write?.revision, anew) }
+            return try await readAtMoment(after: write, rehearsed, anew)
         } catch {
             audit?.revert(to: notes)
             guard let lost = error as? GroupUnavailable else { throw FHIRFailure(wrapping: error) }
@@ -94,15 +91,14 @@ extension Database {
     private func readAtNewMoment<Value>(_ first: ReadNeeds, _ reads: (Database) async -> Value)
         async throws -> Value
     {
-        let isOrdered: Bool = clusterLevel >= .five
-        var (wanted, renewalsLeft, mayBeProvisional) = (first, Self.renewalsMax, isOrdered)
+        var (wanted, renewalsLeft, mayBeProvisional) = (first, Self.renewalsMax, true)
         // Each further run has more needs, follows the provisional one, or uses up a renewal.
         while true {
             let isProvisional: Bool =
                 mayBeProvisional && wanted.partitions.count > 1 && !wanted.readsBeyondViews
             let (value, needs): (Value, ReadNeeds) = try await partitioned.groups.atOneMoment(
                 of: wanted.partitions.sorted().map { UInt32($0) },
-                reading: isOrdered && !isProvisional ? .everything : nil,
+                reading: isProvisional ? nil : .everything,
                 endsMillisecond: wanted.endsMillisecond
             ) { time in
                 var start: PartitionSnapshot = snapshot(

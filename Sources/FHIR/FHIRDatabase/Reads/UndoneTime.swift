@@ -98,8 +98,6 @@ extension Database {
 
     /// The time was undone only if it follows the last restored write of every partition, so one call usually settles it.
     private func lastRestoredWrite(ifUndone time: Int) async throws(FHIRFailure) -> Int? {
-        let agreement: PartitionAgreement = router.agreement(in: self)
-        guard agreement != .unavailable else { return nil }
         var last = 0
         for partition in layout.all {
             do throws(FHIRFailure) {
@@ -108,7 +106,7 @@ extension Database {
                 last = max(last, own)
             } catch {
                 // The request may not need this partition.
-                guard agreement == .byMoments, error.status == 503 else { throw error }
+                guard readsAtMoments, error.status == 503 else { throw error }
             }
         }
         return last > 0 ? last : nil

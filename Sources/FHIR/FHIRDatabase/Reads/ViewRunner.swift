@@ -305,9 +305,9 @@ struct ViewRunner: Sendable {
         async throws(FHIRFailure) -> Int
     {
         func widened(_ lookup: Lookup) -> Lookup {
-            guard let key = rounds.options.hints.withBundle, lookup == .record(key),
-                db.clusterLevel >= .four
-            else { return lookup }
+            guard let key = rounds.options.hints.withBundle, lookup == .record(key) else {
+                return lookup
+            }
             return .recordAndBundle(key)
         }
         var bytes = 0

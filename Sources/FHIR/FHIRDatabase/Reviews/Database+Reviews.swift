@@ -97,7 +97,6 @@ extension Database {
 
     /// Call it after a resource is erased. The list of an erased Patient is left to the other people of its merge.
     func endReview(ofErased type: String, _ id: String) async throws(FHIRFailure) {
-        guard clusterLevel >= .five else { return }
         let record: String = "\(type)/\(id)"
         let people = Set(try await marks(beside: record).flatMap(\.linked))
         if !people.isEmpty { try await end([record], listedUnder: people.sorted()) }
@@ -178,11 +177,6 @@ extension Database {
     /// The list names records that the policy may hide, so it is for those who may merge.
     private func admitReviewer() throws(FHIRFailure) {
         try PatientMerge.admit(to: self, for: nil)
-        guard clusterLevel < .five else { return }
-        throw FHIRFailure(
-            422, .notSupported,
-            "Reviews of merges need cluster level 5 (spinectl upgrade status). Below it nothing is marked"
-        )
     }
 
     private func noteReview(of records: Set<String>, patients: Set<String>) {

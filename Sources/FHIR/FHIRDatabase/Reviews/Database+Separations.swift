@@ -15,8 +15,6 @@ import Threading
 extension Database {
     /// Versions of a Patient that are searched for its merge. Beyond them, the review covers all time.
     static let mergeVersionsMax = 1_000
-    static let unmarkedWarning: String =
-        "Nothing was marked for review, because that needs cluster level 5 (spinectl upgrade status)"
 
     /// When a Patient's link was added, and its content before that; nil if the history does not show it.
     func mergeStart(of id: String) async throws(FHIRFailure) -> (
@@ -37,13 +35,12 @@ extension Database {
         return nil
     }
 
-    /// The marks of step 1, for a write of one of a person's Patients; none below cluster level 5.
+    /// The marks of step 1, for a write of one of a person's Patients.
     ///
     /// - Parameter isDeletion: it also cuts the links to that Patient, and frees its NHS numbers.
     func separationMarks(for id: String, of person: PatientIdentity, isDeletion: Bool)
         async throws(FHIRFailure) -> [RecoveryHold]
     {
-        guard clusterLevel >= .five else { return [] }
         let key: Bytes = KeptResource.key("Patient", id)
         let stored: RecordVersion? = try await anonymous.lastVersion(of: key)
         var (names, since): (Set<String>, UInt64) = (Set(person.ids), .max)
@@ -59,7 +56,7 @@ extension Database {
     /// The marks of step 1 for an erasure. It can have no other writes with it, so they are placed first.
     func separationMarks(forErasing id: String) async throws(FHIRFailure) -> [RecoveryHold] {
         // A replay gets its marks from the recovery.
-        guard holdMode != .passed, clusterLevel >= .five else { return [] }
+        guard holdMode != .passed else { return [] }
         let found: PatientIdentity?
         do throws(FHIRFailure) {
             found = try await anonymous.withView { try $0.patientRecords.identity(ofPatient: id) }
@@ -163,7 +160,7 @@ extension Database {
         }
         // The registry's base cannot stop this write, so a separation may have overtaken it and listed the records already.
         guard let name = writes.mergedInRegistry.first, let key = writes.resources.first?.key,
-            let registry = services.remoteRegistry, clusterLevel >= .five
+            let registry = services.remoteRegistry
         else { return nil }
         do throws(FHIRFailure) {
             guard let person = try await anonymous.identity(of: name),

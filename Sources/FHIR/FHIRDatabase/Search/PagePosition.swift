@@ -9,13 +9,12 @@ struct PagePosition: Sendable {
     var revisions: [Int: Revision] = [:]
     /// Of the partitions that have more results. Without any, the page starts at `offset`.
     var cursors: [Int: Search.Cursor] = [:]
-    /// The number of results before the page; nil if that is unknown.
+    /// The number of results before the page; nil in a history.
     var offset: Int?
     /// The time of the first page, for the prefix `ap`, in microseconds since 1970.
     var now = 0
     /// CRC-32C of the parameters that select the resources. Only a token with a checksum carries it.
     var query: UInt32 = 0
-    /// Needs cluster level 4.
     var moments: PartitionSnapshot.Moments?
 
     var snapshot: PartitionSnapshot {
@@ -39,15 +38,6 @@ struct PagePosition: Sendable {
         var previous = self
         (previous.cursors, previous.offset) = ([:], max(0, offset - count))
         return previous
-    }
-
-    /// Below cluster level 3, a member of release 0.2.0 may get the token. It reads only a cursor without an offset for
-    /// the order of positions, and only an offset for other orders.
-    func forLevelTwo(isByPosition: Bool) -> PagePosition {
-        guard offset != nil else { return self }
-        var older = self
-        if isByPosition { older.offset = nil } else { older.cursors = [:] }
-        return older
     }
 
     func token(_ binding: PageToken.Binding) -> String {

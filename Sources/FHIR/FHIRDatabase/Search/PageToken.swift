@@ -11,7 +11,7 @@ import RecordModel
 /// Invariants:
 /// 1. A token with a checksum names no partition but the first, and no moment.
 /// 2. A token with a digest has a `snapshot` position.
-/// 3. The bytes of both forms are those of release 0.4.0, because any member may get a token in a rolling upgrade.
+/// 3. The bytes of both forms are those of the previous release, because any member may get a token in a rolling upgrade.
 struct PageToken: Sendable {
     /// Ties a token to its request, and selects its form.
     enum Binding: Sendable {
@@ -84,7 +84,7 @@ struct PageToken: Sendable {
 
     private static func bytes(of start: PagePosition, sealedFor request: String) -> Bytes {
         var wire = ByteWriter()
-        // Release 0.3.0 keeps the total in the fifth field.
+        // The fifth field is unused.
         wire.put(start.revisions, start.cursors, start.offset ?? 0, start.now, Int?.none)
         start.moments?.write(to: &wire)
         return ContinuationToken.seal(wire.bytes, for: Bytes(request.utf8))
@@ -147,7 +147,7 @@ struct PageToken: Sendable {
             writer.write(revision.rawValue)
             writer.write(Int64(position.now))
             writer.write(position.query)
-            // Releases up to 0.3.0 keep the total here, and count again if it is -1.
+            // This field is unused.
             writer.write(Int64(-1))
             switch position.onlyCursor {
             case .after(let last):
@@ -197,7 +197,7 @@ struct PageToken: Sendable {
             let (now, query) = (
                 try reader.read(Int64.self, "now"), try reader.read(UInt32.self, "query")
             )
-            _ = try reader.read(Int64.self, "total")
+            _ = try reader.read(Int64.self, "unused")
             let last =
                 version != offsetVersion
                 ? Revision(try reader.read(Int64.self, "last")) : nil

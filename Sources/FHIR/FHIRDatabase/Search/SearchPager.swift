@@ -35,10 +35,10 @@ struct SearchPager {
     ///
     /// - Parameters:
     ///   - here: the page's own position, with the revisions that were read.
-    ///   - offsetMax: the largest offset of a link to the previous page; nil for no such link.
+    ///   - offsetMax: the largest offset of a link to the previous page.
     ///   - count: counts all matches. It is called only if `wantsCount` is true.
     func finish(
-        _ page: inout SearchsetPage, at here: PagePosition, next: PagePosition?, offsetMax: Int?,
+        _ page: inout SearchsetPage, at here: PagePosition, next: PagePosition?, offsetMax: Int,
         binding: @autoclosure () -> PageToken.Binding, count: () throws -> Int
     ) rethrows {
         let paging: Paging = asked.paging
@@ -61,9 +61,7 @@ struct SearchPager {
                     for: CountedTotals.Key(db.access, asked, ignoring: page.ignored, at: here))
             }
         }
-        if !isCountOnly, let offsetMax,
-            let previous = here.previous(count: paging.count, offsetMax: offsetMax)
-        {
+        if !isCountOnly, let previous = here.previous(count: paging.count, offsetMax: offsetMax) {
             page.previous = (previous.token(binding()), min(paging.count, here.offset ?? 0))
         }
     }

@@ -189,15 +189,14 @@ struct Searcher: Sendable {
         let start: PagePosition? = try asked.paging.token.map { token throws(FHIRFailure) in
             try PagePosition(token: token, .checksum(ofPath: asked.path), in: db)
         }
-        let level = db.clusterLevel
         return try await db.replica.withView(
             base: asked.base, at: start?.revisions[PartitionLayout.first], isOptimistic: true
         ) { view in
-            var page = try plainPage(asked, from: start, level, view)
+            var page = try plainPage(asked, from: start, view)
             if let probe {
                 page.notices += WithheldProbe.notices(
                     try? view.unscreened {
-                        try probe.searcher.plainPage(probe.request, from: nil, level, view)
+                        try probe.searcher.plainPage(probe.request, from: nil, view)
                     })
             }
             return page
@@ -205,8 +204,7 @@ struct Searcher: Sendable {
     }
 
     private func plainPage(
-        _ asked: SearchsetRequest, from start: PagePosition?, _ level: ClusterLevel,
-        _ view: SearchView
+        _ asked: SearchsetRequest, from start: PagePosition?, _ view: SearchView
     ) throws -> SearchsetPage {
         let (paging, selecting) = (asked.paging, asked.selecting)
         if asked.explains { try Self.checkMayExplain(view) }
@@ -230,17 +228,16 @@ struct Searcher: Sendable {
         let shown = result.matches.count
         let here = PagePosition(
             revisions: [PartitionLayout.first: view.revision],
-            offset: start == nil ? paging.offset : start?.offset, now: Int(view.now), query: query)
+            offset: start?.offset ?? paging.offset, now: Int(view.now), query: query)
         var next: PagePosition?
         if let page, let cursor = page.next {
             next = here.advanced(by: page.matches.count, to: [PartitionLayout.first: cursor])
-            if level < .three { next = next?.forLevelTwo(isByPosition: search.isByPosition) }
         }
         let pager = SearchPager(
             asked, from: here, isCountOnly: isCountOnly, ignoring: result.ignored, in: db)
         try pager.finish(
             &result, at: here, next: next,
-            offsetMax: level >= .three ? db.limits.search.offsetMax : nil,
+            offsetMax: db.limits.search.offsetMax,
             binding: .checksum(ofPath: asked.path)
         ) {
             max(

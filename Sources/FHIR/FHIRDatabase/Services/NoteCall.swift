@@ -68,7 +68,6 @@ extension NoteCall {
 }
 
 extension Database {
-    /// Needs cluster level 4.
     ///
     /// - Parameter name: without spaces.
     /// - Returns: the notes that the name had before.

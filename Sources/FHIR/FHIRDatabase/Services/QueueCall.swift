@@ -56,7 +56,6 @@ extension PharmacyQueue.Entry: WireValue {
     }
 }
 
-/// Both need cluster level 4.
 extension Database {
     /// The first page of the ready entries: the urgent ones under `urgent`, and the others under nil.
     ///

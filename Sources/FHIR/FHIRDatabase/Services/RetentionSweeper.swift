@@ -58,7 +58,7 @@ package struct RetentionSweeper: Sendable {
     }
 
     private func round(_ kinds: [Kind], _ passes: inout [Kind: Pass]) async throws {
-        var hasMore = partition.db.clusterLevel >= .four
+        var hasMore = true
         while hasMore, partition.records.status.isLeader {
             let start = ContinuousClock.now
             let isServing = try await partition.withReader(linearizable: false) {

@@ -33,7 +33,7 @@ package struct ServiceCaller: Sendable {
     /// nil if the server does not have that service.
     package func base(of owner: RecordOwner) -> String? { db.settings.serviceBases[owner] }
 
-    /// Runs `ServiceRules.respond` on a replica of the base's first partition, or of each. Needs cluster level 5.
+    /// Runs `ServiceRules.respond` on a replica of the base's first partition, or of each.
     package func send(_ request: Bytes, to owner: RecordOwner, inEachPartition: Bool = false)
         async throws(FHIRFailure) -> [Bytes]
     {

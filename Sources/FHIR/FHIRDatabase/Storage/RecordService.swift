@@ -127,7 +127,7 @@ package struct AppliedTxn: Sendable {
     /// Stamp of its log entry: the timestamp of every version it wrote.
     package var timestamp: HybridTimestamp
     package var result: TxnResult
-    /// Set if it has succeeded in a partitioned base, from cluster level 4. `revision` is that of its first resource.
+    /// Set if it has succeeded in a partitioned base. `revision` is that of its first resource.
     var parts: AppliedParts?
     /// It has failed, and a `UniqueFence` stands in its way.
     var hadOldParameters = false

@@ -103,18 +103,6 @@ package struct Conditions: Sendable {
             let again = try await partitionedMatches(type, items, identity: identity)
             return again.record?.key == record?.key ? again.stillAll : nil
         }
-        if record == nil {
-            // Neither the order of the criteria nor the caller may decide where the exclusion is kept.
-            let sorted = items.sorted { ($0.name, $0.value) < ($1.name, $1.value) }
-            let anyone = db.anonymous
-            stillAll.exclusion = Exclusion(
-                names: [Bytes("\(type)?\(PercentCoding.encode(sorted))".utf8)],
-                keptIn: anyone.leadPartition(.type(type), sorted)
-            ) { () throws(FHIRFailure) in
-                try await partitionedMatches(type, items, identity: identity).record
-                    == nil
-            }
-        }
         return Matches(record: record, stillAll: stillAll, mayBeHeld: search.hasWithheld)
     }
 

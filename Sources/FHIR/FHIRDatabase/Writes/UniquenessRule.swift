@@ -16,7 +16,6 @@ struct Uniqueness: Sendable {
     /// In a partitioned base: the revisions at which the partitions were read, and `UniquenessCheck.keptVersions`.
     var revisions: [Int: Revision]?
     var keptVersions: [Bytes: Revision] = [:]
-    var exclusion: Exclusion?
     /// Set if the write may change the parameters.
     var marker: PutRequest?
     /// The new parameters whose stored resources the view has not compared, and the guards of their survey.
@@ -32,7 +31,6 @@ struct Uniqueness: Sendable {
             "the guards of unique values have the revisions \(guards.map(\.since))")
         precondition(!outdatesCriteria, "a write with a duplicate would be applied")
         writes.compares += parameters.compares
-        if let exclusion { writes.exclusions.append(exclusion) }
         if let since = guards.first?.since {
             let common = WriteGuard(since: since, criteria: [], derived: guards)
             writes.guards.append(revisions.map(common.spread) ?? common)
@@ -68,9 +66,7 @@ struct UniquenessRule: Sendable {
         do {
             return try await check(writes, adding: definitions, to: known)
         } catch {
-            guard error.code == .duplicate,
-                try await !writes.guards.compactMap(\.exclusion).areFree()
-            else { throw error }
+            guard error.code == .duplicate, try await hasNewMatch(writes) else { throw error }
             return Uniqueness(parameters: UniqueParameters(), outdatesCriteria: true)
         }
     }
@@ -90,7 +86,8 @@ struct UniquenessRule: Sendable {
             if inFirst != nil || !usesCopy { result.parameters = try UniqueParameters(view) }
             let current = result.parameters.all
             let added = UniqueParameter.added(by: definitions, to: current)
-            for unique in added { try checkMayAdd(unique) }
+            // Any expression can be tested for duplicates, and the outcome tells of every resource.
+            for unique in added { try db.access.require(.all(.search, of: unique.type)) }
             if let taken = (current + added).first(where: {
                 definitions.contains(where: $0.isShadowed)
             }) {
@@ -116,11 +113,6 @@ struct UniquenessRule: Sendable {
                 return result
             }
             (result.guards, result.keptVersions) = (check.guards, check.keptVersions)
-            if !check.gainedValues.isEmpty {
-                result.exclusion = Exclusion(names: Array(check.gainedValues)) {
-                    () throws(FHIRFailure) in try await !self.check(writes).outdatesCriteria
-                }
-            }
             result.unsurveyed = check.unsurveyed
             return result
         }
@@ -158,14 +150,12 @@ struct UniquenessRule: Sendable {
         return try await db.router.uniqueMarker(in: db) != checked.parameters.marker
     }
 
-    private func checkMayAdd(_ unique: UniqueParameter) throws(FHIRFailure) {
-        // Any expression can be tested for duplicates, and the outcome tells of every resource.
-        try db.access.require(.all(.search, of: unique.type))
-        guard db.clusterLevel >= .three else {
-            throw FHIRFailure(
-                422, .notSupported,
-                "A unique parameter needs cluster level 3 (spinectl upgrade status)")
+    /// Whether criteria that found nothing in a partitioned base now have a match.
+    private func hasNewMatch(_ writes: WriteSet) async throws(FHIRFailure) -> Bool {
+        for criteria in writes.guards where criteria.foundNothing {
+            if try await criteria.renewed?() == nil { return true }
         }
+        return false
     }
 
     private func failure(_ duplicate: UniquenessCheck.Duplicate, _ writes: WriteSet) -> FHIRFailure

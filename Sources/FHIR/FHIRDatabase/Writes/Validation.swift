@@ -175,12 +175,6 @@ package struct Validation: Sendable {
         for type in UnindexedParameters(definedBy: [resource.tree]).types.sorted() {
             // It takes a search away from every client of the type.
             try db.access.require(.all(.update, of: type))
-            guard db.clusterLevel >= .four else {
-                throw resource.located(
-                    FHIRFailure(
-                        422, .notSupported,
-                        "An unindexed parameter needs cluster level 4 (spinectl upgrade status)"))
-            }
         }
         if let problem = Parameter.problem(withDefinition: .object(resource.tree)) {
             throw resource.located(

@@ -7,7 +7,7 @@ import RecordModel
 package struct WriteSet: Sendable {
     /// Each is enforced with the write, or the write is rejected.
     package var compares: [Compare] = []
-    /// `Precondition`s on records that were only read. Below cluster level 4, one in another partition is checked just before the write.
+    /// `Precondition`s on records that were only read.
     package var observed: [Compare] = []
     /// Their results come first.
     package var deletions: [Bytes] = []
@@ -41,8 +41,6 @@ package struct WriteSet: Sendable {
     var separations: [RecoveryHold] = []
     /// The NHS numbers of its patient, if the registry in another base has merged several.
     package var mergedInRegistry: [String] = []
-    /// For unique values in a partitioned base.
-    var exclusions: [Exclusion] = []
     var uniqueFence: UniqueFence?
     /// For a replay: each key's original revision. The writes pass all recovery holds, and lift those of that revision.
     package var liftsHoldsOf: [Bytes: Revision]?
@@ -125,14 +123,15 @@ package struct WriteGuard: Sendable {
     package var derived: [DerivedGuard] = []
     /// In a partitioned base, in place of the above: the guard for each partition that was read.
     var byPartition: [Int: WriteGuard] = [:]
-    /// In a partitioned base, if nothing matched.
-    var exclusion: Exclusion?
     /// In a partitioned base: the key of the resource that matched.
     var match: Bytes?
     /// Claims and markers that would lead to a further partition. None may appear in those of `byPartition`.
     var directory: Set<KeyRange> = []
     /// In a partitioned base: evaluates the criteria again, and gives nil if their match is another.
     var renewed: (@Sendable () async throws(FHIRFailure) -> WriteGuard?)?
+
+    /// In a partitioned base: the criteria had no match.
+    var foundNothing: Bool { renewed != nil && match == nil }
 
     /// The revision at which each partition was read.
     var revisions: [Int: Revision] {

@@ -87,7 +87,7 @@ extension RecordReader {
     }
 }
 
-/// Both are sent as entries of `elsewhere` that earlier releases disregard.
+/// Both are sent as entries of `elsewhere`.
 extension Lookup.Reply {
     /// The partition that replies has holds.
     package var hasHolds: Bool {

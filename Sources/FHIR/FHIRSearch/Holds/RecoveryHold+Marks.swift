@@ -9,7 +9,7 @@ extension RecoveryHold.Reason {
 
     package var isMark: Bool { Self.marks.contains(self) || self == .mergeWrite }
 
-    /// Takes the place of `Type/id` in the keys of a patient's marks. It names no resource, so release 0.4.0 skips them.
+    /// Takes the place of `Type/id` in the keys of a patient's marks. It names no resource.
     package func subject(_ patient: String) -> Bytes { Bytes("$\(rawValue)/\(patient)".utf8) }
 
     /// What a mark, or an invalidated NHS number, tells the reader of a record.

@@ -9,16 +9,16 @@ import RecordStore
 package enum Lookup: Hashable, Sendable {
     /// The live version.
     case record(Bytes)
-    /// The same, followed by the first Bundle that it refers to if the partition has that. Needs cluster level 4.
+    /// The same, followed by the first Bundle that it refers to if the partition has that.
     case recordAndBundle(Bytes)
     /// The last version, which may be a deletion.
     case version(Bytes, before: Revision?)
-    /// The `PromisedVersion` with this number. Needs cluster level 5.
+    /// The `PromisedVersion` with this number.
     case promised(Bytes, Revision)
     case markers(name: String)
-    /// The present recovery holds on a key. Needs cluster level 4.
+    /// The present recovery holds on a key.
     case holds(Bytes)
-    /// `ServerRecords`. Needs cluster level 4.
+    /// `ServerRecords`.
     case serverRecords(prefix: Bytes?, limit: Int)
     /// At least the resources that have a term in one range of each clause.
     case candidates(type: String, clauses: [[TermRange]], limit: Int)

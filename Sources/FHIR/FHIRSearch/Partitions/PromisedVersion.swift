@@ -82,7 +82,6 @@ extension SearchView {
     )? {
         // With lookups outstanding, the number may yet turn out to be a revision of the key.
         guard partitions?.missing.isEmpty == true, let partition = try location(of: key)?.partition,
-            // Only cluster level 5 writes notes, so no earlier release gets the second lookup.
             let note = try ask(partition, .version(PromisedVersion.noteKey(key), before: nil))?
                 .versions.first,
             note.modRevision > number,

@@ -7,7 +7,7 @@ package struct GroupMembers: Sendable {
     /// Tells of members that may stand for patients, and are left out.
     package var warning: String?
 
-    /// - Parameter time: microseconds since 1970; nil disregards periods, as exports below cluster level 4 do.
+    /// - Parameter time: microseconds since 1970; nil disregards periods (`ExportJob.usesPeriods`).
     package init(of group: Resource, at time: Int64?, in view: SearchView) throws {
         var unclear: [Int] = []
         for (index, member) in (group.tree["member"]?.array ?? []).enumerated()

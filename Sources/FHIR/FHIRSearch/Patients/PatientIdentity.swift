@@ -133,7 +133,7 @@ package final class RegistryReads {
 
     package var hasMarks: Bool { known.keys.contains { $0.utf8.first == UInt8(ascii: "$") } }
 
-    /// A reply has an entry of this name, which earlier releases disregard, if the registry's base has such a mark.
+    /// A reply has an entry of this name if the registry's base has such a mark.
     package static func entry(for mark: RecoveryHold.Reason, on number: String) -> String {
         "$\(mark.rawValue)/\(number)"
     }

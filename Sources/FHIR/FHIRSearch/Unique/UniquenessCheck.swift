@@ -30,8 +30,6 @@ package struct UniquenessCheck {
     package private(set) var unsurveyed: [UniqueParameter] = []
     /// In a partitioned base, only gained values are guarded. These versions have the others, and must stay.
     package private(set) var keptVersions: [Bytes: Revision] = [:]
-    /// In a partitioned base: the values that no other write may gain meanwhile.
-    package private(set) var gainedValues: Set<Bytes> = []
 
     package init(
         _ view: SearchView, writing written: [(key: Bytes, tree: JSONObject)],
@@ -65,12 +63,6 @@ package struct UniquenessCheck {
         }
         guard isNew || !holders.isEmpty else { return nil }
         let (keys, usesIndex) = try candidates(unique, prefix, gained, isNew: isNew)
-        if view.traits.claimsUniqueValues {
-            for value in gained {
-                gainedValues.insert(
-                    unique.parameter.id + Bytes(value.parts.joined().joined(separator: [0])))
-            }
-        }
         if !usesIndex || (view.traits.claimsUniqueValues ? !gained.isEmpty : !holders.isEmpty) {
             let ranges: [TermRange] = Set(holders.keys.map(\.term)).map(TermRange.exact)
             guards.append(

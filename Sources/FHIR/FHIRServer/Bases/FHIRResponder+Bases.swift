@@ -29,8 +29,6 @@ extension FHIRResponder {
                 case .here(let base):
                     return await serving(base).serve(head, facade, from: client)
                 case .elsewhere(let members):
-                    // A member of release 0.3.0 would not check it.
-                    try head.checkEncoding()
                     var forwarded = head.request
                     if let trace = RequestTrace.current {
                         trace.note { ($0.keyspace, $0.isForwarded) = (name, true) }

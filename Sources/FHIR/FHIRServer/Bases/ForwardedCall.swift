@@ -52,10 +52,7 @@ final class ForwardedCall: RPCStreamHandler, FHIRConnection {
 
     func send(_ response: ServerResponse) async {
         var head = ResponsePart.Head()
-        var headers = response.headers
-        // A member of release 0.3.0 passes the headers on, and does not add this one.
-        headers[.cacheControl] = FHIRResponder.cacheControl
-        (head.status, head.headers) = (UInt32(response.status), headers.forwarded)
+        (head.status, head.headers) = (UInt32(response.status), response.headers.forwarded)
         head.isStreamed = response.body.length == nil
         head.bodyBytes = UInt64(response.body.length ?? 0)
         writer.write(ResponsePart.with { $0.head = head }.encodedPart)

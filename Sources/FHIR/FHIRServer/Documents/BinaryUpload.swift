@@ -66,9 +66,7 @@ struct BinaryUpload {
         _ request: FHIRRequest, _ head: RequestHead, isCompressed: Bool, db: Database,
         reservation: MemoryReservation
     ) {
-        // An older member cannot forward a body in pieces.
-        guard request.route.carriesBinary(request.method), !isCompressed, db.clusterLevel >= .five
-        else { return nil }
+        guard request.route.carriesBinary(request.method), !isCompressed else { return nil }
         (self.db, settings, self.reservation) = (db, db.documents, reservation)
         type = HeaderElement(head.fields[.contentType] ?? "")
         (format, declaredBytes) = (ResourceFormat(type), head.declaredBodyBytes)

@@ -89,10 +89,7 @@ extension FHIRService {
                 throw withheld
             }
             download.state.withLock { [file, text] in $0 = (file, text, []) }
-            // A member of release 0.2.0 could not continue from one.
-            if call.request.prefer.checkpoints, db.clusterLevel >= .three, text.isAtEnd,
-                let checkpoint = file.checkpoint
-            {
+            if call.request.prefer.checkpoints, text.isAtEnd, let checkpoint = file.checkpoint {
                 lines += "{\"checkpoint\":\"\(checkpoint)\"}\n".utf8
             }
             return lines.isEmpty ? nil : lines

@@ -45,13 +45,6 @@ extension FHIRResponder {
             operation = routed
             let handler = try routed.prepare()
             try head.checkEncoding()
-            if mounted.service.role == .registry, !service.db.canHoldRegistry {
-                throw FHIRFailure(
-                    .unavailable(
-                        reason:
-                            "\(mounted.base) has partitions, so this API needs cluster level 4 (spinectl upgrade status)"
-                    ))
-            }
             audit?.review?.ignoreReads()
             if upload.expectation == .unsupported {
                 throw FHIRFailure(

@@ -207,13 +207,6 @@ package struct ResourceStore: Sendable {
 
     package var clusterLevel: ClusterLevel { service.db.clusterLevel }
 
-    /// For an API that members of release 0.2.0 lack: they would answer its forwarded requests with 404.
-    package func requireLevelThree() throws(FHIRFailure) {
-        guard service.db.clusterLevel < .three else { return }
-        throw FHIRFailure(
-            .unavailable(reason: "this API needs cluster level 3 (spinectl upgrade status)"))
-    }
-
     /// Notes the patient of a write for the audit log, in case it is refused or repeated.
     package func noteWrite(nhsNumber: String) {
         var clues = PatientClues()
@@ -238,7 +231,6 @@ package struct ResourceStore: Sendable {
         return ResolvedPatient(identity)
     }
 
-    /// Needs cluster level 4.
     package func nominations(of pharmacy: String, after cursor: String?) async throws(FHIRFailure)
         -> Nominations
     {

@@ -84,11 +84,7 @@ struct ResponseEncoder {
             headers[.contentType] = stream.contentType
             if coding.acceptsGzip { headers[.contentEncoding] = "gzip" }
             var response = ServerResponse(status: answer.status, headers: headers)
-            if coding.isHead {
-                // A forwarding member of release 0.4.0 or earlier writes the last chunk even after HEAD, where it
-                // would precede the next response.
-                response.headers[.connection] = "close"
-            } else {
+            if !coding.isHead {
                 response.body = stream.body(
                     isGzip: coding.acceptsGzip, memory: memory, client: client)
             }

@@ -139,8 +139,7 @@ extension FHIRService {
                 $0.levels != [.system] && $0.types?.contains(type) != false
             },
         ]
-        guard type == "Subscription", db.clusterLevel >= ChangeTopic.level,
-            var extended = described.object
+        guard type == "Subscription", var extended = described.object
         else { return described }
         let definitions: String = ChangeTopic.guide + "StructureDefinition/"
         let topic: JSONValue = [

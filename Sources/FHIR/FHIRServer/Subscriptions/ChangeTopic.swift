@@ -16,8 +16,6 @@ struct ChangeTopic: Sendable {
     /// `Subscription.criteria`.
     static let url: String = "urn:spine:topic:changes"
     static let guide: String = "http://hl7.org/fhir/uv/subscriptions-backport/"
-    /// A member below it cannot read the criteria, and would deliver nothing.
-    static let level: ClusterLevel = .five
 
     private static let timeoutSeconds: Int = 10
 

@@ -9,7 +9,7 @@ import RecordModel
 /// A stored Subscription, for a facade that lets its callers manage their own.
 package struct FacadeSubscription: Sendable {
     package let resource: SealedResource
-    /// False if it has no cursor: it is off, or a revert below cluster level 4 has brought it back.
+    /// False if it has no cursor: it is off, or it was put back without one.
     package let isDelivered: Bool
 
     /// nil if there is none, or the caller is not its creator. With authentication off, every caller counts as that.

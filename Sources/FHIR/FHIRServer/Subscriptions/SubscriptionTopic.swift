@@ -34,26 +34,18 @@ package struct SubscriptionTopic: Sendable {
     /// Of the keys that it follows.
     let prefix: Bytes
     let right: SubscriptionRight
-    /// A member below it cannot read the criteria, and would deliver nothing.
-    let level: ClusterLevel
     private let source: Source
 
     /// Follows the resources of one type, deletions included.
-    package init(
-        type: String, right: SubscriptionRight, level: ClusterLevel = .three,
-        events: @escaping Rule
-    ) {
+    package init(type: String, right: SubscriptionRight, events: @escaping Rule) {
         (self.type, prefix, source) = (type, Bytes("\(type)/".utf8), .resources(events))
-        (self.right, self.level) = (right, level)
+        self.right = right
     }
 
     /// Follows the puts of one of the server's own records.
-    package init(
-        record key: Bytes, right: SubscriptionRight, level: ClusterLevel,
-        events: @escaping RecordRule
-    ) {
+    package init(record key: Bytes, right: SubscriptionRight, events: @escaping RecordRule) {
         (type, prefix, source) = ("record", key, .record(events))
-        (self.right, self.level) = (right, level)
+        self.right = right
     }
 
     /// - Returns: also the written resource, if there is one.

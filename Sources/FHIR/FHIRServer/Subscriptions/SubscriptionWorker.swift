@@ -112,7 +112,7 @@ package struct SubscriptionWorker: Sendable {
         guard let subscription = reading.subscription,
             ["requested", "active", "error"].contains(subscription.tree["status"]?.string)
         else {
-            // A key-value client or an earlier release removed it or switched it off.
+            // It was removed or switched off by a write that left its cursor.
             if reading.cursor != nil {
                 try await changeCursor(reading, .deleteRange(SubscriptionCursor.deletion(id)))
             }

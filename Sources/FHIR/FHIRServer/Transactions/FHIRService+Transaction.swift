@@ -54,13 +54,8 @@ extension FHIRService {
         let ids = entries.map { $0.request.method == .post ? source.next() : "" }
         return try await db.transact { () -> (AppliedTxn?, kept: [Record])? in
             let steps = try await self.steps(entries, ids, source)
-            var plan = try await self.plan(entries, steps)
+            let plan = try await self.plan(entries, steps)
             var (writes, order) = try plan.writes()
-            let unchanged = try await db.unchanged(among: writes)
-            if !unchanged.isEmpty {
-                plan = try await self.plan(entries, plan.steps(keeping: unchanged))
-                (writes, order) = try plan.writes()
-            }
             (writes.ids, writes.readNeeds) = (source, needs)
             writes.provenance = request.provenance
             if case .success(var json)? = request.provenance?.resource {

@@ -89,20 +89,6 @@ struct TransactionPlan: Sendable {
         }
     }
 
-    /// The steps, where those that would rewrite one of these records keep it.
-    func steps(keeping unchanged: [Int?: Record]) -> [Step] {
-        steps.map { step in
-            guard let record = unchanged[step.entry] else { return step }
-            var kept = step
-            (kept.action, kept.compares) = (
-                .keep(record), Precondition.version(record.modRevision).compares(record.key)
-            )
-            // Another client may just have written the same content, such as a booked Slot.
-            guard step.compares.allSatisfy(kept.compares.contains) else { return step }
-            return kept
-        }
-    }
-
     /// The plan's writes, with the step that each result belongs to.
     func writes() throws(FHIRFailure) -> (writes: WriteSet, steps: [Step]) {
         var writes = WriteSet()

@@ -14,11 +14,6 @@ extension FHIRService {
         guard sent.request.prefer.isAsync else {
             throw FHIRFailure(400, .required, "$sql-export needs the header Prefer: respond-async")
         }
-        guard db.clusterLevel >= .five else {
-            throw FHIRFailure(
-                400, .notSupported,
-                "$sql-export needs cluster level 5. Finish the upgrade, or use $sql-run")
-        }
         let outputs = try await outputs(of: parameters.call)
         var definitions = JSONObject()
         for (name, subject) in outputs { definitions[name] = subject.definition }

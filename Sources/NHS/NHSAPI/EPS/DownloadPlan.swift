@@ -14,7 +14,7 @@ struct DownloadPlan: Sendable {
 
     /// The plan that an attempt has stored, or else a new one.
     ///
-    /// From cluster level 4, a plan without candidates is only a short-lived note. The first note decides whether the round
+    /// A plan without candidates is only a short-lived note. The first note decides whether the round
     /// has a receipt, so that no attempt releases what another has left out of an empty response.
     static func agreed(
         under receipt: Receipt, in store: ResourceStore, _ makePlan: () async throws -> DownloadPlan
@@ -24,14 +24,12 @@ struct DownloadPlan: Sendable {
                 return try DownloadPlan(stored, receipt)
             }
             let plan = try await makePlan()
-            if store.clusterLevel >= .four {
-                let own: JSONValue = plan.candidates.isEmpty ? plan.json : [:]
-                let note = own.with("digest", .string(receipt.digest)).serialized()
-                let earlier = try await store.notes(
-                    named: receipt.name, adding: note, onlyIfFirst: true)
-                let first = try receipt.members(of: earlier.first ?? note)
-                if first["time"] != nil { return try DownloadPlan(first, receipt) }
-            }
+            let own: JSONValue = plan.candidates.isEmpty ? plan.json : [:]
+            let note = own.with("digest", .string(receipt.digest)).serialized()
+            let earlier = try await store.notes(
+                named: receipt.name, adding: note, onlyIfFirst: true)
+            let first = try receipt.members(of: earlier.first ?? note)
+            if first["time"] != nil { return try DownloadPlan(first, receipt) }
             var changes = ResourceStore.Changes()
             receipt.add(to: &changes, plan.json)
             return try await store.commit(changes) == nil ? nil : plan

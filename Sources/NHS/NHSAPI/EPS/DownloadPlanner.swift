@@ -47,7 +47,6 @@ struct DownloadPlanner {
     mutating func makePlan(count: Int, withRechecks: Bool) async throws -> DownloadPlan {
         try await NominationFollower(store: store).collect(for: pharmacy)
         (plan, wanted, seen) = (DownloadPlan(time: store.milliseconds), count, [])
-        guard store.clusterLevel >= .four else { return try await planAtLevelThree() }
         var (excluded, rechecks) = ([Bytes](), withRechecks)
         while plan.candidates.count < wanted {
             let pages = try await store.queue(
@@ -68,24 +67,6 @@ struct DownloadPlanner {
             if ready.count < PharmacyQueue.pageCount { break }
             rechecks = false
         }
-        return plan
-    }
-
-    /// Members of release 0.3.0 would not find a deferred entry.
-    private mutating func planAtLevelThree() async throws -> DownloadPlan {
-        let search =
-            Prescription.search(awaitedBy: pharmacy, at: plan.time) + [
-                ("_count", "\(PharmacyQueue.pageCount)")
-            ]
-        var page: String?
-        repeat {
-            let found = try await store.search("Task", search, page: page)
-            _ = try await examine(
-                found.resources.map {
-                    .init(key: $0.key, reason: nil, time: 0, revision: $0.version)
-                })
-            page = found.next
-        } while page != nil && plan.candidates.count < wanted
         return plan
     }
 
@@ -172,7 +153,7 @@ struct DownloadPlanner {
             let end: Int64 =
                 prescription.isAwaited(by: pharmacy) ? prescription.validity.upperBound : 0
             guard time < end else { return .deferred(.expired, end) }
-            if let order = read.order, store.clusterLevel >= .four {
+            if let order = read.order {
                 prescription = order.scheduling(prescription, zone: store.zone)
             }
             let due = prescription.downloadableFrom

@@ -16,11 +16,7 @@ struct NominationFollower {
 
     let store: ResourceStore
 
-    /// Members of release 0.3.0 would neither follow a nomination nor keep the Task's mark.
-    var isEnabled: Bool { store.clusterLevel >= .four }
-
     func collect(for pharmacy: String) async throws {
-        guard isEnabled else { return }
         let key = Bytes("$nominations/\(pharmacy)".utf8)
         // Without a readable cursor, all the pharmacy's patients are examined again.
         var cursor = try await store.read { view in

@@ -13,10 +13,6 @@ extension PrescriptionsAPI {
         guard case .free(let isForced) = call.message.content, let id = call.message.prescription
         else { preconditionFailure("$free has read another kind of message") }
         store.noteWrite(about: "Task/\(id.taskID)")
-        guard store.clusterLevel >= .five else {
-            throw FHIRFailure(
-                .unavailable(reason: "$free needs cluster level 5 (spinectl upgrade status)"))
-        }
         guard !grant.isAdministrator else { return try await submit(call, store) }
         guard !isForced else {
             throw ServiceError(

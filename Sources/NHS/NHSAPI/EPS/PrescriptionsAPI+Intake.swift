@@ -65,7 +65,7 @@ extension PrescriptionsAPI {
         }
         let receipt: Receipt = try call.receipt()
         if let fault = call.message.faultOfNewOrder {
-            // Release 0.3.0 accepted such orders, and a retry must not be told that its order failed.
+            // A stored order may predate the rule, and its retry must not be told that its order failed.
             let isRetry = try await store.read {
                 try StoredPrescription(id, in: $0)?.prescription.steps[0].request?.key
                     == receipt.name

@@ -76,7 +76,7 @@ extension PrescriptionsAPI {
             if let order = read.order {
                 let zone = store.zone
                 try order.enforce(call.settings.refused, on: &next, zone: zone)
-                if store.clusterLevel >= .four { next = order.scheduling(next, zone: zone) }
+                next = order.scheduling(next, zone: zone)
             }
             done = try next.after(request: receipt.name, digest: receipt.digest)
             review = try await MessageReview(call, done ?? next, read, store)
@@ -136,7 +136,7 @@ extension PrescriptionsAPI {
         _ store: ResourceStore
     ) async throws -> FacadeResponse? {
         var error = Self.notFound(id, call.message)
-        guard store.clusterLevel >= .five, let patient = call.message.patient,
+        guard let patient = call.message.patient,
             try await store.read({ try StoredPrescription.reuse(of: id, in: $0) }) == nil
         else { throw error }
         let received = call.received(receipt, at: store.milliseconds, for: patient, nil, store)
@@ -179,13 +179,8 @@ extension PrescriptionsAPI {
         let received = call.received(
             receipt, at: store.milliseconds, for: patient, read.identity, store)
         var new = Prescription(order, id: id, received)
-        new.followsNomination =
-            NominationFollower(store: store).isEnabled && new.nominatedCode != nil
-            && new.hasNomination(of: read.identity)
-        if store.clusterLevel >= .four {
-            new = new.scheduled(by: call.message.body, zone: store.zone)
-        }
-        if store.clusterLevel < .five { new.isUrgent = false }
+        new.followsNomination = new.nominatedCode != nil && new.hasNomination(of: read.identity)
+        new = new.scheduled(by: call.message.body, zone: store.zone)
         // A confirmation that is not needed must not excuse a later mismatch.
         if call.confirmation != nil,
             store.patientWarning(of: call.message, read.patient)?.rule == .patientMismatch

@@ -120,7 +120,6 @@ final class PrescriptionsAPI: FHIRFacade {
             try request.requireMediaType(
                 ["application/fhir+json", "application/json"], .invalidValue)
             return { [self] store, bytes in
-                try store.requireLevelThree()
                 return try await perform(route.action, request, requestID, bytes, store).dated
             }
         }

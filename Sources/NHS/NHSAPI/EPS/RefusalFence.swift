@@ -25,8 +25,6 @@ struct RefusalFence {
 
     private var name: String { "\(request)/\(id.text)" }
 
-    private var arrival: RequestArrival? { store.clusterLevel >= .four ? .current : nil }
-
     func respond(to message: PrescriptionMessage, _ decide: () async throws -> FacadeResponse)
         async throws -> FacadeResponse
     {
@@ -55,14 +53,15 @@ struct RefusalFence {
 
     /// - Returns: whether the request must now be decided again.
     func noteRefusal() async throws -> Bool {
-        guard let arrival else { return false }
+        guard let arrival = RequestArrival.current else { return false }
         _ = try await store.notes(named: name, adding: Bytes("\(arrival.latest)".utf8))
         return true
     }
 
     /// Call it between the read of the prescription and the commit.
     func check() async throws {
-        guard let arrival, store.now > arrival.earliest + Self.timeoutMin else { return }
+        guard let arrival = RequestArrival.current, store.now > arrival.earliest + Self.timeoutMin
+        else { return }
         let refused: [UInt64] = try await store.notes(named: name).compactMap {
             UInt64(String(decoding: $0, as: UTF8.self))
         }

@@ -97,7 +97,6 @@ struct TrackerAPI: FHIRFacade {
     private func read(_ id: PrescriptionID, issue: String?, isSearch: Bool, _ store: ResourceStore)
         async throws -> FacadeResponse
     {
-        try store.requireLevelThree()
         guard issue?.isDigits != false else {
             throw ServiceError(.invalidValue, "issueNumber must be a whole number, from 1")
         }
@@ -160,7 +159,6 @@ struct TrackerAPI: FHIRFacade {
     private func search(_ number: String, page: String?, url: String, _ store: ResourceStore)
         async throws -> FacadeResponse
     {
-        try store.requireLevelThree()
         let order = [("_sort", "-_lastUpdated"), ("_count", "\(Self.pageCount)")]
         async let resolved = store.patient(number)
         let found = try await store.search(

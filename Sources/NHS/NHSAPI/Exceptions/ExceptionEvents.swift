@@ -26,8 +26,7 @@ enum ExceptionEvents {
     }
 
     static func topic(for wanted: EventSubscription.Criteria) -> SubscriptionTopic {
-        SubscriptionTopic(record: ExceptionKey.events, right: wanted.right, level: .five) {
-            value, root in
+        SubscriptionTopic(record: ExceptionKey.events, right: wanted.right) { value, root in
             // One overwritten batch must not stop all later events. The lists still have its entries.
             ((try? JSONParser.parse(value))?.array ?? []).compactMap { event in
                 guard let code = event["data"]?["organisation"]?.string,

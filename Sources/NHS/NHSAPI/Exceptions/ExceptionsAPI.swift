@@ -127,17 +127,10 @@ struct ExceptionsAPI: FHIRFacade {
         return query
     }
 
-    private static func requireLevel(_ store: ResourceStore) throws(FHIRFailure) {
-        guard store.clusterLevel < .five else { return }
-        throw FHIRFailure(
-            .unavailable(reason: "this API needs cluster level 5 (spinectl upgrade status)"))
-    }
-
     // MARK: Operations
 
     private static func list(_ query: Query, _ store: ResourceStore) async throws -> FacadeResponse
     {
-        try requireLevel(store)
         // Before the rows, so that a complete list has all that the keepers had found by then.
         let isComplete: Bool = await isCaughtUp(store.serviceCaller)
         let (rows, next) = try await rows(query, store.serviceCaller)
@@ -204,7 +197,6 @@ struct ExceptionsAPI: FHIRFacade {
     private static func acknowledge(
         _ body: JSONValue, _ request: FacadeRequest, _ store: ResourceStore
     ) async throws -> FacadeResponse {
-        try requireLevel(store)
         guard let text = body["prescriptionId"]?.string, let name = body["kind"]?.string,
             let code = body["organisation"]?.string, body.object?.members.count == 3
         else {

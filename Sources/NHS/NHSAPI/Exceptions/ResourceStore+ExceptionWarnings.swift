@@ -13,7 +13,7 @@ extension ResourceStore {
     /// For the tracker. It reads nothing. An order without a pharmacy is no fault.
     func exceptionWarnings(for prescriptions: [Prescription], patient: PatientIdentity?) -> [String]
     {
-        guard clusterLevel >= .five, !prescriptions.isEmpty else { return [] }
+        guard !prescriptions.isEmpty else { return [] }
         let standard: ExceptionStandard = exceptionStandard(in: directoryReader.cached)
         return prescriptions.flatMap { prescription in
             standard.exceptions(of: prescription, patient: patient)
@@ -33,7 +33,6 @@ extension ResourceStore {
 
     /// For a nominated download.
     func exceptionWarnings(ofPharmacy code: String) async -> [EPSWarning] {
-        guard clusterLevel >= .five else { return [] }
         let request = ExceptionRequest(
             .hasRows, keys: ExceptionKey.list(of: code, isAcknowledged: false))
         let list = "GET \(ExceptionsAPI.path)/exceptions?organisation=\(code)"
@@ -48,7 +47,7 @@ extension ResourceStore {
     /// For an update that has removed a patient's nomination, or has recorded a death.
     func exceptionWarnings(ofPatient number: String) async -> [EPSWarning] {
         let caller: ServiceCaller = serviceCaller
-        guard clusterLevel >= .five, caller.base(of: NHSService.eps) != nil else { return [] }
+        guard caller.base(of: NHSService.eps) != nil else { return [] }
         let count: JSONValue? = await withTaskGroup(of: JSONValue?.self) { group in
             group.addTask {
                 try? await ExceptionRequest(.affected, [.string(number)]).send(by: caller).first

@@ -62,11 +62,6 @@ struct DirectoryImportAPI: FHIRFacade {
     private static func load(_ body: JSONValue, _ store: ResourceStore) async throws
         -> FacadeResponse
     {
-        guard store.clusterLevel >= .four else {
-            throw ServiceError(
-                .unsupportedService, "The directory needs cluster level 4 (spinectl upgrade status)"
-            )
-        }
         let flags: [JSONValue] = [true, false]
         guard let text = body["csv"]?.string, let members = body.object?.members,
             members.allSatisfy({

@@ -21,7 +21,6 @@ extension EventsAPI {
     )
         async throws -> FacadeResponse
     {
-        try store.requireLevelThree()
         let wanted = try EventSubscription(submitted: JSONValue(body: body, .badRequest), id: id)
         guard request.holds(wanted.criteria.right) else { throw denial(wanted.criteria.right) }
         if let practices = wanted.criteria.practices {

@@ -30,19 +30,12 @@ struct EventsAPI: TopicProvider {
                 "pds-subscription-" + name, isWrite: request.method != "GET",
                 resource: id.flatMap { ResourceID.isValid($0) ? "Subscription/\($0)" : nil }
             ) {
-                let isSubscriber: Bool = request.holds(.demographics)
                 guard
-                    isSubscriber
+                    request.holds(.demographics)
                         || request.grant.services.prescriptions.contains(where: { $0 != .tracker })
                 else { throw Self.denial(.demographics) }
-                if isSubscriber { try Self.check(request, id: id) }
-                return { store, body in
-                    if !isSubscriber {
-                        guard store.clusterLevel >= .five else { throw Self.denial(.demographics) }
-                        try Self.check(request, id: id)
-                    }
-                    return try await handler(store, body)
-                }
+                try Self.check(request, id: id)
+                return handler
             }
         }
         switch (request.method, path.first, id) {
@@ -106,9 +99,7 @@ struct EventsAPI: TopicProvider {
             throw FHIRFailure(422, .value, error.message, expression: "Subscription.criteria")
         }
         guard wanted.organisations.isEmpty else { return ExceptionEvents.topic(for: wanted) }
-        return SubscriptionTopic(
-            type: "Patient", right: wanted.right, level: wanted.practices == nil ? .three : .four
-        ) { change, root in
+        return SubscriptionTopic(type: "Patient", right: wanted.right) { change, root in
             let own = PatientEvent.all(
                 id: change.id, previous: change.previous, written: change.written,
                 latest: change.latest, restriction: change.patient?.restriction ?? .unrestricted)

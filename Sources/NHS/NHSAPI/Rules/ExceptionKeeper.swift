@@ -77,7 +77,6 @@ package struct ExceptionKeeper: Sendable {
             return
         }
         let records: any RecordService = partition.records
-        await SharedPoller.background.wait { records.status.clusterLevel >= .five }
         var (keeper, term, failures) = (self, records.status.ledTerm, 0)
         while !Task.isCancelled {
             let (status, start) = (records.status, ContinuousClock.now)
@@ -107,7 +106,6 @@ package struct ExceptionKeeper: Sendable {
 
     /// Does a bounded amount of work. After a failure it can be repeated.
     package mutating func step() async throws -> Next {
-        guard store.clusterLevel >= .five else { return .wait(nil) }
         report { $0.behindSince = $0.behindSince ?? .now }
         guard let reading = try await read() else {
             report { $0 = .init() }

@@ -31,11 +31,7 @@ struct SummaryAPI: FHIRFacade {
             FacadeOperation("scr-\(name)", isWrite: request.method == "POST") {
                 try Self.authorize(request, roles)
                 try Self.checkHead(request)
-                let handler = try prepare(request)
-                return { store, body in
-                    try store.requireLevelThree()
-                    return try await handler(store, body)
-                }
+                return try prepare(request)
             }
         }
         switch (request.method, request.path.filter { !$0.isEmpty }) {

@@ -2,7 +2,7 @@ import FHIRCore
 import JSON
 
 extension MessageReader {
-    /// Release 0.3.0 stored orders with so many.
+    /// A stored order may have more items than a new one.
     private static let storedItemsMax = 16
     private static let urgentPriorities = ["urgent", "asap", "stat"]
 

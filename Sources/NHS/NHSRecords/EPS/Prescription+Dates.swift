@@ -24,7 +24,7 @@ extension Prescription {
         return min(max(time, validity.lowerBound), validity.upperBound)
     }
 
-    /// Fills in the schedule of repeat dispensing, which needs cluster level 4.
+    /// Fills in the schedule of repeat dispensing.
     package func scheduled(by order: JSONValue, zone: LocalZone) -> Prescription {
         guard schedule == nil, issueCount > 1 else { return self }
         // The shortest supply decides, so that the patient runs out of no item.

@@ -30,15 +30,6 @@ extension Prescription {
     /// exactly a pharmacy's queue.
     private static let queueSystem = PharmacyQueue.system
 
-    /// The search for the prescriptions that a pharmacy's nominated download can release.
-    package static func search(awaitedBy pharmacy: String, at now: Int64) -> [(String, String)] {
-        let instant = { (time: Int64) in EPSTerms.instant(time).string ?? "" }
-        return [
-            ("identifier", "\(queueSystem)|\(pharmacy)"), ("period", "lt\(instant(now + 1))"),
-            ("period", "gt\(instant(now - 1))"),
-        ]
-    }
-
     /// It also finds the prescriptions under the numbers that are merged with these.
     package static func search(patients: [String]) -> [(String, String)] {
         [

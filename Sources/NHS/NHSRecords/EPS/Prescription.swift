@@ -37,7 +37,7 @@ package struct Prescription: Equatable, Sendable {
         package enum Kind: String, Sendable {
             case order, open, cancel, release, download, dispense, amend, withdraw, claim
             case giveBack = "return"
-            /// These need cluster level 5. `late` is a supply that cannot be applied after `free`, and `unmatched` an
+            /// `late` is a supply that cannot be applied after `free`, and `unmatched` an
             /// early cancellation that does not fit the order.
             case free, late, unmatched
         }
@@ -87,9 +87,9 @@ package struct Prescription: Equatable, Sendable {
     package var steps: [Step]
     /// It was ordered to the patient's nominated pharmacy in PDS, so `nominated` changes with that.
     package var followsNomination = false
-    /// nil for a single issue, and for an order from before cluster level 4 until `scheduled` has read it.
+    /// nil for a single issue, and for an order that was stored without one until `scheduled` has read it.
     package var schedule: Schedule?
-    /// An item has the priority `urgent`, `asap` or `stat`. Cluster level 5.
+    /// An item has the priority `urgent`, `asap` or `stat`.
     package var isUrgent = false
 
     package var issueCount: Int { items.lazy.map { $0.issues }.max() ?? 1 }

@@ -37,7 +37,7 @@ extension OrganisationList {
         return day.isEmpty ? nil : day
     }
 
-    /// For a list that release 0.4.0 stored without a date. Rows that an old file left as they were can be newer
+    /// For a list that was stored without a date. Rows that an old file left as they were can be newer
     /// than it, and so can those of later extracts, so only the imports that led up to `completed` count.
     var dateOfLatestImports: String? {
         guard let completed else { return nil }

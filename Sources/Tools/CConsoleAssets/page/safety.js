@@ -25,8 +25,6 @@ export function findingNotes({ data, error }) {
 
 /** `data` is the cluster's status. */
 export function safetyNotes(data) {
-  // After a rollback, an open page may get an earlier release's response.
-  if (!data.safety) return null;
   const { unavailable, neededMembers, neededZones } = data.safety;
   const loss = (title, noun, needs, show) => (needs.length
     ? note("warn", title, "Writes would stop without ", some(needs.map(({ key, first, groups }) =>

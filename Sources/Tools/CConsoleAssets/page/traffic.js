@@ -9,7 +9,6 @@ import { plot } from "./plot.js";
 const ABSENCES = {
   silent: ["bad", "Not responding", "Traffic that this page's member had not collected is missing."],
   otherVersion: ["warn", "Other version", "That version's traffic cannot be collected."],
-  belowLevel: ["warn", "Upgrade not finished", "Other members report their traffic from cluster level 3."],
 };
 
 const sum = (counts) => counts.reduce((total, count) => total + count, 0);

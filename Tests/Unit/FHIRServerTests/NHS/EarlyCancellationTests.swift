@@ -107,9 +107,6 @@ import Testing
     @Test func itHasLimits() async throws {
         try await withServices(.shared) { admin, _, bases in
             let (eps, id) = (PrescriptionClient(admin: admin), PrescriptionClient.id(1))
-            admin.service.setClusterLevel(.four)
-            #expect(try await !eps.send("cancellation", 1).says("kept"))
-            admin.service.setClusterLevel(.five)
             for item in 1...EarlyCancellations.countMax {
                 #expect(try await eps.send(Self.cancellation(ofItem: "\(item)"), 1).says("is kept"))
             }

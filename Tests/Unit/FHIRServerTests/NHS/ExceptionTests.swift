@@ -428,9 +428,6 @@ private final class Receiver: HookClient {
                 #expect(
                     try await eps.exceptionPage("Y99999", as: eps.admin.with(scope)).status == 403)
             }
-            eps.admin.setClusterLevel(.four)
-            #expect(try await eps.exceptionPage("Y99999").says("cluster level 5"))
-            #expect(try await !eps.track(4).says("cancelled-while-held"))
         }
     }
 

@@ -186,14 +186,11 @@ extension PrescriptionClient {
         }
     }
 
-    @Test func anAdministratorForcesItFromLevelFive() async throws {
+    @Test func anAdministratorForcesIt() async throws {
         try await withServices(.shared) { admin, _, _ in
             let eps = PrescriptionClient(admin: admin)
             let scope = "system/Patient.u"
             try await eps.hold(1)
-            admin.service.setClusterLevel(.four)
-            #expect(try await eps.free(1, by: scope, Self.force).says("needs cluster level 5"))
-            admin.service.setClusterLevel(.five)
             #expect(try await eps.free(1, by: scope).says("FA001 is not closed"))
             #expect(try await eps.free(1, by: "user/*.cruds", Self.force).status == 403)
             #expect(try await eps.free(1, by: scope, Self.force).status == 200)

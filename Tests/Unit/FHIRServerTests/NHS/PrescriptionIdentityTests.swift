@@ -144,17 +144,6 @@ import Testing
         }
     }
 
-    @Test func anOrderBeforeLevelFourKeepsItsPharmacy() async throws {
-        try await withEPS(.shared) { eps, bases in
-            bases.stores[0].setClusterLevel(.three)
-            try await eps.order(1)
-            bases.stores[0].setClusterLevel(.four)
-            try await eps.register(at: "FA002")
-            #expect(try await eps.download("FA002") == [])
-            #expect(try await eps.download("FA001") == [1])
-        }
-    }
-
     @Test(arguments: ServiceLayout.allCases)
     func messagesAndTheTrackerFollowAMerge(layout: ServiceLayout) async throws {
         try await withEPS(layout) { eps, _ in

@@ -456,20 +456,6 @@ private final class Receiver: HookClient {
         }
     }
 
-    @Test func belowLevelFiveTheResponseSaysThatNothingIsMarked() async throws {
-        try await withServices(.shared) { admin, _, bases in
-            admin.service.setClusterLevel(.four)
-            let story = try await Story(admin, bases)
-            try await story.allergy("during")
-            #expect(try await story.unmerge().says("Nothing was marked"))
-            try await story.send("POST /fhir/Patient/$merge?\(pair)")
-            let deleted = try await story.send("DELETE /fhir/Patient/\(source)")
-            #expect(deleted.headers.contains { $0.value.contains("Nothing was marked") })
-            try await admin.expect("422 GET Patient/$merge-review")
-            #expect(try await story.isUnmarked())
-        }
-    }
-
     @Test func anEventTellsOfThePatientsMarks() async throws {
         try await withServices(
             .shared, { $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? [] }

@@ -317,19 +317,6 @@ extension TestPartitions {
         }
     }
 
-    @Test func pagesAndExportsOfLevelThreeContinue() async throws {
-        try await withPartitions { fhir, parts in
-            try await fhir.store(
-                (1...4).map { "Patient/" + parts.id("p", in: $0) }.joined(separator: "\n"))
-            for path in ["Patient?_count=1&_sort=_lastUpdated", "_history?_count=1"] {
-                fhir.setClusterLevel(.three)
-                let (job, before) = (try await fhir.kickOff("$export"), parts.entryCount)
-                #expect(try await fhir.pages(path) { fhir.setClusterLevel(.four) }.count == 4)
-                #expect(try await fhir.lines(job).count == 4 && parts.entryCount == before)
-            }
-        }
-    }
-
     @Test func aCommonChainIsPlannedFromASample() async throws {
         try await BasePair.with(partitions: 8, { $0.limits.search.innerMatchesMax = 1 }) { pair in
             let parts = try #require(pair.split.partitions)

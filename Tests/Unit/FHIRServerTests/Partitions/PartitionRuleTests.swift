@@ -69,39 +69,8 @@ import Testing
         }
     }
 
-    @Test func levelThreeRefusesTwoPartitionsAndANewPatient() async throws {
-        try await withPartitions { fhir, partitions in
-            fhir.setClusterLevel(.three)
-            let (a, b, c) = (
-                partitions.id("a", in: 1), partitions.id("b", in: 2), partitions.id("c", in: 1)
-            )
-            let reply = try await fhir.run(
-                "POST / "
-                    + bundleText(
-                        "transaction", "PUT Observation/x " + observationText("x", of: a),
-                        "POST Observation " + observationText("y", of: b)))
-            #expect(reply.status == 422)
-            #expect(
-                reply.issue.diagnostics?.contains(
-                    "entry 0 (Observation/x) in partition 1; entry 1 (Observation) in partition 2")
-                    == true)
-            try await fhir.expect(
-                """
-                201 PUT Observation/x \(observationText("x", of: a))
-                422 PUT Observation/x \(observationText("x", of: b))
-                422 PUT Observation/x \(observationText("x", of: c))
-                204 DELETE Observation/x
-                201 PUT Observation/x \(observationText("x", of: b))
-                """)
-            try await fhir.expect(rules: "Observation?patient=\(b) -> x\nObservation -> x")
-        }
-    }
-
-    @Test(arguments: [ClusterLevel.three, .four]) func concurrentCreatesLeaveOneResource(
-        level: ClusterLevel
-    ) async throws {
+    @Test func concurrentCreatesLeaveOneResource() async throws {
         try await withPartitions { fhir, _ in
-            fhir.setClusterLevel(level)
             try await fhir.store(Self.unique)
             try await fhir.index()
             for number in 0..<4 {

@@ -24,7 +24,6 @@ import Testing
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
         fhir.partitions?.interfere {
-            fhir.setClusterLevel(.four)
             do { try await fhir.expect(first, sourceLocation: sourceLocation) } catch {
                 Issue.record(error)
             }
@@ -178,11 +177,9 @@ import Testing
         }
     }
 
-    @Test(arguments: [ClusterLevel.three, .four], [false, true])
-    func aValueIsTakenOnceWhileTheLevelRises(level: ClusterLevel, isUnique: Bool) async throws {
+    @Test(arguments: [false, true]) func aValueIsTakenOnce(isUnique: Bool) async throws {
         try await withPartitions { fhir, parts in
             if isUnique { try await fhir.store(PartitionRuleTests.unique) }
-            fhir.setClusterLevel(level)
             let puts = [1, 2].map { parts.id("p", in: $0) }.map {
                 "PUT Patient\(isUnique ? "/" + $0 : "?identifier=x") {'resourceType':'Patient','id':'\($0)','identifier':[{'value':'x'}]}"
             }

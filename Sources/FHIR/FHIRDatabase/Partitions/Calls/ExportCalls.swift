@@ -67,7 +67,7 @@ struct ExportChunkCall: PartitionCall {
         /// nil after the partition's last line.
         var place: Bytes?
         var checkpoint: String?
-        /// Why there may be more patients. It comes last on the wire, where release 0.3.0 ignores it.
+        /// Why there may be more patients.
         var omission: String?
     }
 

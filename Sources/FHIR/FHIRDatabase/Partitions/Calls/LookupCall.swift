@@ -9,7 +9,7 @@ struct LookupCall: PartitionCall {
         var revision: Revision
         /// For the first lookups. The rest did not fit.
         var replies: [Lookup.Reply] = []
-        /// Only if the snapshot asks for it, which needs cluster level 4.
+        /// Only if the snapshot asks for it.
         var reading: PartitionReading?
     }
 

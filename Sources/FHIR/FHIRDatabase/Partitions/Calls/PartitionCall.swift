@@ -14,30 +14,12 @@ enum PartitionCallKind: Int {
     case lookups = 1
     case search, history, write, expunge, scan, definitions, reindex, publish
     case startExport, exportJob, exportChunk, cancelExport
-    /// Needs cluster level 4.
-    case identities
-    /// Needs cluster level 4.
-    case nominations
-    /// Needs cluster level 4.
-    case holds
-    /// Needs cluster level 4.
-    case probes
-
-    /// Needs cluster level 4.
-    case undoneTime
-    /// Needs cluster level 4.
-    case part
-
-    /// Needs cluster level 4.
+    case identities, nominations, holds, probes, undoneTime, part
     case joins = 30
-    /// Both need cluster level 4.
     case queue, notes
-    /// Needs cluster level 5.
     case detailedIdentities = 45
-    /// Needs cluster level 5.
-    case review = 55
-    /// Needs cluster level 5.
     case service = 50
+    case review = 55
     /// Needs cluster level 6.
     case uniqueValues = 60
     /// Needs cluster level 6.

@@ -9,7 +9,7 @@ extension Database {
     /// The task's views only feed a write, whose commit checks what they have read.
     static var isRechecking: Bool { FHIRContext.current?.values.isRechecking == true }
 
-    var readsAtMoments: Bool { router.agreement(in: self) == .byMoments }
+    var readsAtMoments: Bool { !router.hasWholeViews }
 
     /// Views within `body` read each partition's newest state, and need not agree on a moment.
     package func rechecking<Value>(_ body: () async throws -> Value) async throws(FHIRFailure)
@@ -26,7 +26,7 @@ extension Database {
     /// Runs a read until it shows one moment. It reads the newest states first. If those disagree, it starts again at a
     /// moment of the partitions that it has read, and again whenever it then needs more of them.
     ///
-    /// From cluster level 5 the first such moments are provisional: the views refuse one if a later write concerns them.
+    /// The first such moments are provisional: the views refuse one if a later write concerns them.
     /// After that, and with a footprint, the moment is an `OrderedMoment`, which may lock the footprint briefly.
     ///
     /// - Parameters:
@@ -51,7 +51,7 @@ extension Database {
         do {
             guard readsAtMoments else { return try await read(PartitionSnapshot()) }
             var needed: Set<Int> = needsAll ? Set(layout.all) : []
-            let isOrdered: Bool = clusterLevel >= .five && !isRechecked
+            let isOrdered: Bool = !isRechecked
             if !needsAll {
                 let (value, snapshot) = try await read(
                     PartitionSnapshot(moments: .init(), certainty: isOrdered ? certainty() : nil))

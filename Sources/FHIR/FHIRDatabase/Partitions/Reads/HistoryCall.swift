@@ -10,7 +10,7 @@ struct HistoryCall: PartitionCall {
         var page = PartitionPage<RecordVersion>()
         var revision: Revision
         var total = 0
-        /// By a recovery hold. Earlier releases do not send it.
+        /// By a recovery hold.
         var hasWithheld = false
 
         var bytesRead: Int { page.items.reduce(0) { $0 + $1.bytes } }

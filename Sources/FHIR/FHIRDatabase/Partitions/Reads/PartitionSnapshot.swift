@@ -9,7 +9,7 @@ struct PartitionSnapshot: WireValue {
     struct Moments: WireValue {
         var byPartition: [Int: Int] = [:]
         var ofOthers: Int?
-        /// As in `PartitionState`. It needs cluster level 5, and a page token does not keep it.
+        /// As in `PartitionState`. A page token does not keep it.
         var isProvisional = false
 
         subscript(partition: Int) -> UInt64? {
@@ -33,11 +33,11 @@ struct PartitionSnapshot: WireValue {
     var revisions: [Int: Revision] = [:]
     /// They come from an earlier request.
     var isPast = false
-    /// nil if the partitions need not agree, as below cluster level 4.
+    /// nil if the partitions need not agree.
     var moments: Moments?
     /// Of the partitions without a moment.
     var readings: [Int: PartitionReading] = [:]
-    /// Of the readings. nil below cluster level 5, where the clocks order them.
+    /// Of the readings. nil if the read need not respect real time.
     var certainty: Certainty?
 
     var contentReadings: [Int: PartitionReading] { readings.filter(\.value.hasContent) }

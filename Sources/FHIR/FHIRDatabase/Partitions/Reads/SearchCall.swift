@@ -31,7 +31,7 @@ struct SearchCall: PartitionCall {
         /// With `namesCounted`: the patients of the counted matches; nil if they are many.
         var counted: [String]?
         var plan = ""
-        /// A recovery hold has withheld a resource, or may affect a condition's match. Earlier releases do not send it.
+        /// A recovery hold has withheld a resource, or may affect a condition's match.
         var hasWithheld = false
         var metHolds = false
     }
@@ -52,7 +52,6 @@ struct SearchCall: PartitionCall {
     var countedTypes: [String]?
     var namesCounted = false
     var findsPartitions = false
-    /// Needs cluster level 4.
     var joins: [String: JoinPlan] = [:]
 
     func run(on partition: Partition) async throws -> Reply {
@@ -88,11 +87,8 @@ struct SearchCall: PartitionCall {
                     reply.counted = try view.patientRecords.patients(from: clues).ids
                 }
             }
-            // Release 0.3.0 takes any guard to mean that the partition is indexed.
-            if view.isIndexed || partition.db.clusterLevel >= .four {
-                reply.guards += (view.partitions?.directoryReads ?? []).map {
-                    DerivedGuard(keyPrefix: $0, clauses: [], since: view.revision)
-                }
+            reply.guards += (view.partitions?.directoryReads ?? []).map {
+                DerivedGuard(keyPrefix: $0, clauses: [], since: view.revision)
             }
             reply.plan = view.plan.description
             reply.hasWithheld = view.holdReads.map { $0.hasWithheld || mode == .condition } == true

@@ -41,7 +41,7 @@ package final class CriteriaQueue: Sendable {
         let written = Set(writes.resources.map(\.key))
         let contested = writes.guards.filter {
             $0.byPartition.count > 1
-                && ($0.exclusion != nil || $0.match.map(written.contains) == true)
+                && ($0.foundNothing || $0.match.map(written.contains) == true)
         }
         let criteria = Array(Set(contested.map(\.criteria)))
         guard !criteria.isEmpty else { return false }

@@ -85,8 +85,7 @@ final class PartTransport: GroupTransport {
         }
         do {
             let part = PartCall(
-                request: call.request.compatible(with: db.clusterLevel),
-                content: try await content(Int(call.group)))
+                request: call.request, content: try await content(Int(call.group)))
             let own = Set(part.content.filings.keys.compactMap { authors[$0] })
             guard own.count == 1, let author = own.first else {
                 return try await db.call(part, in: Int(call.group))

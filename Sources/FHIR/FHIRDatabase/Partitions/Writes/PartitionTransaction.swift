@@ -100,8 +100,7 @@ struct PartitionTransaction: Sendable {
             references.decider ?? parts.max { $0.value.weight < $1.value.weight }?.key
             ?? placement.main
         // A write to one of them during the commit could be ordered by its clock, on either side of the reads that follow.
-        let pausesAll: Bool =
-            db.clusterLevel >= .five && writes.readNeeds?.partitions.count ?? 0 > 1
+        let pausesAll: Bool = writes.readNeeds?.partitions.count ?? 0 > 1
         let transport = PartTransport(db, try db.partitioned.groups, authors: writes.authors) {
             partition throws(FHIRFailure) in
             var own = call(for: partition, versions: try await references.versions(for: partition))

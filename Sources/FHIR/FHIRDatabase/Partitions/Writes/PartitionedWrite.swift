@@ -16,8 +16,7 @@ struct PartitionedWrite: Sendable {
             writes.guards.allSatisfy { $0.query == nil && $0.derived.isEmpty },
             "a write to a partitioned base has a guard from a plain base")
         let applied: AppliedTxn = try await db.transact(retries: db.limits.rereadsMax) {
-            try await db.clusterLevel >= .four
-                ? attempt(writes, base: base) : LevelThreeWrite(db: db).attempt(writes, base: base)
+            try await attempt(writes, base: base)
         }
         if applied.result.succeeded, writes.changesDefinitions {
             await db.outlastDefinitionLeases()
@@ -29,7 +28,7 @@ struct PartitionedWrite: Sendable {
     private func attempt(_ given: WriteSet, base: String) async throws -> AppliedTxn? {
         if try await db.partitioned.criteria.waitForTurn(of: given) { return .unsent }
         let placement = try await db.withView {
-            try WritePlacement(given, db.layout, maySpan: true, in: $0)
+            try WritePlacement(given, db.layout, in: $0)
         }
         guard try await publish(placement) else { return nil }
         var writes = given
@@ -37,7 +36,6 @@ struct PartitionedWrite: Sendable {
             guard let new = try await old.renewed?() else { return .unsent }
             writes.guards[index] = new
         }
-        try await publish(claims: [], markers: LevelThreeWrite.barriers(for: writes))
         let starts = writes.switchesSubscriptionOn ? try await db.currentRevisions() : []
         return try await PartitionTransaction(
             writes, placement, db, base: base, subscriptionStarts: starts
@@ -45,7 +43,7 @@ struct PartitionedWrite: Sendable {
     }
 
     /// - Throws: a failure with `neededPartition` if the writer should choose other ids.
-    func publish(_ placement: WritePlacement) async throws(FHIRFailure) -> Bool {
+    private func publish(_ placement: WritePlacement) async throws(FHIRFailure) -> Bool {
         if placement.wantsRenewal {
             var failure = FHIRFailure.contended(attempts: 1)
             failure.neededPartition = placement.main

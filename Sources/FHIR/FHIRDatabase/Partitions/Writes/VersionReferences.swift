@@ -11,7 +11,7 @@ import Synchronization
 /// writes of the target's partition for that. The deciding partition's part is built last, under those locks. Any other
 /// part uses a prediction, and the guard fails if another write has taken that revision.
 ///
-/// If a lock lapses, the number in the reference stands for a `PromisedVersion`. At cluster level 4 none does.
+/// If a lock lapses, the number in the reference stands for a `PromisedVersion`.
 struct VersionReferences: Sendable {
     private final class Given: Sendable {
         let byPartition = Mutex<[Int: [Bytes: Revision]]>([:])
@@ -20,7 +20,6 @@ struct VersionReferences: Sendable {
     private let db: Database
     /// By the referring partition: each target with its partition.
     private var targets: [Int: [Bytes: Int]] = [:]
-    private let locksLapse: Bool
     /// Of the targets' partitions, before any prepare.
     private var starts: [Int: Revision] = [:]
     private var predicted: [Int: Revision] = [:]
@@ -31,7 +30,7 @@ struct VersionReferences: Sendable {
     init(_ parts: [Int: WriteSet], _ placement: WritePlacement, _ db: Database)
         async throws(FHIRFailure)
     {
-        (self.db, locksLapse) = (db, db.clusterLevel >= .five)
+        self.db = db
         let written = Set(parts.values.flatMap { $0.resources.map(\.key) })
         for (partition, part) in parts where part.resources.count < written.count {
             for key in part.resources.flatMap(\.ownVersionTargets.values)
@@ -56,12 +55,12 @@ struct VersionReferences: Sendable {
     func guards(in partition: Int) -> [QueryGuard] {
         guard starts[partition] != nil else { return [] }
         let since: Revision = predicted[partition] ?? RevisionLock.anyRevision
-        return [QueryGuard(locksLapse ? RevisionLock.clauses : [], since: since)]
+        return [QueryGuard(RevisionLock.clauses, since: since)]
     }
 
     /// For the targets in a partition. The deciding one needs none, because it checks its guard as it commits.
     func notes(in partition: Int) -> [PutRequest] {
-        guard locksLapse, partition != decider, let start = starts[partition] else { return [] }
+        guard partition != decider, let start = starts[partition] else { return [] }
         return Set(targets.values.flatMap { $0.filter { $1 == partition }.keys }).map {
             PromisedVersion.note(for: $0, after: start)
         }

@@ -10,7 +10,7 @@ import RecordModel
 /// key to `main`.
 ///
 /// Invariants:
-/// 1. If the writes may span partitions, each Patient goes to the home of its id. Reads look for it only there.
+/// 1. Each Patient goes to the home of its id. Reads look for it only there.
 /// 2. A resource with a new id goes to the partition of its directory entry, or gets a claim there.
 struct WritePlacement: Sendable {
     /// The keys that cannot choose. A range counts as its first key.
@@ -30,17 +30,14 @@ struct WritePlacement: Sendable {
 
     var claims: [(key: Bytes, partition: Int)] { unclaimed.map { ($0, partition(of: $0)) } }
 
-    /// - Parameter maySpan: false keeps a new Patient with the other writes, and leaves out the observed keys.
-    init(_ writes: WriteSet, _ layout: PartitionLayout, maySpan: Bool, in view: SearchView) throws {
+    init(_ writes: WriteSet, _ layout: PartitionLayout, in view: SearchView) throws {
         let names = writes.resources.map(\.filing.routing)
         var patients: [String: Bytes] = [:]
         for patient in writes.resources where patient.type == "Patient" {
             for name in PatientMentions.numbers(of: patient.tree).union([patient.id]) {
                 patients[name] = patient.key
             }
-            if maySpan || !patient.hasNewID || !writes.mayRenew {
-                bound[patient.key] = layout.home(of: patient.id)
-            }
+            bound[patient.key] = layout.home(of: patient.id)
         }
         // Shared resources do not attract the others, or a practitioner's partition would get all their patients.
         var anchor: Int?
@@ -62,7 +59,7 @@ struct WritePlacement: Sendable {
                 anchor = anchor ?? bound[key]
             }
         }
-        let compared = try (maySpan ? writes.allCompares : writes.compares).map(Self.key)
+        let compared = try writes.allCompares.map(Self.key)
         let keys: [Bytes] =
             writes.resources.map(\.key) + writes.deletions + writes.records.map(\.key)
         for key in Set(keys + compared).subtracting(writes.resources.map(\.key)) {
@@ -86,15 +83,14 @@ struct WritePlacement: Sendable {
         markers = zip(writes.resources, names).flatMap {
             layout.markers(of: $1.all, type: $0.type, in: partition(of: $0.key))
         }
-        checkInvariants(for: writes, layout, maySpan: maySpan)
+        checkInvariants(for: writes, layout)
     }
 
-    private func checkInvariants(for writes: WriteSet, _ layout: PartitionLayout, maySpan: Bool) {
+    private func checkInvariants(for writes: WriteSet, _ layout: PartitionLayout) {
         assert(
-            !maySpan
-                || writes.resources.allSatisfy {
-                    $0.type != "Patient" || partition(of: $0.key) == layout.home(of: $0.id)
-                }, "a Patient would be stored outside its home partition")
+            writes.resources.allSatisfy {
+                $0.type != "Patient" || partition(of: $0.key) == layout.home(of: $0.id)
+            }, "a Patient would be stored outside its home partition")
         assert(
             writes.resources.allSatisfy {
                 !$0.hasNewID || unclaimed.contains($0.key)
