@@ -175,7 +175,18 @@ package struct Partition: Sendable {
 
     /// - Returns: the number of versions.
     func erase(_ key: Bytes) async throws(FHIRFailure) -> Int {
-
+        guard
+            try await withReader({
+                (try !$0.retentionStatus().holds.contains(where: \.marksClosedCopy), 0)
+            })
+        else {
+            throw FHIRFailure(
+                409, .conflict,
+                "Nothing was erased, because a mirror or a move has left a closed copy of this base, which would keep the record. "
+                    + "Let the copy follow again with `spinectl mirror start`, or delete it and run "
+                    + "`spinectl retention hold release \(RetentionHold.closedCopyName) --keyspace \(db.mount)`"
+            )
+        }
         do { return try await records.expunge(key) } catch {
             guard case .refused(.changeTooLarge) = error else { throw FHIRFailure(error) }
             throw FHIRFailure(

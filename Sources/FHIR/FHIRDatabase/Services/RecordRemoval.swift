@@ -111,7 +111,7 @@ struct RecordRemoval: Sendable {
             let key = try reader.keys(in: .prefix(RetentionRecords.batchPrefix), limit: 1).first
             guard let key, let batch = try reader.record(key) else { return (nil, 0) }
             let isHeld = try reader.retentionStatus().holds.contains {
-                $0.revision < batch.modRevision
+                $0.revision < batch.modRevision || $0.marksClosedCopy
             }
             return (isHeld ? nil : batch, 0)
         }
@@ -143,4 +143,8 @@ struct RecordRemoval: Sendable {
         else { return }
         _ = try await db.call(ExpungeCall(key: key), in: holder)
     }
+}
+
+extension RetentionHold {
+    var marksClosedCopy: Bool { name.elementsEqual(Self.closedCopyName.utf8) }
 }

@@ -2,6 +2,7 @@ import Diagnosis
 import MultiRaft
 import ArgumentParser
 import Foundation
+import OperatorTools
 import RecordModel
 import SpineClient
 import Surveys
@@ -181,6 +182,12 @@ struct KeyspaceCommand: AsyncParsableCommand {
             }
             try await connection.runOnCluster { client in
                 let response = try await client.deleteKeyspace(name)
+                for moved in try await client.keyspaces() ?? []
+                where moved.movedFrom == name && !moved.deleting {
+                    try await connection.run(keyspace: moved.name) {
+                        try await $0.noteClosedCopy(exists: false)
+                    }
+                }
                 let warning = response.warning.isEmpty ? nil : printable(response.warning)
                 if let warning { complain("warning: \(warning)") }
                 let left = response.keyspaces.flatMap {

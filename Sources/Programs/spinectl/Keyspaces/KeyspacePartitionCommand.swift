@@ -61,6 +61,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                         )
                     }
                     try await offload { try PartitionMove.undo(source, into: into) }
+                    try await client.noteClosedCopy(exists: false)
                     return try report("\(name) serves", versions: nil)
                 }
                 // Before anything is created.
@@ -145,7 +146,12 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                 progress("waiting for the search index of \(into)")
                 try waitFor { try await Task.sleep(for: .milliseconds(100)) }
             // The settings may have changed during the copy.
-            case .closing: try waitFor { try await copyAuditing(client) }
+            case .closing:
+                try waitFor {
+                    try await copyAuditing(client)
+                    try await client.noteClosedCopy(exists: true)
+                }
+                complain(MirrorOptions.closedCopyNotice)
             case .opened(let isIndexed):
                 let caveat = "; large searches get 503 until GET $reindex shows it as searchable"
                 complain("\(into) is open" + (isIndexed ? "" : caveat))

@@ -51,8 +51,12 @@ struct MirrorCommand: AsyncParsableCommand {
             if !allowUnencrypted, !options.fromEtcd { try await requireEncryption() }
             warnOfAbsoluteLinks(to: options.sourceKeyspace, copiedAs: options.connection.keyspace)
             try await options.run { [untilCaughtUp] sides in
+                let before: TransferState = try sides.target.read(.status).state
                 var transfer = try sides.mirror.start(
                     id: MirrorOptions.newID(), releaseFailed: Self.warnIfRefused)
+                if [.fenced, .abandoned].contains(before.phase), !before.isDiscarded {
+                    try sides.noteClosedCopy(exists: false)
+                }
                 complain(
                     "mirror \(transfer.id): \(transfer.cursor.isCopied ? "following" : "copying") \(sides.origin)"
                 )
@@ -279,7 +283,7 @@ struct MirrorCommand: AsyncParsableCommand {
             commandName: "abort",
             abstract: "End the mirror, and reopen a fenced source to writes.",
             discussion:
-                "A target with a complete copy keeps it and stays closed. Any other is emptied.",
+                "The target stays closed. It keeps a complete copy, and an incomplete one is erased.",
             examples: [
                 #"""
                 spinectl mirror abort --from old:2379 --endpoints new:2379 \
@@ -309,6 +313,15 @@ struct MirrorCommand: AsyncParsableCommand {
             try options.connection.requireNamedCluster()
             guard targetIsLost else {
                 return try await options.run { [openTarget] sides in
+                    if sides.base != nil, try sides.target.read(.status).state.phase == .following {
+                        var transfer: Transfer = try sides.mirror.resume()
+                        try sides.noteClosedCopy(exists: true)
+                        do { try transfer.catchUp() } catch {
+                            complain(
+                                "warning: the target may keep records that the source has expunged, so delete it: \(error)"
+                            )
+                        }
+                    }
                     try sides.mirror.abort()
                     let target = try sides.target.read(.status)
                     guard target.state.phase == .abandoned else {
@@ -316,11 +329,16 @@ struct MirrorCommand: AsyncParsableCommand {
                     }
                     guard openTarget else {
                         return print(
-                            "OK  the mirror is aborted; the target stays closed, unless you repeat this with --open-target"
+                            "OK  the mirror is aborted; the target \(target.state.isDiscarded ? "is empty, and " : "")stays closed, unless you repeat this with --open-target"
                         )
                     }
-                    try MirrorOptions.forceOpen(
-                        sides.target, skipsRevisions: target.revision > .initial)
+                    if target.state.isDiscarded {
+                        try sides.target.apply(.release, for: target.state.id, after: target.state)
+                    } else {
+                        try MirrorOptions.forceOpen(
+                            sides.target, skipsRevisions: target.revision > .initial)
+                        try sides.noteClosedCopy(exists: false)
+                    }
                     print("OK  the mirror is aborted, and both sides take writes")
                 }
             }

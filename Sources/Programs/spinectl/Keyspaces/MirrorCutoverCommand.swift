@@ -96,6 +96,7 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
                 throw OperatorError("etcd still takes writes; stop all its clients first")
             }
         }
+        try sides.noteClosedCopy(exists: true)
         let began = ContinuousClock.now
         do {
             try mirror.cutOver(&transfer, &verified)

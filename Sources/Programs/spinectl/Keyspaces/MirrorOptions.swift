@@ -39,11 +39,24 @@ struct MirrorOptions: ParsableArguments {
         /// Stands in for the target of a FHIR base.
         var documents: MirroredDocuments?
 
+        /// The source, if it is a FHIR base.
+        var base: SpineClient?
+
+        func noteClosedCopy(exists: Bool) throws {
+            guard let base else { return }
+            try waitFor { try await base.noteClosedCopy(exists: exists) }
+            if exists { complain(MirrorOptions.closedCopyNotice) }
+        }
+
         var mirror: Mirror {
             let receiver: any TransferParty = if let documents { documents } else { target }
             return Mirror(source: source, target: receiver, origin: origin, isEtcd: isEtcd)
         }
     }
+
+    static let closedCopyNotice: String =
+        "the closed side keeps its records, so the hold \(RetentionHold.closedCopyName) stops $expunge and retention "
+        + "at the side that serves. Release it once you have deleted the closed side"
 
     static func newID() -> String { hexadecimal(.random(in: 1 << 60 ... .max)) }
 
@@ -138,7 +151,8 @@ struct MirrorOptions: ParsableArguments {
                 isEtcd: fromEtcd,
                 documents: isFHIR[0]
                     ? MirroredDocuments(
-                        from: source, to: target, workspace: Workspace(say: complain)) : nil)
+                        from: source, to: target, workspace: Workspace(say: complain)) : nil,
+                base: isFHIR[0] ? source : nil)
             try await offload { try body(sides) }
         }
     }

@@ -40,6 +40,17 @@ package struct SpineParty: TransferParty, Sendable {
 }
 
 extension SpineClient {
+    /// Says whether a mirror or a move leaves a closed copy of this FHIR base, which no expunge would reach. The hold
+    /// goes with the records to the side that opens.
+    package func noteClosedCopy(exists: Bool) async throws(SpineError) {
+        let name: String = RetentionHold.closedCopyName
+        if exists {
+            _ = try await hold(name, for: .seconds(366 * 86_400))
+        } else if try await retention().holds.contains(where: { $0.name == name }) {
+            try await releaseHold(name)
+        }
+    }
+
     package func clusterID() async throws(SpineError) -> UInt64 {
         let response: Etcdserverpb_MemberListResponse? = try await read(
             MethodPath.Cluster.memberList, Etcdserverpb_MemberListRequest())
