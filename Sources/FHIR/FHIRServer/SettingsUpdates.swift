@@ -7,6 +7,23 @@ package final class SettingsUpdates: Sendable {
 
     private let latest = Mutex<(generation: Int, update: Update)?>(nil)
 
+    private let confirmed = Atomic<Bool>(true)
+
+    /// False from a member's start until a quorum has confirmed its settings, which may have changed while it was down.
+    package var areConfirmed: Bool {
+        get { confirmed.load(ordering: .acquiring) }
+        set { confirmed.store(newValue, ordering: .releasing) }
+    }
+
+    /// Waits for about two elections at most, and returns `areConfirmed`.
+    package func awaitConfirmation() async -> Bool {
+        for _ in 0..<500 where !Task.isCancelled {
+            if areConfirmed { break }
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+        return areConfirmed
+    }
+
     /// It replaces every earlier update, and must give the same result each time.
     package func publish(_ update: @escaping Update) {
         latest.withLock { $0 = (($0?.generation ?? 0) + 1, update) }

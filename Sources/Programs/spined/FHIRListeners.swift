@@ -85,6 +85,8 @@ struct FHIRListeners {
                 async let following: Void = follower.run { used in
                     given.updates.publish(update(used))
                     bases.restart()
+                } confirmed: {
+                    given.updates.areConfirmed = true
                 }
                 await bases.run()
                 _ = await (publishing, watching, reloading, following)
@@ -138,6 +140,7 @@ struct FHIRListeners {
             throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
         }
         return { base, records in
+            while await !common.updates.awaitConfirmation() { if Task.isCancelled { return } }
             var logger = logger
             let name = base.partition.map { "\(base.name).\($0)" } ?? base.name
             if base.name != FHIRBase.builtInName {

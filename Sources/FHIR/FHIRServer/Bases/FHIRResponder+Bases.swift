@@ -12,7 +12,9 @@ extension FHIRResponder {
     }
 
     /// Serves the request from this member's replica of its base, or forwards it.
-    func route(_ head: RequestHead, from client: any FHIRConnection) async -> ServerResponse {
+    func route(_ head: RequestHead, from client: any FHIRConnection, hasSettings: Bool) async
+        -> ServerResponse
+    {
         if let rejection = rejectionByOrigin(of: head, from: client) { return rejection }
         if let description = openAPIResponse(to: head, from: client) { return description }
         let facade: MountedFacade? = service.facade(of: head)
@@ -23,6 +25,11 @@ extension FHIRResponder {
         var upload = Upload(head, from: client)
         let failure: FHIRFailure
         do throws(FHIRFailure) {
+            guard hasSettings else {
+                throw FHIRFailure(
+                    .unavailable(
+                        reason: "no quorum has confirmed this member's settings since its start"))
+            }
             // If no member takes the request, the replicas may have moved, or the keyspace may be gone.
             for confirming in [false, true] {
                 switch await bases.locate(name, confirming: confirming) {

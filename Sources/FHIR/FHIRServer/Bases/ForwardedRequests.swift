@@ -51,9 +51,15 @@ package final class ForwardedRequests: Sendable {
         ]
     }
 
+    private func confirmedServer() async -> Server? {
+        let server: Server? = server.withLock { $0 }
+        return await server?.responder.service.settings.updates.awaitConfirmation() == true
+            ? server : nil
+    }
+
     private func serve(partitionCall message: ByteBuffer, _ reply: RPCReply) async {
         do {
-            guard let server = server.withLock({ $0 }),
+            guard let server = await confirmedServer(),
                 let bytes = try await servePartitionCall(
                     Array(RequestPart(part: message)?.body ?? Data()), among: server.bases,
                     settings: server.responder.service.settings.current.database)
@@ -69,7 +75,7 @@ package final class ForwardedRequests: Sendable {
     private func serve(_ request: ServerRequest, _ call: ForwardedCall) async {
         let arrival = RequestArrival(stated: request.headers[.arrival].flatMap { UInt64($0) })
         let head = RequestHead(request)
-        guard let server = server.withLock({ $0 }), case let common = server.responder.current,
+        guard let server = await confirmedServer(), case let common = server.responder.current,
             case let facade = common.service.facade(of: head),
             case .here(let base) = await server.bases.locate(
                 facade?.base ?? head.baseName, confirming: true)

@@ -62,14 +62,21 @@ struct FHIRResponder: Sendable {
     func respond(
         to request: ServerRequest, from client: any FHIRConnection, on loop: (any EventLoop)?
     ) async -> ServerResponse {
-        let (head, responder) = (RequestHead(request), current)
+        let (head, updates) = (RequestHead(request), service.settings.updates)
+        var hasSettings: Bool = updates.areConfirmed || head.describesServer
+        if !hasSettings { hasSettings = await updates.awaitConfirmation() }
+        let responder: FHIRResponder = current
         let trace: RequestTrace? = responder.beginTrace(of: head)
         let context = FHIRContext {
             ($0.trace, $0.arrival, $0.loop) = (trace, RequestArrival(), loop)
         }
         var response: ServerResponse = await FHIRContext.$current.withValue(context) {
-            if head.isSmall { return await responder.route(head, from: client) }
-            return await EventLoopExecutor.leave { await responder.route(head, from: client) }
+            if head.isSmall {
+                return await responder.route(head, from: client, hasSettings: hasSettings)
+            }
+            return await EventLoopExecutor.leave { [hasSettings] in
+                await responder.route(head, from: client, hasSettings: hasSettings)
+            }
         }
         trace?.end(with: response, to: head, from: client)
         response.headers[.cacheControl] = Self.cacheControl

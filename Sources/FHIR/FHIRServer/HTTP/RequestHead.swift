@@ -136,6 +136,11 @@ final class RequestHead: Sendable {
         return request
     }
 
+    /// Whether it asks for a public description, which a member serves without a quorum.
+    var describesServer: Bool {
+        ["metadata", ".well-known"].contains((try? target())?.path.first)
+    }
+
     var hasBody: Bool { declaredBodyBytes != 0 }
 
     /// Whether the head shows that the body, if there is one, takes little time to parse and validate.

@@ -81,7 +81,9 @@ package final class SettingsFollower: Sendable {
     /// Until the task is cancelled.
     ///
     /// - Parameter changed: receives `used` after each change.
-    package func run(changed: (ClusterSettings) -> Void) async {
+    /// - Parameter confirmed: called once, when `changed` has received what a quorum had stored at the start.
+    package func run(changed: (ClusterSettings) -> Void, confirmed: () -> Void) async {
+        var isConfirmed: Bool = false
         var seen: (revision: Revision?, level: ClusterLevel?)
         var changes = ChangeFollower(store.changes, atMostEvery: Self.interval)
         var isPending: Bool
@@ -89,9 +91,10 @@ package final class SettingsFollower: Sendable {
             do {
                 let (revision, level) = (store.revision(of: .system), store.clusterLevel)
                 if revision != seen.revision || level != seen.level {
-                    let (cluster, before) = (try await read(linearizable: false).state, used)
+                    let (cluster, before) = (try await read(linearizable: !isConfirmed).state, used)
                     follow(cluster)
                     if used != before { changed(used) }
+                    if !exchange(&isConfirmed, with: true) { confirmed() }
                     if level >= .four { try await publish(to: cluster) }
                     try await followMoves(in: cluster)
                     seen = (revision, level)
