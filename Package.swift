@@ -329,7 +329,7 @@ let package = Package(
                 "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "NHSRecords", "RocksDBEngine", "StorageEngine", nioCore, nioHTTP1,
-                "FHIRSearch", log,
+                "FHIRSearch", "SpineClient", log,
             ],
             swiftSettings: strict),
         .target(

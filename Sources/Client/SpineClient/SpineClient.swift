@@ -23,8 +23,11 @@ public final class SpineClient: Sendable {
         /// TLS. Endpoints that begin with `https://` always use it, those with `http://` never;
         /// the others use it when this is given.
         public var security: Security?
-        /// For a cluster with authentication. Use TLS with them, or the password travels in clear text.
+        /// For a cluster with authentication. Endpoints on other hosts then need TLS, or ``allowsClearText``.
         public var credentials: Credentials?
+        /// Sends passwords and tokens to other hosts without TLS, for a network that a service mesh or tunnel encrypts.
+        /// The default is true only if the environment has `SPINE_ALLOW_CLEAR_TEXT=1`.
+        public var allowsClearText: Bool = ClearText.isAllowed
         /// Marks the client's writes as those of a revert, so that a replay knows which writes they undo.
         package var isReverting = false
         /// Repeats a request that a limit has refused, within `timeout`. For commands of many steps.
@@ -89,6 +92,7 @@ public final class SpineClient: Sendable {
     public convenience init(
         endpoints: [String], keyspace: String = "default", settings: Settings = Settings()
     ) throws(SpineError) {
+        if settings.credentials != nil { try ClearText.refuse(endpoints, settings) }
         let endpoints = try endpoints.map { text throws(SpineError) in try Endpoint(text) }
         func isSecure(_ endpoint: Endpoint) -> Bool {
             endpoint.isSecure ?? (settings.security != nil)

@@ -267,6 +267,8 @@ struct Spined: AsyncParsableCommand {
             verifiesClients: !clientSecurity.trustedCaFile.isEmpty,
             hasIssuer: verifier != nil, epsBase: fhirOptions.epsBase)
         try Migration.run(configuration, check: upgrade, logger: logger)
+        try safety.requireEncryption(of: configuration.clientListeners, "--listen-client-urls")
+        try safety.requireEncryption(of: fhirURLs, "--listen-fhir-urls")
         let joining = try await ClusterJoining.run(
             configuration, eventLoops: eventLoops, logger: logger)
         let (raise, format, directory) = (signals.raise, log.format, configuration.dataDirectory)
@@ -355,6 +357,7 @@ struct Spined: AsyncParsableCommand {
         var fhirSettings = fhirOptions.settings
         fhirSettings.database.isSandbox = safety.sandbox
         update(follower.used)(&fhirSettings)
+        fhirSettings.updates.areConfirmed = false
         fhirSettings.memory = node.configuration.processLimits.memory
         fhirSettings.monitor = monitor
         fhirSettings.isShuttingDown = { readiness.isShuttingDown }

@@ -1,5 +1,6 @@
 import Foundation
 import Logging
+import SpineClient
 import TransportSecurity
 
 /// The base URLs of one cluster, and how to connect to them.
@@ -8,6 +9,7 @@ package struct Servers: Sendable {
         /// Without a final slash.
         let url: String
         package let isSecure: Bool
+        let host: String
         let path: String
 
         init(_ text: String) throws {
@@ -16,7 +18,7 @@ package struct Servers: Sendable {
                 !name.isEmpty, parts.user == nil, parts.query == nil, parts.fragment == nil,
                 1...65535 ~= parts.port ?? 1
             else { throw ToolError("--url takes base URLs such as http://localhost:8080/fhir") }
-            isSecure = scheme == "https"
+            (host, isSecure) = (name, scheme == "https")
             let authority = name + (parts.port.map { ":\($0)" } ?? "")
             path = parts.percentEncodedPath.split(separator: "/").map { "/\($0)" }.joined()
             url = "\(scheme)://\(authority)\(path)"
@@ -64,6 +66,11 @@ package struct Servers: Sendable {
             throw ToolError(
                 "\(side.flagPrefix)cacert and \(side.flagPrefix)cert need https URLs, but \(side.urlFlag) has \(plain.url)"
             )
+        }
+        if token != nil, !ClearText.isAllowed,
+            let objection = ClearText.objection(to: bases.filter { !$0.isSecure }.map(\.host))
+        {
+            throw ToolError("\(side.urlFlag): \(objection)")
         }
         guard bases.contains(where: \.isSecure) else {
             security = nil

@@ -67,8 +67,12 @@ actor TokenCache {
         case .login(let credentials, let endpoints):
             var own = SpineClient.Settings()
             (own.timeout, own.security) = (settings.timeout, settings.security)
+            own.allowsClearText = settings.allowsClearText
             let client: SpineClient
-            do { client = try SpineClient(endpoints: endpoints, settings: own) } catch {
+            do throws(SpineError) {
+                try ClearText.refuse(endpoints, own)
+                client = try SpineClient(endpoints: endpoints, settings: own)
+            } catch {
                 throw .invalid("the login's endpoints: \(error.message)")
             }
             login = client

@@ -6,6 +6,7 @@ struct BaseURL: Sendable {
     let url: String
     /// What precedes the paths of PDS and EPS. They are mounted beside `/fhir` or `/fhir-NAME`, or else at the origin.
     let root: String
+    let host: String
     let isSecure: Bool
 
     init(_ text: String) throws(FHIRError) {
@@ -24,7 +25,7 @@ struct BaseURL: Sendable {
         let isMounted = segments.last == "/fhir" || segments.last?.hasPrefix("/fhir-") == true
         url = origin + segments.joined()
         root = origin + (isMounted ? segments.dropLast().joined() : "")
-        isSecure = scheme == "https"
+        (self.host, isSecure) = (host, scheme == "https")
     }
 }
 
