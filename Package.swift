@@ -379,17 +379,64 @@ let package = Package(
             ],
             swiftSettings: strict),
 
-        // What the recovery team runs. It takes identities, so the server does not link it.
+        // What the recovery team runs. It takes identities, so the server links none of it.
+        // Reads, checks and keeps the chain of backups.
         .target(
-            name: "RecoveryTools",
+            name: "RecoveryRepository",
             dependencies: [
-                "NHSRecords", "StoreAPI", "AccessModel", "AuditTrail",
-                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
-                "FHIRValidation", "MultiRaft",
-                "NodeRuntime",
-                "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
-                "SpineClient", "StorageEngine", "OutgoingHTTP", "Threading", "Transfers",
-                "WireProtocol", "TimeZones", "OperatorTools", protobuf,
+                "AuditTrail", "BackupRepository", "Cryptography", "ObjectStorage", "Primitives",
+                "RecordModel", "RecordStore", "SnapshotArchive", "SpineClient", "Threading",
+                "WireProtocol",
+            ],
+            swiftSettings: strict),
+        // Makes recovery points, and turns them into a cluster's rows.
+        .target(
+            name: "RecoveryRestore",
+            dependencies: [
+                "AccessModel", "BackupRepository", "BoltFile", "Cryptography", "FHIRCore",
+                "FHIRSearch", "FHIRValidation", "JSON", "MultiRaft", "NodeRuntime", "ObjectStorage",
+                "OperatorTools", "OutgoingHTTP", "Primitives", "RecordModel", "RecordStore",
+                "RecoveryRepository", "SnapshotArchive", "SpineClient", "StorageEngine", "StoreAPI",
+                protobuf, "Threading", "TimeZones", "Transfers", "WireProtocol",
+            ],
+            swiftSettings: strict),
+        // Says what the archive shows: timelines, later transactions and their impact.
+        .target(
+            name: "RecoveryAnalysis",
+            dependencies: [
+                "AccessModel", "AuditTrail", "BackupRepository", "Cryptography", "FHIRCore",
+                "FHIRSearch", "FHIRValidation", "JSON", "NHSRecords", "Primitives", "RecordModel",
+                "RecoveryRepository", "RecoveryRestore", "SnapshotArchive", "SpineClient", protobuf,
+                "WireProtocol",
+            ],
+            swiftSettings: strict),
+        // Checks a recovery. It must not import the planner: RecoveryAnalysis or RecoveryUndo.
+        .target(
+            name: "RecoveryReconciliation",
+            dependencies: [
+                "AccessModel", "AuditTrail", "BackupRepository", "Cryptography", "FHIRCore",
+                "FHIRSearch", "JSON", "Primitives", "RecordModel", "RecoveryRepository",
+                "RecoveryRestore", "SpineClient", "StoreAPI", protobuf, "WireProtocol",
+            ],
+            swiftSettings: strict),
+        // Reverts, holds, replays, and `spinectl recover`, which plans and runs them.
+        .target(
+            name: "RecoveryUndo",
+            dependencies: [
+                "AccessModel", "BackupRepository", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
+                "NHSRecords", "NodeRuntime", "ObjectStorage", "OperatorTools", "Primitives",
+                "RecordModel", "RecoveryAnalysis", "RecoveryReconciliation", "RecoveryRepository",
+                "RecoveryRestore", "SpineClient", "StoreAPI", protobuf, "WireProtocol",
+            ],
+            swiftSettings: strict),
+        // Rehearses a restore.
+        .target(
+            name: "RecoveryDrill",
+            dependencies: [
+                "AccessModel", "BackupRepository", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
+                "NodeRuntime", "ObjectStorage", "OutgoingHTTP", "Primitives", "RecordModel",
+                "RecordStore", "RecoveryAnalysis", "RecoveryRepository", "RecoveryRestore",
+                "SpineClient", "StoreAPI", protobuf, "WireProtocol",
             ],
             swiftSettings: strict),
 
@@ -444,7 +491,8 @@ let package = Package(
                 "StoreAPI", "MultiRaft",
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
-                "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
+                "RecoveryAnalysis", "RecoveryDrill", "RecoveryReconciliation", "RecoveryRepository",
+                "RecoveryRestore", "RecoveryUndo", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
                 "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP", "FHIRValidation",
                 "ProductVersion", "NHSRecords", "FHIRDatabase", "JSON", "Surveys",
@@ -563,7 +611,9 @@ let package = Package(
                 "StoreAPI", "Transactions",
                 "FHIRSearch", "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage",
                 "Primitives",
-                "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
+                "RecordModel", "RecordStore", "RecoveryAnalysis", "RecoveryDrill",
+                "RecoveryReconciliation", "RecoveryRepository", "RecoveryRestore", "RecoveryUndo",
+                "SnapshotArchive", "StorageEngine",
                 "AccessModel", "AuditTrail", "Transfers", "OutgoingHTTP", "JSON", "NHSRecords",
                 "SpineClient", "WireProtocol", "Coordination", "FHIRDatabase", "NHSAPI",
             ]),
@@ -630,7 +680,10 @@ let folders: [String: Set<String>] = [
     "Tools": [
         "CConsoleAssets", "Diagnosis", "FHIRTools", "OperatorTools", "Surveys", "WebConsole",
     ],
-    "Recovery": ["RecoveryTools"],
+    "Recovery": [
+        "RecoveryAnalysis", "RecoveryDrill", "RecoveryReconciliation", "RecoveryRepository",
+        "RecoveryRestore", "RecoveryUndo",
+    ],
     "Programs": ["Migrations", "Programs", "simulate", "spinectl", "spined"],
 ]
 for target in package.targets where target.isTest { target.path = "Tests/Unit/\(target.name)" }

@@ -24,7 +24,7 @@ FEATURES = {
     r"FHIR\w+|SpineFHIR|SpineSigning": rf"fhir|swift.api|{NHS}",
     r"WebConsole|CConsoleAssets": r"console",
     r"Diagnosis|Surveys|OperatorTools": r"doctor|console|bundle|context|mirror|\bcert\b",
-    r"RecoveryTools": r"snapshot|restore|backup|revert|drill|audit|recovery",
+    r"Recovery\w+": r"snapshot|restore|backup|revert|drill|audit|recovery",
     r"SpineTesting": r"clientguide|swift.api",
     r"Simulation|simulate": r"simulator",
 }

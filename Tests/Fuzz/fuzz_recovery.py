@@ -3,7 +3,8 @@
 import json
 from pathlib import Path
 
-INSTRUMENTED = ("Primitives", "RecordModel", "RecordStore", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository", "RecoveryTools")
+INSTRUMENTED = ("Primitives", "RecordModel", "RecordStore", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository",
+                "RecoveryRepository", "RecoveryAnalysis", "RecoveryUndo")
 HARNESS = ("Tests/Fuzz/Recovery/LibFuzzerEntry.swift", "Tests/Unit/RecoveryTests/FuzzRecovery.swift")
 
 TIME = "2024-02-29T23:30:00.25+01:00"

@@ -1,7 +1,7 @@
 import BackupRepository
 import Diagnosis
 import OperatorTools
-import RecoveryTools
+import RecoveryRepository
 import SpineClient
 import Surveys
 

@@ -1,7 +1,7 @@
 import ArgumentParser
 import NodeRuntime
 import ProductVersion
-import RecoveryTools
+import RecoveryUndo
 
 /// The operators' CLI: one file per verb; what verbs share is `ConnectionOptions` and `Output`.
 ///

@@ -84,10 +84,20 @@ enum Rings {
         "NodeRuntime", "SpineClient", "FHIRDatabase", "FHIRServer", "FHIRTools", "BackupRepository",
         "AuditTrail",
     ]
-    /// Above the shell, for executables.
-    static let tools: Set<String> = [
-        "Migrations", "RecoveryTools", "OperatorTools", "ProductVersion",
+    /// The recovery tools, each with the others that it may import. The reconciliation checks the
+    /// planner, which is the analysis and the undo, so a fault in shared logic would hide itself.
+    static let recovery: [String: Set<String>] = [
+        "RecoveryRepository": [],
+        "RecoveryRestore": ["RecoveryRepository"],
+        "RecoveryAnalysis": ["RecoveryRepository", "RecoveryRestore"],
+        "RecoveryReconciliation": ["RecoveryRepository", "RecoveryRestore"],
+        "RecoveryDrill": ["RecoveryRepository", "RecoveryRestore", "RecoveryAnalysis"],
+        "RecoveryUndo": [
+            "RecoveryRepository", "RecoveryRestore", "RecoveryAnalysis", "RecoveryReconciliation",
+        ],
     ]
+    /// Above the shell, for executables.
+    static let tools = Set(recovery.keys).union(["Migrations", "OperatorTools", "ProductVersion"])
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     /// Libraries for services that are built on `SpineClient`.
@@ -101,7 +111,8 @@ enum Rings {
         "WireProtocol": ["Consensus", "MultiRaft"],
         "RPC": ["SwiftProtobuf", "Gzip", "RecordModel", "RecordStore", "Consensus"],
         "NodeRuntime": ["FHIRCore"],
-        "spined": ["RecoveryTools"],
+        // `Protection` there has the planner's rules for holds.
+        "RecoveryReconciliation": ["NHSRecords"],
         "SpineClient": [
             "Consensus", "MultiRaft", "PeerProtocol", "StoreAPI", "ReplicatedLog", "RecordStore",
             "StorageEngine",
@@ -138,6 +149,11 @@ enum Rings {
         }
         if mustNotKnow[target]?.contains(module) == true {
             return "\(target) must not know \(module): its caller joins them"
+        }
+        // They take the backups' private keys, so `spined` must not link them, even indirectly.
+        if recovery[module] != nil, target != "spinectl" {
+            return recovery[target]?.contains(module) == true
+                ? nil : "\(target) must not know \(module): see Rings.recovery"
         }
         guard all.contains(module), pure[module] == nil else { return nil }
         let below: Set<String> =

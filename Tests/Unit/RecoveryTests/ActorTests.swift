@@ -2,7 +2,9 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryUndo
+@testable import RecoveryRepository
 
 /// Timeline, diff and revert of an archive in which `mallory` does damage while `ann` works.
 @Suite struct ArchivedActorTests {

@@ -4,7 +4,7 @@ import Primitives
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
 
 @Test func theBackupKeyStandsForTheFirstAuditKeyThatItEndorsed() async throws {
     let archive = try Archive()

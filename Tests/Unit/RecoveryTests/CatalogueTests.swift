@@ -6,7 +6,7 @@ import RecordStore
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
 
 @Suite struct CatalogueTests {
     /// Points 1, 4, 7 and so on, each followed by two segments.

@@ -6,7 +6,7 @@ import OutgoingHTTP
 import Primitives
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
 
 @Suite final class ChainMonitorTests {
     private let archive: Archive

@@ -7,7 +7,8 @@ import RecordStore
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 @Suite struct ChainTests {
     /// Points 1, 4 and 7, each followed by two segments.

@@ -4,7 +4,8 @@ import RecordModel
 import RecordStore
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRepository
 
 /// Each way of destroying 40 records, and what a gap in the archive does to the timeline.
 @Suite struct DamageTests {

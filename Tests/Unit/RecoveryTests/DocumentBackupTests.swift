@@ -9,7 +9,8 @@ import StoreAPI
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 /// A bucket of documents whose content is known.
 private final class Documents {

@@ -6,7 +6,9 @@ import RecordModel
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRepository
+@testable import RecoveryUndo
 
 /// Writes are a second apart, and the first has revision 2.
 @Suite struct ExclusionTests {

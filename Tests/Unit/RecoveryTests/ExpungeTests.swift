@@ -7,7 +7,8 @@ import RecordStore
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 @Suite struct ArchivedExpungeTests {
     private func versions(_ shard: Shard) throws -> [RecordVersion] {

@@ -12,7 +12,9 @@ import RecordStore
 import SnapshotArchive
 import StorageEngine
 
-import RecoveryTools
+import RecoveryAnalysis
+import RecoveryRepository
+import RecoveryUndo
 import StoreAPI
 
 /// Gives the bytes after the first to the parser that the first selects.

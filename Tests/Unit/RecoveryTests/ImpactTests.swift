@@ -4,7 +4,8 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryUndo
 
 @Suite struct ImpactTests {
     private let report = ImpactReport(workspace: quiet)

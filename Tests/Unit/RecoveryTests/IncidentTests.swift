@@ -3,7 +3,10 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryReconciliation
+@testable import RecoveryRepository
+@testable import RecoveryUndo
 
 /// The default plan for an archive with 400 records under `a/` and 100 under `b/`, in intervals of 100 seconds.
 @Suite struct IncidentTests {

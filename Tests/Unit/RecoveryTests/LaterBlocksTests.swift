@@ -5,7 +5,8 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryUndo
 
 @Suite struct LaterBlocksTests {
     @Test func anExcludedBlockIsClosedOnlyAsFarAsItWasIssued() throws {

@@ -5,7 +5,9 @@ import RecordModel
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 /// Manifest 1 is a point, and segment N has revision N. `ArchiveModel` covers shards and re-created keyspaces.
 @Suite struct LaterTransactionsTests {

@@ -5,7 +5,7 @@ import Primitives
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
 
 /// Objects that other writers have put among the chain's.
 @Suite struct ManifestVersionTests {

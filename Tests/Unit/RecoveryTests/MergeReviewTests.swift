@@ -3,7 +3,10 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryUndo
+@testable import RecoveryReconciliation
+@testable import RecoveryRepository
 
 /// Each event is `AUTHOR SOURCE>SURVIVOR` for a merge, `AUTHOR SOURCE>` for its undoing, or `AUTHOR PATIENT` for an
 /// allergy. The allergies are in another base if the patient is an NHS number. The author `team` is an earlier revert.

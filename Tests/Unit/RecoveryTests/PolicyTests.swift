@@ -2,8 +2,9 @@ import AccessModel
 import BackupRepository
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryRepository
 import Testing
+import RecoveryRestore
 
 /// Users and roles in points and segments.
 @Suite struct ArchivedPolicyTests {

@@ -4,7 +4,7 @@ import Primitives
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
 
 @Suite struct PruningTests {
     /// Points 1, 4, 7 and so on, each followed by two segments. All have expired but those in `longKept`.

@@ -5,7 +5,10 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryReconciliation
+@testable import RecoveryUndo
+@testable import RecoveryRepository
 
 /// The records `a`, `b` and `c` exist at the clean moment, after which `eve` is excluded. The tests do the work of a revert
 /// or replay by hand, rightly or wrongly.

@@ -2,7 +2,9 @@ import BackupRepository
 import Primitives
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryUndo
+@testable import RecoveryRepository
 
 @Suite struct RecoveryPageTests {
     /// As release 0.4.0 writes it.

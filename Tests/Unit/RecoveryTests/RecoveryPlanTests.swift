@@ -6,7 +6,10 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryReconciliation
+@testable import RecoveryRepository
+@testable import RecoveryUndo
 
 @Suite struct RecoveryPlanTests {
     private func at(_ microseconds: UInt64) -> UTCTime { UTCTime(microseconds: microseconds) }

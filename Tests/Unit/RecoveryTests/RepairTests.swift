@@ -3,7 +3,8 @@ import ObjectStorage
 import Primitives
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 /// A repository that has lost objects: what readers say, what still restores, and what a copy brings back.
 @Suite struct RepairTests {

@@ -5,7 +5,7 @@ import Primitives
 import Synchronization
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
 
 @Suite struct RepositoryCopyTests {
     private let target = MemoryBucket()

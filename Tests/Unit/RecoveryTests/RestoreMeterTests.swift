@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRestore
 
 @Suite struct RestoreMeterTests {
     @Test func theStartUpTimeIsNoPartOfTheRate() {

@@ -8,7 +8,8 @@ import StorageEngine
 import StoreAPI
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 @Suite struct RestoreTests {
     /// Points are appended some segments after their cut, as when their upload takes time.

@@ -10,7 +10,8 @@ import Synchronization
 import Testing
 
 @testable import BackupRepository
-@testable import RecoveryTools
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 /// Whatever a point's index packs hold, a restore writes the rows that deriving every record gives.
 @Suite struct RestoredIndexTests {

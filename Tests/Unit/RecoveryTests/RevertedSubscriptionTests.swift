@@ -4,7 +4,9 @@ import RecordModel
 import StoreAPI
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRestore
+@testable import RecoveryUndo
 
 /// `revert --actor mallory` of the first three versions of a Subscription, each given as `AUTHOR STATUS ENDPOINT`.
 @Suite struct RevertedSubscriptionTests {

@@ -6,7 +6,7 @@ import RecordStore
 import SpineClient
 import WireProtocol
 
-@testable import RecoveryTools
+@testable import RecoveryUndo
 
 /// Serves a revert and a replay from one real shard, with the server's `Replayer` and `Database`. The operator is `team`.
 struct ShardRecords: RecoveryRecords, RecoveryWrites {

@@ -3,7 +3,7 @@ import Primitives
 import RecordModel
 import RecordStore
 
-@testable import RecoveryTools
+@testable import RecoveryReconciliation
 
 /// Lets a reconciliation read shards in memory. Its pages are short, so that they end within the archive's ranges.
 final class ShardsAsCluster: ReconciledCluster {

@@ -5,7 +5,7 @@ import ObjectStorage
 import Primitives
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryRepository
 
 @Suite struct SuccessionTests {
     private let archive: Archive

@@ -8,7 +8,9 @@ import RecordStore
 import StorageEngine
 import Synchronization
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 let quiet = Workspace { _ in }
 let epoch = UTCTime(microseconds: 1_790_000_000_000_000)

@@ -5,7 +5,8 @@ import RecordModel
 import RecordStore
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRepository
 
 @Suite struct TimelineTests {
     private var random = SeededGenerator(seed: 1)

@@ -2,7 +2,7 @@ import AccessModel
 import ArgumentParser
 import Foundation
 import Primitives
-import RecoveryTools
+import RecoveryRepository
 import SpineClient
 import SwiftProtobuf
 import WireProtocol

@@ -4,10 +4,10 @@ import BackupRepository
 import Cryptography
 import Foundation
 import Primitives
-import RecoveryTools
 import SpineClient
 import SwiftProtobuf
 import WireProtocol
+import RecoveryUndo
 
 /// The two-person rule (docs/operations/audit.md).
 struct ApprovalCommand: AsyncParsableCommand {

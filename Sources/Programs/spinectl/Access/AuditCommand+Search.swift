@@ -5,7 +5,7 @@ import FHIRValidation
 import Foundation
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryRepository
 import SpineClient
 import SwiftProtobuf
 import WireProtocol

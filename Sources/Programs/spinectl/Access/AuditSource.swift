@@ -5,7 +5,7 @@ import BackupRepository
 import Cryptography
 import ObjectStorage
 import Primitives
-import RecoveryTools
+import RecoveryRepository
 import SpineClient
 import SwiftProtobuf
 import WireProtocol

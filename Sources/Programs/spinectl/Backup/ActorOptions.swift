@@ -1,5 +1,5 @@
 import ArgumentParser
-import RecoveryTools
+import RecoveryAnalysis
 
 /// `--actor`, for the commands that examine or undo damage.
 struct ActorOptions: ParsableArguments {

@@ -1,5 +1,5 @@
 import ArgumentParser
-import RecoveryTools
+import RecoveryRestore
 import SpineClient
 
 /// RPC: `spine.v1.Recovery/AbortRestore`. Drops the rows of an interrupted restore, so that the

@@ -4,7 +4,8 @@ import Cryptography
 import Foundation
 import ObjectStorage
 import Primitives
-import RecoveryTools
+import RecoveryRepository
+import RecoveryUndo
 import SpineClient
 import WireProtocol
 

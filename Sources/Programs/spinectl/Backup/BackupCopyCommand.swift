@@ -4,7 +4,7 @@ import Foundation
 import ObjectStorage
 import OutgoingHTTP
 import Primitives
-import RecoveryTools
+import RecoveryRepository
 
 /// How copied objects are locked.
 struct CopyLockOptions: ParsableArguments {

@@ -5,7 +5,8 @@ import Foundation
 import Primitives
 import ProductVersion
 import RecordModel
-import RecoveryTools
+import RecoveryRepository
+import RecoveryRestore
 import SpineClient
 
 /// RPC: `spine.v1.Recovery/CreateSnapshot`. Writes a recovery point of keyspaces `default` and `fhir`, each cut at one

@@ -4,7 +4,9 @@ import Cryptography
 import Foundation
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryAnalysis
+import RecoveryRepository
+import RecoveryRestore
 import SnapshotArchive
 
 struct BackupDiffCommand: AsyncParsableCommand {

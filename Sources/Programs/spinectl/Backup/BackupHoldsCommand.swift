@@ -3,7 +3,9 @@ import BackupRepository
 import FHIRCore
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryRepository
+import RecoveryRestore
+import RecoveryUndo
 
 /// RPCs: `spine.v1.Reconcile/ListHolds` and `ClearHolds`.
 struct BackupHoldsCommand: ParsableCommand {

@@ -2,7 +2,9 @@ import ArgumentParser
 import BackupRepository
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryAnalysis
+import RecoveryRepository
+import RecoveryUndo
 
 struct BackupImpactCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

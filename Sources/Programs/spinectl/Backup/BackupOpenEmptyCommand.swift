@@ -1,5 +1,5 @@
 import ArgumentParser
-import RecoveryTools
+import RecoveryRestore
 import SpineClient
 
 /// RPC: the restore of `spine.v1.Recovery`, without rows.

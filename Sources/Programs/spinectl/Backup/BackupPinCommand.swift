@@ -2,7 +2,7 @@ import ArgumentParser
 import BackupRepository
 import ObjectStorage
 import Primitives
-import RecoveryTools
+import RecoveryRepository
 
 struct BackupPinCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -3,7 +3,7 @@ import BackupRepository
 import ObjectStorage
 import OutgoingHTTP
 import Primitives
-import RecoveryTools
+import RecoveryRepository
 
 struct BackupRepairCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

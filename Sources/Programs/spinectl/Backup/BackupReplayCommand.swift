@@ -2,7 +2,7 @@ import ArgumentParser
 import BackupRepository
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryUndo
 
 struct BackupReplayCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

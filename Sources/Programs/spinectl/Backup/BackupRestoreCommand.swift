@@ -5,7 +5,9 @@ import BackupRepository
 import Foundation
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryRepository
+import RecoveryRestore
+import RecoveryUndo
 import SnapshotArchive
 import SpineClient
 import StoreAPI

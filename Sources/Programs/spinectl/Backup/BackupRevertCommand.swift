@@ -2,7 +2,8 @@ import ArgumentParser
 import BackupRepository
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryUndo
+import RecoveryAnalysis
 
 struct BackupRevertCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -2,7 +2,8 @@ import ArgumentParser
 import BackupRepository
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryAnalysis
+import RecoveryRepository
 
 struct BackupTimelineCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -3,7 +3,8 @@ import BackupRepository
 import Cryptography
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryRepository
+import RecoveryRestore
 
 extension BackupVerifyCommand {
     /// Of the newest point. `records` and `digest` are known only with an identity.

@@ -1,9 +1,10 @@
 import ArgumentParser
 import BackupRepository
 import Primitives
-import RecoveryTools
+import RecoveryUndo
 import SpineClient
 import WireProtocol
+import RecoveryRestore
 
 /// RPCs: `spine.v1.Backup/CheckDocuments`, `GetDocumentReport` and `AdoptDocuments` (docs/operations/document-care.md).
 struct DocumentsCommand: AsyncParsableCommand {

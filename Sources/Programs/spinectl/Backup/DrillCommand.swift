@@ -3,8 +3,11 @@ import BackupRepository
 import Cryptography
 import Foundation
 import Primitives
-import RecoveryTools
+import RecoveryDrill
+import RecoveryRestore
+import RecoveryUndo
 import UnixSignals
+import RecoveryRepository
 
 /// docs/reference/recovery.md, "Drills".
 struct DrillCommand: AsyncParsableCommand {

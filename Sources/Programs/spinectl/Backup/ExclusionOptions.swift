@@ -1,6 +1,7 @@
 import ArgumentParser
 import Cryptography
-import RecoveryTools
+import RecoveryAnalysis
+import RecoveryRepository
 
 /// The later writes that the operator attributes to an attack.
 struct ExclusionOptions: ParsableArguments {

@@ -1,6 +1,6 @@
 import Primitives
 import ArgumentParser
-import RecoveryTools
+import RecoveryUndo
 
 /// Whether a restore or revert holds the records whose protecting writes it undoes.
 struct HoldOptions: ParsableArguments {

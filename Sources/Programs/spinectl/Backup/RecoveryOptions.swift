@@ -6,7 +6,8 @@ import ObjectStorage
 import OperatorTools
 import Primitives
 import RecordModel
-import RecoveryTools
+import RecoveryAnalysis
+import RecoveryRepository
 import SpineClient
 import Synchronization
 import WireProtocol

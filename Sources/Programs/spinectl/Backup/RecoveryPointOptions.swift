@@ -2,7 +2,7 @@ import ArgumentParser
 import BackupRepository
 import Foundation
 import RecordModel
-import RecoveryTools
+import RecoveryRestore
 import SnapshotArchive
 
 /// The arguments that name an existing recovery point, for `backup verify` and `backup restore`.

@@ -4,7 +4,8 @@ import FHIRDatabase
 import FHIRTools
 import NHSRecords
 import RecordModel
-import RecoveryTools
+import RecoveryRepository
+import RecoveryRestore
 import SpineClient
 import Synchronization
 import Threading

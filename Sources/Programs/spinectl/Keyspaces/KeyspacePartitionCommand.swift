@@ -3,11 +3,11 @@ import ArgumentParser
 import FHIRSearch
 import OperatorTools
 import RecordModel
-import RecoveryTools
 import SpineClient
 import Threading
 import Transfers
 import WireProtocol
+import RecoveryRepository
 
 /// RPCs: `spine.v1.Keyspaces` and `spine.v1.Transfer`.
 struct KeyspacePartitionCommand: AsyncParsableCommand {

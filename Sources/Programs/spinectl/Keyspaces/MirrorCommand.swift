@@ -3,11 +3,11 @@ import Foundation
 import OperatorTools
 import Primitives
 import RecordModel
-import RecoveryTools
 import SpineClient
 import Threading
 import Transfers
 import WireProtocol
+import RecoveryRestore
 
 /// RPCs: `spine.v1.Transfer` at both sides, or etcd's KV, Watch and Lease at the source.
 struct MirrorCommand: AsyncParsableCommand {

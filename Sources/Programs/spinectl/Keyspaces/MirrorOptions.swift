@@ -3,7 +3,8 @@ import Foundation
 import OperatorTools
 import RecordModel
 import RecordStore
-import RecoveryTools
+import RecoveryRepository
+import RecoveryRestore
 import SpineClient
 import Threading
 import Transfers

@@ -1,5 +1,7 @@
 import ArgumentParser
-import RecoveryTools
+import RecoveryRepository
+import RecoveryUndo
+import RecoveryReconciliation
 
 struct RecoverCheckCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

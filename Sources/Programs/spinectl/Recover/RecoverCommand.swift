@@ -3,7 +3,7 @@ import ArgumentParser
 import BackupRepository
 import Cryptography
 import Primitives
-import RecoveryTools
+import RecoveryUndo
 
 /// docs/operations/recovery.md.
 struct RecoverCommand: AsyncParsableCommand {

@@ -1,7 +1,7 @@
 import ArgumentParser
 import BackupRepository
 import Primitives
-import RecoveryTools
+import RecoveryUndo
 
 struct RecoverPlanCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -2,7 +2,11 @@ import ArgumentParser
 import BackupRepository
 import Cryptography
 import Primitives
-import RecoveryTools
+import RecoveryDrill
+import RecoveryRepository
+import RecoveryRestore
+import RecoveryUndo
+import RecoveryReconciliation
 
 struct RecoverRunCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,5 @@
 import ArgumentParser
-import RecoveryTools
+import RecoveryUndo
 
 /// The directory that every `recover` verb takes.
 struct RecoveryDirectoryArgument: ParsableArguments {

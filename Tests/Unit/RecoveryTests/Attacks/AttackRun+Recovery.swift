@@ -4,7 +4,10 @@ import Primitives
 import RecordModel
 import Synchronization
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryReconciliation
+@testable import RecoveryRepository
+@testable import RecoveryUndo
 
 /// Recovers from the attack, and compares the result with the model.
 extension AttackRun {

@@ -4,7 +4,8 @@ import RecordModel
 import StoreAPI
 import Synchronization
 
-@testable import RecoveryTools
+@testable import RecoveryRestore
+@testable import RecoveryRepository
 
 /// Plays an `AttackScript` in a `MemoryCluster`, and tells the model what each client meant.
 final class AttackRun {

@@ -1,6 +1,7 @@
 import Primitives
 
-@testable import RecoveryTools
+@testable import RecoveryUndo
+@testable import RecoveryReconciliation
 
 /// Who does what and when in one seeded attack. `AttackRun` chooses the records.
 struct AttackScript {

@@ -1,7 +1,6 @@
 import Foundation
 import Testing
-
-@testable import RecoveryTools
+import RecoveryReconciliation
 
 /// Seeded attacks against the real planner, revert, replay and reconciliation (docs/internals/simulator.md).
 @Suite(.serialized) struct AttackTests {

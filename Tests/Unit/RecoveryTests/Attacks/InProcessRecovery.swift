@@ -5,7 +5,11 @@ import Foundation
 import Primitives
 import RecordModel
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryReconciliation
+@testable import RecoveryRepository
+@testable import RecoveryRestore
+@testable import RecoveryUndo
 
 /// A fault of a revert or replay. The reconciliation gets the correct plan.
 enum PlannerBug: CaseIterable {
@@ -117,7 +121,7 @@ final class InProcessRecovery {
         try replay.forEachSetAside { listed[Name($1, in: $0)] = $2 }
     }
 
-    private func placeMarks(of merges: RecoveryTools.MergeReview) async throws {
+    private func placeMarks(of merges: RecoveryAnalysis.MergeReview) async throws {
         var marks: [Bytes: RecoveryHold] = [:]
         try merges.forEach { write in for mark in write.marks { marks[mark.key] = mark } }
         try await cluster.database.placeHolds(Array(marks.values))

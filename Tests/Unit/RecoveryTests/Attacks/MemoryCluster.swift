@@ -10,7 +10,10 @@ import RecordStore
 import StoreAPI
 import Transfers
 
-@testable import RecoveryTools
+@testable import RecoveryReconciliation
+@testable import RecoveryRepository
+@testable import RecoveryRestore
+@testable import RecoveryUndo
 
 /// Real record stores with one clock: the keyspace `default`, a FHIR base behind the server's `Database`, and perhaps a
 /// loaded keyspace. Entries are a millisecond apart, and nothing fails.

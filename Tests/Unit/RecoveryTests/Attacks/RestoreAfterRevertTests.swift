@@ -3,7 +3,10 @@ import Primitives
 import RecordModel
 import Testing
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryReconciliation
+@testable import RecoveryUndo
+@testable import RecoveryRepository
 
 /// An attack is reverted in place, clients go on writing, and then the cluster is restored to before the attack.
 @Suite struct RestoreAfterRevertTests {

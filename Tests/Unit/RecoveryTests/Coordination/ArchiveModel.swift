@@ -6,7 +6,9 @@ import RecordStore
 import Synchronization
 import Transfers
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRepository
+@testable import RecoveryRestore
 
 /// One seeded run of the backups' coordinator, with the real readers afterwards (docs/internals/simulator.md).
 ///

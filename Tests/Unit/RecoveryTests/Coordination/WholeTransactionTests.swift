@@ -8,7 +8,10 @@ import StoreAPI
 import Testing
 import Transfers
 
-@testable import RecoveryTools
+@testable import RecoveryAnalysis
+@testable import RecoveryRepository
+@testable import RecoveryRestore
+@testable import RecoveryUndo
 
 /// Restores the shards, and reads the accounts of `ModelCluster.transfer`.
 func balances(in source: any RestoreSource) async throws -> [UInt8: UInt8] {

@@ -1,0 +1,354 @@
+import BackupRepository
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecoveryRepository
+
+/// The second pass of a reconciliation: it explains each record that `KeyJoin` could not prove equal.
+///
+/// It reads a record's value from the cluster only if its revision is not the expected one.
+final class RecordComparison {
+    private struct Subject {
+        var history: RecordHistory
+        var live: (revision: Revision, group: KeyspaceID)?
+        var reason: String?
+        var isHeld: Bool = false
+        var isErasedLater: Bool = false
+        /// Its last version by a user whose password an excluded actor had set.
+        var suspect: RecordVersion?
+        /// The cluster's groups that may have its versions, the likeliest first.
+        var groups: ArraySlice<KeyspaceID> = []
+        var depth: Int = 1
+    }
+
+    private struct Request: Hashable {
+        var group: KeyspaceID
+        var depth: Int
+    }
+
+    private typealias Verdict = (kind: Account.Kind, note: String)
+
+    private static let waitingMax: Int = 128
+    /// How many of a record's newest versions are read to find the one that the recovery left.
+    private static let depthMax: Int = 64
+
+    private let task: Reconciliation
+    private let join: KeyJoin
+    private let log: AdministrativeLog
+    private let takeovers: [String: [AdministrativeLog.Takeover]]
+    private let differences: Differences
+    private let merges: WrongMerges
+    private let deletions: MassDeletions
+    private let reverts: EarlierReverts
+    private var waiting: [Subject] = []
+    private var writesAfterEnd: Int = 0
+    private var suspects: Set<String> = []
+
+    init(
+        _ task: Reconciliation, _ join: KeyJoin, _ log: AdministrativeLog,
+        into differences: Differences
+    ) {
+        (self.task, self.join, self.log, self.differences) = (task, join, log, differences)
+        takeovers = Dictionary(grouping: log.takeovers, by: \.user)
+        merges = WrongMerges(after: task.scope.clean, scratch: task.workspace.scratch)
+        deletions = MassDeletions(scratch: task.workspace.scratch)
+        reverts = EarlierReverts(scratch: task.workspace.scratch)
+    }
+
+    /// - Returns: the findings that concern many records, as sentences.
+    func run() async throws -> [String] {
+        let cursor: ExternalSorter.Cursor = try join.sorted.cursor()
+        var entry: ExternalSorter.Entry? = try cursor.next()
+        var done: Int = 0
+        while let first = entry?.key {
+            var subject = Subject(history: RecordHistory(RecordName(decoding: first)))
+            while let (key, value) = entry, key == first {
+                try take(try Evidence(decoding: value), into: &subject)
+                entry = try cursor.next()
+                done += 1
+            }
+            try merges.finishRecord()
+            try examine(subject)
+            if waiting.count == Self.waitingMax { try await readWaiting() }
+            task.workspace.progress("explaining the differences", done, of: join.sorted.count)
+        }
+        try await readWaiting()
+        try merges.report(to: differences)
+        try reverts.report(to: differences)
+        var alerts: [String] = try deletions.report(to: differences)
+        alerts += suspects.sorted().map {
+            "\($0) has written with a password that an excluded user set; unless those writes are honest, exclude \($0) in another plan"
+        }
+        guard writesAfterEnd > 0 else { return alerts }
+        return alerts + [
+            "excluded users have written \(writesAfterEnd.counting("record")) after \(task.scope.until); unless those writes are honest, lock the users out and make another plan"
+        ]
+    }
+
+    private func take(_ evidence: Evidence, into subject: inout Subject) throws {
+        func take(_ row: Bytes, _ group: KeyspaceID, isBase: Bool) throws {
+            var reader = ByteReader(row)
+            let version: RecordVersion = try VersionRow.decode(from: &reader)
+            guard !subject.history.has(version, in: group) else { return }
+            let previous: RecordVersion? = subject.history.newest?.version
+            let isExcluded: Bool = subject.history.take(version, in: group, isBase: isBase, task)
+            if !isBase, !isExcluded { reverts.take(version, after: previous) }
+            if !isBase, !isExcluded, isSuspect(version) { subject.suspect = version }
+            try merges.take(
+                version, of: subject.history.name, isBase: isBase, isExcluded: isExcluded)
+        }
+        switch evidence {
+        case .base(let row, let group): try take(row, group, isBase: true)
+        case .version(let row, let group): try take(row, group, isBase: false)
+        case .afterEnd(let row, let group):
+            var reader = ByteReader(row)
+            let version: RecordVersion = try VersionRow.decode(from: &reader)
+            try merges.take(
+                version, of: subject.history.name, isBase: false,
+                isExcluded: task.attack.covers(version, in: group))
+        case .erasedLater: subject.isErasedLater = true
+        case .live(let revision, let group): subject.live = (revision, group)
+        case .held: subject.isHeld = true
+        case .listed(let reason): subject.reason = subject.reason ?? reason
+        }
+    }
+
+    private func isSuspect(_ version: RecordVersion) -> Bool {
+        let time: UTCTime = (version.authorship.first ?? Authorship.Origin(version)).time
+        guard time > task.scope.clean, let author = version.authorship.author else { return false }
+        return takeovers[author]?.contains { $0.request.time <= time && time <= $0.end ?? time }
+            == true
+    }
+
+    private func report(suspect version: RecordVersion?, of name: RecordName) throws {
+        guard let version, let author = version.authorship.author else { return }
+        suspects.insert(author)
+        try differences.add(
+            .doubtful, name, version, note: "an excluded user had set its author's password")
+    }
+
+    private func examine(_ subject: Subject) throws {
+        let (history, name) = (subject.history, subject.history.name)
+        guard !ServerKeys.contains(name.key[...], in: name.keyspace) else { return }
+        let isUntouched: Bool =
+            subject.live?.revision == history.newest?.version.content?.modRevision
+        if let reason = subject.reason, join.live == nil || isUntouched {
+            try report(suspect: subject.suspect, of: name)
+            return try differences.add(.review, name, history.newest?.version, note: reason)
+        }
+        if subject.isHeld {
+            try differences.add(.held, name, history.expected, note: "it has a recovery hold")
+        }
+        if let early = history.early, history.newest?.version.isExpunge == false {
+            try differences.add(
+                .doubtful, name, early, note: "its author is excluded from a few seconds later on")
+        }
+        if let erasure = history.excludedErasure, task.scope.method == .restore {
+            try differences.add(
+                .doubtful, name, erasure,
+                note: "an excluded expunge may have erased versions before they were archived")
+        }
+        try reverts.take(history)
+        if let deletion = history.expected, deletion.content == nil, subject.live == nil,
+            history.existedWhenClean, deletion.authorship.kind != .revert
+        {
+            try deletions.add(deletion, of: name)
+        }
+        let expected: Revision? = history.expected?.content?.modRevision
+        guard let live = join.live, subject.live?.revision != expected || subject.reason != nil
+        else {
+            try report(suspect: subject.suspect, of: name)
+            return try record(verdictIfEqual(history), of: history, history.lastExcluded)
+        }
+        var subject: Subject = subject
+        let all: [KeyspaceID] = live.survey.groups(of: name.keyspace)
+        let likeliest: KeyspaceID? = subject.live?.group ?? history.newest?.group
+        subject.groups = (all.filter { $0 == likeliest } + all.filter { $0 != likeliest })[...]
+        guard !subject.groups.isEmpty else {
+            return try judge(subject, KeyHistory([], hasMore: false, compactedThrough: .none))
+        }
+        waiting.append(subject)
+    }
+
+    private func readWaiting() async throws {
+        while let cluster = join.live?.cluster, !waiting.isEmpty {
+            let batches: [Request: [Subject]] = Dictionary(grouping: waiting) {
+                Request(group: $0.groups[$0.groups.startIndex], depth: $0.depth)
+            }
+            waiting = []
+            for (request, subjects) in batches {
+                let found: [KeyHistory] = try await cluster.histories(
+                    of: subjects.map(\.history.name.key), in: request.group, limit: request.depth)
+                precondition(
+                    found.count == subjects.count,
+                    "\(found.count) histories for \(subjects.count) keys")
+                for (var subject, live) in zip(subjects, found) {
+                    if live.versions.isEmpty, subject.groups.count > 1 {
+                        subject.groups.removeFirst()
+                    } else if subject.depth == 1, subject.history.isChanged,
+                        live.versions.first.map({ isLater($0, subject.history) }) == true,
+                        !isRecovered(subject.history, as: live.versions.first)
+                    {
+                        subject.depth = Self.depthMax
+                    } else {
+                        try judge(subject, live)
+                        continue
+                    }
+                    waiting.append(subject)
+                }
+            }
+        }
+    }
+
+    /// Whether it stands for a write after the plan's end, or another plan has undone a write that this one keeps.
+    private func isLater(_ version: RecordVersion, _ history: RecordHistory) -> Bool {
+        guard version.authorship.kind != .revert else {
+            return history.lastExcluded == nil && isAfterRecovery(version)
+        }
+        return (version.authorship.first ?? Authorship.Origin(version)).time > task.scope.until
+    }
+
+    private func isAfterRecovery(_ version: RecordVersion) -> Bool {
+        task.scope.recovered.map { Authorship.Origin(version).time > $0 } == true
+    }
+
+    /// It does not matter who has written the right content, and members of release 0.4.0 do not mark a revert's writes.
+    private func isRecovered(_ history: RecordHistory, as version: RecordVersion?) -> Bool {
+        history.isChanged && history.taint == nil && history.isExpected(version)
+    }
+
+    private func judge(_ subject: Subject, _ live: KeyHistory) throws {
+        let history: RecordHistory = subject.history
+        let current: RecordVersion? = live.versions.first
+        let later: [RecordVersion] = Array(live.versions.prefix { isLater($0, history) })
+        let left: RecordVersion? = live.versions.dropFirst(later.count).first
+        if later.first?.authorship.kind != .revert {
+            try report(suspect: subject.suspect, of: history.name)
+        }
+        // A listed record stays listed until somebody has replayed or corrected it.
+        if isRecovered(history, as: current),
+            subject.reason == nil || current.map(isAfterRecovery) == true
+        {
+            return try record(verdictIfEqual(history), of: history, history.lastExcluded)
+        }
+        if let reason = subject.reason {
+            try differences.add(.review, history.name, history.newest?.version, note: reason)
+        }
+        guard let newest = later.first else {
+            guard subject.reason == nil else { return }
+            let verdict: Verdict? = verdict(on: subject, left, live)
+            let shown: RecordVersion? = verdict?.kind == .excluded ? history.lastExcluded : left
+            return try record(verdict, of: history, shown)
+        }
+        let group: KeyspaceID = subject.groups.first ?? history.name.keyspace
+        let isRevert: Bool = task.scope.method == .revert
+        if isRevert { try report(suspect: later.first(where: isSuspect), of: history.name) }
+        if newest.authorship.kind != .revert,
+            let forged = later.first(where: {
+                task.attack.names($0.authorship.author) && task.attack.covers($0, in: group)
+            })
+        {
+            writesAfterEnd += 1
+            // In a restored cluster, or with a new password, the name may be its owner's again.
+            let isInForce: Bool =
+                isRevert && forged.modRevision == newest.modRevision
+                && !log.isRenewed(
+                    forged.authorship.author ?? "", after: task.scope.clean,
+                    by: Authorship.Origin(forged).time)
+            return try differences.add(
+                isInForce ? .unaccounted : .doubtful, history.name, forged,
+                note: "an excluded user wrote it after the plan's end")
+        }
+        let isLeftKnown: Bool =
+            left != nil
+            || !live.hasMore && live.compactedThrough == .none
+                && !later.contains(where: \.isExpunge)
+        if history.isChanged, isLeftKnown, let verdict = verdict(on: subject, left, live),
+            verdict.kind == .unaccounted
+        {
+            return try differences.add(
+                .doubtful, history.name, newest,
+                note: "a client has written it since, but before that \(verdict.note)")
+        }
+        try differences.add(.later, history.name, newest, note: "")
+    }
+
+    private func record(_ verdict: Verdict?, of history: RecordHistory, _ version: RecordVersion?)
+        throws
+    {
+        if let verdict {
+            try differences.add(
+                verdict.kind, history.name, version ?? history.expected, note: verdict.note)
+        } else if history.hasHonestWrite {
+            try differences.addHonest(history.name)
+        }
+    }
+
+    /// For a record that has the expected content; nil if no excluded write concerns it.
+    private func verdictIfEqual(_ history: RecordHistory) -> Verdict? {
+        if history.taint != nil, !history.expected.isLeased, !history.isRetired {
+            return join.live == nil
+                ? (.review, "an honest write builds on an excluded one")
+                : (.unaccounted, "an honest write stands on an excluded one, and is not listed")
+        }
+        return history.lastExcluded == nil ? nil : (.excluded, "")
+    }
+
+    /// - Parameter version: the cluster's newest one, apart from the later writes of clients.
+    private func verdict(on subject: Subject, _ version: RecordVersion?, _ live: KeyHistory)
+        -> Verdict?
+    {
+        let (history, keyspace) = (subject.history, subject.history.name.keyspace)
+        guard !history.isExpected(version) else { return verdictIfEqual(history) }
+        let isAbsent: Bool = version?.content == nil
+        let group: KeyspaceID = subject.groups.first ?? keyspace
+        if isAbsent, history.isRetired || history.expected.isLeased {
+            return (
+                .bookkeeping,
+                history.isRetired ? "retention has removed it" : "it belonged to a lease"
+            )
+        }
+        if let version, task.attack.covers(version, in: group) {
+            return (.unaccounted, "an excluded write is in force")
+        }
+        if history.isRetired { return (.bookkeeping, "retention will remove it again") }
+        if version.isLeased, history.expected.isLeased || history.expected?.content == nil {
+            return (.bookkeeping, "it belongs to a lease")
+        }
+        if version == nil, join.loads[keyspace]?.isPresent == false, task.scope.method == .restore {
+            return history.hasHonestWrite
+                ? (.doubtful, "it was written to a load that the cluster lacks") : nil
+        }
+        if subject.isHeld { return (.held, "it has a recovery hold") }
+        if history.hasSparedWrite, task.scope.method == .restore {
+            return (
+                .doubtful,
+                "an earlier recovery wrote it in an excluded period, which is not replayed"
+            )
+        }
+        if subject.isErasedLater { return (.doubtful, "it was expunged after the plan's end") }
+        if version == nil, let reached = join.reached[group], live.compactedThrough > reached {
+            return (.doubtful, "it is absent, and compaction has removed its history")
+        }
+        if task.scope.method == .revert, isInGap(version, of: keyspace) {
+            return (.doubtful, "it may have been written in a gap of the archive")
+        }
+        if history.expected?.content == nil {
+            return (.unaccounted, "the cluster has a record that should be absent")
+        }
+        return (
+            .unaccounted,
+            isAbsent
+                ? "the cluster lacks it" : "it differs from its last version that is not excluded"
+        )
+    }
+
+    private func isInGap(_ version: RecordVersion?, of keyspace: KeyspaceID) -> Bool {
+        join.gaps.contains { gap in
+            guard gap.keyspace ?? keyspace.name == keyspace.name else { return false }
+            guard let version else { return true }
+            let time: UTCTime = Authorship.Origin(version).time
+            return version.authorship.kind == .direct && gap.from < time && time <= gap.to ?? time
+        }
+    }
+}

@@ -1,0 +1,230 @@
+import AccessModel
+import BackupRepository
+import FHIRSearch
+import Foundation
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+import RecoveryReconciliation
+import RecoveryRepository
+import RecoveryRestore
+import SpineClient
+import WireProtocol
+
+/// The end of a run: the comparison with the archive, and the tasks that the cluster's state leaves.
+extension RecoveryRun {
+    /// Reconciles again and writes the current page. It changes neither the cluster, the progress nor the report.
+    package mutating func check() async throws {
+        guard report.remaining.allSatisfy({ $0 == .backups || $0 == .reconcile }) else {
+            throw BackupProblem(
+                .refused,
+                "the plan in \(directory.path) has not run to its end; continue it with `spinectl recover run`"
+            )
+        }
+        if plan.formatVersion == 1, !directory.has(.revertList), !directory.has(.replayList) {
+            workspace.warn(
+                "an earlier release ran this plan, so the records that it listed for review may count as unaccounted"
+            )
+        }
+        try await checkCluster()
+        try writeCurrentPage(with: try await compare(into: .currentDifferences))
+    }
+
+    /// - Throws: if a difference is unaccounted for, so that the step stays open and no report is signed.
+    mutating func reconcile() async throws -> RecoveryReport.Outcome {
+        let outcome = try await compare(into: .differences)
+        guard let account = report.account, !account.isComplete else {
+            try directory.remove(.currentPage)
+            return outcome
+        }
+        try writeCurrentPage(with: outcome)
+        let others: [String] = account.lines.filter { !outcome.tasks.contains($0) }
+        for line in others + outcome.tasks.map({ "to do: \($0)" }) {
+            workspace.note(CSV.escaped(line))
+        }
+        throw BackupProblem(
+            .refused,
+            "the recovery is incomplete, with \(account.unaccounted.counting("unaccounted difference")); see \(directory[.differences]) and \(directory[.currentPage])"
+        )
+    }
+
+    private mutating func writeCurrentPage(with outcome: RecoveryReport.Outcome) throws {
+        report.steps.removeAll { $0.step == .reconcile }
+        for index in report.steps.indices { report.steps[index].tasks = [] }
+        report.steps.append(outcome)
+        try directory.write(Bytes(report.html(signedBy: nil).utf8), to: .currentPage)
+    }
+
+    private mutating func compare(into list: RecoveryDirectory.File) async throws
+        -> RecoveryReport.Outcome
+    {
+        if plan.method == .revert, let reason = try await target.awaitArchive() {
+            workspace.warn("the archive lacks the newest writes: \(reason)")
+        }
+        let chain: Chain = try await chain()
+        var reconciliation = Reconciliation(
+            plan, in: chain, identities: backups.identities, options: options, workspace: workspace)
+        reconciliation.scope.unreadable = try await target.unreadable(in: chain)
+        reconciliation.scope.recovered =
+            report.steps.last { $0.step == .revert || $0.step == .replay }?.finished
+        let lists: [RecoveryDirectory.File] = [.revertList, .replayList, .mergesList]
+        let (reviews, csv) = (lists.filter(directory.has).map { directory[$0] }, directory[list])
+        let account: Account = try await target.reading {
+            try await reconciliation.check($0, reviews: reviews, csv: csv)
+        }
+        account.limitation.map(workspace.warn)
+        let holds: HoldSurvey = try await HoldsOperation().run(on: connection, workspace)
+        report.account = account
+        report.counts["holds"] = holds.total
+        report.outstanding = [
+            "holds": holds.total, "marks": holds.marks,
+            "reviews": account[.review] + account[.doubtful],
+        ]
+        var tasks: [String] =
+            plan.returningDamage + account.tasks
+            + reviewTasks(account, holds, options: reconciliation.scope.options)
+        tasks += try await connection.healthTasks()
+        // The account misses an excluded user's later write that another has replaced, or that it may not read.
+        tasks += try await uncoveredWrites()
+        tasks += try await exclusionTasks()
+        tasks += try await documentTasks()
+        if plan.method == .restore {
+            tasks += try await accessTasks()
+            tasks += try await numberBlockTasks()
+        }
+        tasks += closingTasks(backupSigner: try await target.backups().signer)
+        return RecoveryReport.Outcome(
+            .reconcile,
+            account.isComplete
+                ? account.limitation.map { "no difference is unaccounted for, but \($0)" }
+                    ?? "every difference from the archive is accounted for"
+                : account.unaccounted.counting("unaccounted difference"),
+            tasks: tasks)
+    }
+
+    private func reviewTasks(_ account: Account, _ holds: HoldSurvey, options: [String]) -> [String]
+    {
+        var tasks: [String] = []
+        if account[.review] > 0 {
+            let place: String =
+                plan.method == .revert
+                ? directory[.kept]
+                    + (directory.has(.mergesList) ? " and \(account.list ?? "")" : "")
+                : "\(directory[.review]), and send each organisation its file from there"
+            tasks.append("review \(account[.review].counting("record")) in \(place)")
+        }
+        if let orphans = report.counts["orphans"], orphans > 0 {
+            tasks.append(
+                "review \(orphans.counting("orphan")) in \(directory[.kept]), each of which refers to a record that the revert deleted"
+            )
+        }
+        if account[.review] + account[.doubtful] + account[.unaccounted] > 0 {
+            tasks += plan.expungeTasks(options: options)
+        }
+        for (count, noun) in [(holds.total, "hold"), (holds.marks, "mark")] where count > 0 {
+            tasks.append("review \(count.counting(noun)) with `spinectl backup holds list`")
+        }
+        return tasks
+    }
+
+    /// The exclusions that matched no write, and the excluded users of tokens who can still log in.
+    @inline(never) private func exclusionTasks() async throws -> [String] {
+        let unmatched: [String] = plan.exclusions.map { ArchivePlanner.warning(ofUnmatched: $0) }
+            .filter { plan.warnings.contains($0) }
+            .map { "\($0); if it was mistyped, its forgeries remain, so make another plan" }
+        guard !plan.excludedSubjects.isEmpty else { return unmatched }
+        guard let policy = try await readablePolicy() else {
+            return unmatched + [
+                "have an administrator check with `spinectl user list` that these are locked: \(plan.excludedSubjects.joined(separator: ", "))"
+            ]
+        }
+        let locks: [String] = plan.lockTasks(locked: policy.lockedSubjects)
+        for task in locks { workspace.warn(CSV.escaped(task)) }
+        return unmatched + locks
+    }
+
+    /// nil if the caller may not read it.
+    private func readablePolicy() async throws -> Policy? {
+        try await target.ask { client -> Policy? in
+            do {
+                let response = try await client.readAccess(
+                    MethodPath.Access.getPolicy, Spine_V1_AccessRequest(),
+                    Spine_V1_AccessPolicy.self)
+                return try Policy(decoding: Bytes(response.policy))
+            } catch let error as SpineError where error.cause == .permissionDenied {
+                return nil
+            }
+        }
+    }
+
+    /// A restore locks the backup's users and drops its approvers.
+    private func accessTasks() async throws -> [String] {
+        guard plan.restoresUsers else { return [] }
+        guard let policy = try await readablePolicy() else {
+            return [
+                "have an administrator look for locked users with `spinectl user list`, since you may not read the users"
+            ]
+        }
+        let locked: Int = policy.users.values.count(where: \.isLocked) - policy.lockedSubjects.count
+        var tasks: [String] = []
+        if !policy.lockedSubjects.isEmpty {
+            tasks.append(
+                "review \(policy.lockedSubjects.count.counting("lock")) on the users of tokens, and lift each with `spinectl user unlock` when its tokens are safe"
+            )
+        }
+        if locked > 0 {
+            tasks.append(
+                "review \(locked.counting("locked user")), and unlock the honest ones with `spinectl user passwd`"
+            )
+        }
+        if policy.twoPerson.approvers.isEmpty {
+            tasks.append(
+                "if the old cluster had approvers, enrol them again with `spinectl approval enrol`")
+        }
+        return tasks
+    }
+
+    /// A restore closes every block of NHS numbers, so PDS needs one that was assigned after it.
+    private func numberBlockTasks() async throws -> [String] {
+        var tasks: [String] = []
+        let groups: [KeyspaceID] = report.resumedRevisions.keys.compactMap {
+            KeyspaceID(nameOrShard: $0)
+        }
+        let existing: [KeyspaceID] = try await HoldsOperation().bases(of: connection, workspace)
+        for home in SuspectSubscriptions.homes(among: groups) where existing.contains(home.whole) {
+            let stored: [KeyValue] = try await connection.run(keyspace: home.name) {
+                try await $0.get(.prefix(ReplayedRecords.blockPrefix)).keyValues
+            }
+            let blocks: [NumberBlock] = stored.compactMap {
+                (try? JSONParser.parse($0.value)).flatMap(NumberBlock.init(stored:))
+            }
+            // A block that is assigned now has the mark of this restore, which is the revision at which it resumed.
+            let resumed = Int64(clamping: report.resumedRevisions[home.name] ?? 0)
+            guard !blocks.isEmpty,
+                !blocks.contains(where: { !$0.isRetired && $0.restoreMark >= resumed })
+            else { continue }
+            tasks.append(
+                "assign PDS in \(home.whole) a fresh block of NHS numbers with `spinectl pds block add`"
+            )
+        }
+        return tasks
+    }
+
+    /// The cluster cannot show whether these are done.
+    func closingTasks(backupSigner: String) -> [String] {
+        var tasks: [String] = []
+        if plan.method == .revert {
+            tasks.append("send each organisation its file from \(directory[.impact])")
+        }
+        if !backupSigner.isEmpty, !plan.signers.contains(backupSigner) {
+            tasks.append("keep the new backups' signer offline: \(backupSigner)")
+        }
+        if let pin = plan.pin {
+            tasks.append(
+                "when the incident is closed, run `spinectl backup unpin \(pin)` on \(plan.repository)"
+            )
+        }
+        return tasks
+    }
+}

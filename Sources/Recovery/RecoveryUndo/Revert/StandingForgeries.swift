@@ -1,0 +1,79 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecoveryRepository
+import RecoveryRestore
+import SpineClient
+
+/// The marks for the selected versions whose effects outlast a revert, so that readers of those records are warned.
+final class StandingForgeries {
+    private var marks: [KeyspaceID: ExternalSorter] = [:]
+    private let scratch: String
+
+    init(scratch: String) { self.scratch = scratch }
+
+    /// Takes a step that has been compared with the cluster.
+    func add(_ step: RevertPlan.Step) throws {
+        for mark in try step.marks() {
+            let base: KeyspaceID = step.keyspace.whole
+            let sorter: ExternalSorter = marks[base] ?? ExternalSorter(scratch: scratch)
+            try sorter.add(key: mark.key[...], value: mark.value[...])
+            marks[base] = sorter
+        }
+    }
+
+    /// It may be repeated.
+    func placeMarks(on cluster: any ClusterAccess, _ workspace: Workspace) async throws {
+        for (base, sorter) in marks {
+            try await cluster.run(keyspace: base.name) { client in
+                do {
+                    try await Self.place(sorter, through: client, workspace)
+                } catch let error as SpineError where error.cause == .permissionDenied {
+                    // Earlier releases need permission only for the reverted records.
+                    workspace.warn(
+                        "the patients of the kept records in \(base) are NOT marked: \(error.message)"
+                    )
+                }
+            }
+        }
+    }
+
+    private static func place(
+        _ sorter: ExternalSorter, through client: SpineClient, _ workspace: Workspace
+    ) async throws {
+        guard try await client.readsMarks() else {
+            return workspace.warn(SpineClient.olderMembersWarning)
+        }
+        let cursor = try sorter.cursor()
+        var batch: [RecoveryHold] = []
+        while let (key, value) = try cursor.next() {
+            if let mark = RecoveryHold(key: Bytes(key), value: Bytes(value)) { batch.append(mark) }
+            guard batch.count == RecoveryHold.batchMax else { continue }
+            try await client.place(marks: batch, workspace)
+            batch = []
+        }
+        try await client.place(marks: batch, workspace)
+    }
+}
+
+extension RevertPlan.Step {
+    /// On the patients before and after each selected version that stays in effect, and on those of the newest version.
+    ///
+    /// They stand for the selected versions, because a replay lifts the marks of the honest ones.
+    func marks() throws -> [RecoveryHold] {
+        guard keyspace.isFHIR, !isOutside, !isErased, isKept || doubt != nil else { return [] }
+        // A run that ends the archived history stays if its record is kept.
+        let staying: [Bytes] = isKept && archived.lowerBound == archived.upperBound ? run : []
+        var latest: ArraySlice<UInt8> = newest[...]
+        let current: RecordVersion? = latest.isEmpty ? nil : try RowView(taking: &latest).decoded()
+        var found: Set<RecoveryHold> = []
+        for pair in newest.isEmpty ? staying : builtOn + staying {
+            var rows: ArraySlice<UInt8> = pair[...]
+            let after: RecordVersion = try RowView(taking: &rows).decoded()
+            let before: RecordVersion? = rows.isEmpty ? nil : try RowView(taking: &rows).decoded()
+            found.formUnion(RecoveryHold.marks(before: before, after: after))
+            found.formUnion(RecoveryHold.marks(before: current, after: after))
+        }
+        return Array(found)
+    }
+}
