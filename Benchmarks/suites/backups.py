@@ -94,7 +94,7 @@ def measure_chain(options: argparse.Namespace, folder: Path, recipient: str) -> 
         long_chain.write(folder / "seed", repository, segments)
         figures[f"list {name}, s"] = statistics.median(timed(partial(ctl.ok, "backup", "list", "--repository", repository)) for _ in range(3))
         figures[f"restore {name}, s"] = statistics.median(
-            timed(partial(ctl.ok, "snapshot", "restore", repository, "--latest", "--identity", folder / "identity.txt",
+            timed(partial(ctl.ok, "backup", "restore", repository, "--latest", "--identity", folder / "identity.txt",
                           "--data-dir", folder / f"{name}-{number}")) for number in range(3))
     return figures
 
@@ -103,10 +103,10 @@ def measure_fhir(options: argparse.Namespace, folder: Path, recipient: str) -> F
     data = fhir_data.write(folder / "resources", fhir_data.templates(fhir.SYNTHEA if fhir.SYNTHEA.is_dir() else None),
                            5_000 if options.quick else 100_000)
     source, offline, online = (stores.Store(folder / name, options.bin / "spined", 1) for name in ("source", "offline", "online"))
-    ctl, command = Spinectl(options.bin), ["snapshot", "restore", folder / "base", "--identity", folder / "identity.txt"]
+    ctl, command = Spinectl(options.bin), ["backup", "restore", folder / "base", "--identity", folder / "identity.txt"]
     source.start()
     figures = {"FHIR JSON, MB": data.json_bytes / 1e6, "import, s": data.resources / fhir.import_all(options, source, data)["rate"]}
-    ctl.ok("snapshot", "create", folder / "base", "--recipient", recipient, *endpoints(source.cluster))
+    ctl.ok("backup", "create", folder / "base", "--recipient", recipient, *endpoints(source.cluster))
     source.stop()
 
     def restore(store: stores.Store) -> None:

@@ -223,7 +223,7 @@ class NationalCluster(SecuredCluster):
     def restore(self, source: "NationalCluster") -> None:
         """Fills this cluster's empty directories from the source's repository, and starts it."""
         Spinectl(self.binaries).ok(
-            "snapshot", "restore", source.repository, "--identity", source.identity, "--latest", "--scratch-dir", self.folder,
+            "backup", "restore", source.repository, "--identity", source.identity, "--latest", "--scratch-dir", self.folder,
             "--admin-password-file", self.password_file("root"), "--encryption-key-file", self.encryption_key,
             *(word for node in self.nodes for word in ("--data-dir", node.data)))
         self.serve()

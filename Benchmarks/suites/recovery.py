@@ -115,7 +115,7 @@ def measure_spined(options: argparse.Namespace, folder: Path, megabytes: int, re
     fill(options, source, megabytes)
     key = first_key(source)
     figures: Figures = {"backup": timed(lambda: memory.update(backup_mib=execute(
-        spinectl, "snapshot", "create", repository, "--recipient", recipient, *endpoints(source.cluster))))}
+        spinectl, "backup", "create", repository, "--recipient", recipient, *endpoints(source.cluster))))}
     figures["repository_mb"] = sum(path.stat().st_size for path in repository.rglob("*")) / 1e6
     source.cluster.stop()
     figures |= measure_pipeline(source.nodes[0].data, folder, identity, recipient)
@@ -124,7 +124,7 @@ def measure_spined(options: argparse.Namespace, folder: Path, megabytes: int, re
     target = stores.Store(folder / "target", options.bin / "spined", 1)
 
     def restore() -> None:
-        memory["restore_mib"] = execute(spinectl, "snapshot", "restore", repository, "--identity", identity,
+        memory["restore_mib"] = execute(spinectl, "backup", "restore", repository, "--identity", identity,
                                         "--data-dir", target.nodes[0].data, "--scratch-dir", folder)
         first_read(target, key)
 
@@ -135,7 +135,7 @@ def measure_spined(options: argparse.Namespace, folder: Path, megabytes: int, re
 
         def restore_online() -> None:
             online.start()
-            execute(spinectl, "snapshot", "restore", repository, "--identity", identity, *endpoints(online.cluster))
+            execute(spinectl, "backup", "restore", repository, "--identity", identity, *endpoints(online.cluster))
             if first_key(online) != key:
                 raise ClusterError("spined lacks a record after its online restore")
 
@@ -217,7 +217,7 @@ def measure_replay(options: argparse.Namespace, folder: Path, recipient: str, re
     source.stop()
     for name, trust in (("trusted", []), ("untrusted", ["--trusted-before", break_in])):
         target = stores.Store(folder / name, options.bin / "spined", 1)
-        spinectl.ok("snapshot", "restore", repository, *identity, "--to-time", clean, "--data-dir", target.nodes[0].data)
+        spinectl.ok("backup", "restore", repository, *identity, "--to-time", clean, "--data-dir", target.nodes[0].data)
         target.start()
         fhir.wait_indexed(target)
         replay = ["backup", "replay", "--repository", repository, *identity, "--after", clean, *trust]

@@ -82,7 +82,7 @@ def back_up(site: Site) -> Figures:
     member, folder = site.open("loaded"), site.scratch / "backup"
     folder.mkdir()
     recipient = backups.make_identity(folder / "identity.txt")
-    figures = timed(member, lambda: member.execute("snapshot", "create", folder / "repository", "--recipient", recipient, *member.connection))
+    figures = timed(member, lambda: member.execute("backup", "create", folder / "repository", "--recipient", recipient, *member.connection))
     shutil.rmtree(site.folder / "backup", ignore_errors=True)
     return figures | {"bytes": disk_bytes(folder.rename(site.folder / "backup")) / site.patients}
 
@@ -131,7 +131,7 @@ def restore(site: Site, is_online: bool) -> Figures:
 
     def work() -> Figures:
         target = member.connection if is_online else ["--data-dir", member.first.data, "--encryption-key-file", member.encryption_key]
-        figures = member.execute("snapshot", "restore", backup / "repository", "--identity", backup / "identity.txt",
+        figures = member.execute("backup", "restore", backup / "repository", "--identity", backup / "identity.txt",
                                  "--scratch-dir", site.scratch, *target)
         member.serve()
         member.wait_indexed()

@@ -46,7 +46,7 @@ def load_and_back_up(site: Site, side: str) -> Figures:
     member.root.ok("settings", "set", "pds-base", LOADED_BASE)
     folder.mkdir()
     site.disk.delay(0)
-    member.execute("snapshot", "create", folder / "repository", "--recipient", backups.make_identity(folder / "identity.txt"), *member.connection)
+    member.execute("backup", "create", folder / "repository", "--recipient", backups.make_identity(folder / "identity.txt"), *member.connection)
     site.save(member, side)
     return figures | {"backup_bytes": disk_bytes(folder.rename(site.folder / side / "backup")) / site.patients}
 
@@ -58,7 +58,7 @@ def wait_indexed(member: Member) -> None:
 
 def source(site: Site, side: str) -> list[object]:
     backup = site.folder / side / "backup"
-    return ["snapshot", "restore", backup / "repository", "--identity", backup / "identity.txt", "--scratch-dir", site.scratch]
+    return ["backup", "restore", backup / "repository", "--identity", backup / "identity.txt", "--scratch-dir", site.scratch]
 
 
 def restore(site: Site, side: str, is_online: bool = False) -> Figures:

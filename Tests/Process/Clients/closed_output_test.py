@@ -28,7 +28,7 @@ def run(command: list[str], stdout: int, stderr: int = subprocess.PIPE, ignores_
 
 @pytest.mark.parametrize("ignores_signal", [False, True])
 def test_a_closed_pipe_keeps_the_exit_code(spinectl: Spinectl, folder: Path, closed: int, ignores_signal: bool) -> None:
-    for code, words in ((0, ["--help"]), (64, ["gte"]), (1, ["snapshot", "verify", folder / "absent"]),
+    for code, words in ((0, ["--help"]), (64, ["gte"]), (1, ["backup", "verify", folder / "absent"]),
                         (1, ["fhir", "validate", folder / "absent.json"])):
         assert run(spinectl.command(*words), closed, closed, ignores_signal)[0] == code, words
 

@@ -175,17 +175,17 @@ def test_contexts_choose_the_cluster_and_credentials(binaries, clusters, folder)
 
     with check("a restore never goes to the current context"):
         point = folder / "point"
-        ctl.ok("snapshot", "create", "--context", "test", point)
+        ctl.ok("backup", "create", "--context", "test", point)
         period = ["--from", "2020-01-01T00:00:00Z", "--to", "2020-01-02T00:00:00Z"]
         for ambient in (ctl, given(SPINE_CONTEXT="test")):
-            for words in (["snapshot", "restore", point], ["snapshot", "abort"], ["snapshot", "release"],
+            for words in (["backup", "restore", point], ["backup", "abort-restore"], ["backup", "release"],
                           ["backup", "revert", *period]):
                 assert "does not use the current context" in ambient.fails(*words), words
-        assert "only one of" in ctl.fails("snapshot", "restore", point, "--context", "test", "--data-dir", folder / "d")
-        ctl.ok("snapshot", "restore", point, "--data-dir", folder / "d")
+        assert "only one of" in ctl.fails("backup", "restore", point, "--context", "test", "--data-dir", folder / "d")
+        ctl.ok("backup", "restore", point, "--data-dir", folder / "d")
         clean = clusters.serving(nodes=1)
         ctl.ok("context", "set", "clean", *endpoints(clean))
-        ctl.ok("snapshot", "restore", point, "--context", "clean")
+        ctl.ok("backup", "restore", point, "--context", "clean")
         assert where(ctl, "--context", "clean") == "in-test"
 
     with check("FHIR verbs use the context's URL, CA and token, and send the token nowhere else"):

@@ -214,7 +214,7 @@ def check_after_revision_jump(folder, clusters, source, servers):
     jumped = clusters.serving(nodes=1)
     endpoint = jumped.nodes[0].endpoint
     for verb, cluster in (("create", source), ("restore", jumped)):
-        cluster.ok("snapshot", verb, folder / "point")
+        cluster.ok("backup", verb, folder / "point")
     ours = Client(endpoint)
     etcdctl("--endpoints", endpoint, "snapshot", "save", folder / "jumped.db")
     for version, server in servers.items():

@@ -27,7 +27,7 @@ class Site:
         self.fhir = fhir.Server(self.cluster.nodes[0].fhir)
 
     def restore(self, point, *words):
-        answer = self.cluster.json("snapshot", "restore", point, *words)
+        answer = self.cluster.json("backup", "restore", point, *words)
         return {keyspace["name"]: keyspace for keyspace in answer}
 
     def put(self, key, value=b"v"):
@@ -84,7 +84,7 @@ def with_records(clusters, nodes):
 def point(module_clusters, module_folder):
     """A recovery point with one key and one Patient."""
     source = with_records(module_clusters, nodes=1)
-    source.cluster.ok("snapshot", "create", module_folder / "point")
+    source.cluster.ok("backup", "create", module_folder / "point")
     source.stop()
     return module_folder / "point"
 
@@ -116,17 +116,17 @@ def test_refused_restore_changes_nothing(site, point):
         (copy / "manifest.json").write_text(json.dumps(manifest))
         (copy / "manifest.sha256").write_bytes(
             subprocess.check_output(["sha256sum", "manifest.json"], cwd=copy))
-        assert str(2 ** 62 + 1) in site.cluster.run("snapshot", "restore", copy, code=1).stderr
+        assert str(2 ** 62 + 1) in site.cluster.run("backup", "restore", copy, code=1).stderr
         expect_unchanged()
         site.expect_logged("restore aborted")
-    with check("snapshot abort frees the keyspace of an interrupted restore"):
+    with check("backup abort-restore frees the keyspace of an interrupted restore"):
         site.kv.raw("/spine.v1.Recovery/BeginRestore", BEGIN, timeout=30).result()
         assert not site.cluster.serves(site.cluster.nodes[0])
-        assert "default" in site.cluster.run("snapshot", "abort", code=0).stdout
+        assert "default" in site.cluster.run("backup", "abort-restore", code=0).stdout
         expect_unchanged()
     with check("a restore into a cluster with one Patient changes nothing"):
         site.update_patient("Live", status=201)
-        assert "not empty" in site.cluster.run("snapshot", "restore", point, code=1).stderr
+        assert "not empty" in site.cluster.run("backup", "restore", point, code=1).stderr
         expect_unchanged()
         assert site.put(b"k") == 2
 
@@ -135,7 +135,7 @@ def test_write_races_with_the_restore(site, point):
     """A write that races with the restore wins or loses in all keyspaces."""
     writer = etcd.Client(site.cluster.endpoints[0], "fhir")
     writer.get(b"other", timeout=30)
-    process = subprocess.Popen(site.cluster.ctl().command("snapshot", "restore", point),
+    process = subprocess.Popen(site.cluster.ctl().command("backup", "restore", point),
                                stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         # Aims between the begin of `default` and that of `fhir`.
@@ -157,7 +157,7 @@ def test_write_races_with_the_restore(site, point):
 def test_restore_needs_cluster_level_2(clusters, spinectl, point):
     """Below cluster level 2 a restore is refused before it begins."""
     site = Site(clusters, flags=["--max-cluster-level", "1"])
-    assert "level 2" in spinectl.run("snapshot", "restore", point, "--timeout", 3, *site.cluster.options(), code=1).stderr
+    assert "level 2" in spinectl.run("backup", "restore", point, "--timeout", 3, *site.cluster.options(), code=1).stderr
     refusal = site.kv.raw("/spine.v1.Recovery/BeginRestore", BEGIN, timeout=30).exception()
     assert "level 2" in refusal.details(), refusal
     assert site.put(b"k") == 2
@@ -165,7 +165,7 @@ def test_restore_needs_cluster_level_2(clusters, spinectl, point):
 
 @pytest.mark.full
 def test_revisions_are_never_issued_twice(source, clusters, folder):
-    source.cluster.ok("snapshot", "create", folder / "point")
+    source.cluster.ok("backup", "create", folder / "point")
     point, lost_version, lost = folder / "point", source.update_patient("Lost"), source.put(b"k")
     first = Site(clusters)
     with check("a copied point with stray files and a typed digest restores, with warnings"):
@@ -175,7 +175,7 @@ def test_revisions_are_never_issued_twice(source, clusters, folder):
         (copy / "lost+found").mkdir()
         (folder / "link").symlink_to(copy)
         digest = (point / "manifest.sha256").read_text()[:64].upper()
-        result = first.cluster.run("snapshot", "restore", f"{folder}/link/", "-o", "json",
+        result = first.cluster.run("backup", "restore", f"{folder}/link/", "-o", "json",
                                    "--manifest-sha256", f"sha256:{digest[:32]} {digest[32:]}", code=0)
         assert all(word in result.stderr for word in ("warning", ".DS_Store", "notes.txt")), result
         assert [k["revision"] for k in json.loads(result.stdout)] == [lost - 1, lost_version - 1]
@@ -194,7 +194,7 @@ def test_revisions_are_never_issued_twice(source, clusters, folder):
         second.cluster.kill()
         second.cluster.start()
         second.cluster.wait_serving()
-        second.cluster.ok("snapshot", "create", folder / "later")
+        second.cluster.ok("backup", "create", folder / "later")
         third = Site(clusters)
         resumed = third.restore(folder / "later")["default"]["resumed_revision"]
         newest = third.put(b"k", b"newest")
@@ -216,9 +216,9 @@ def test_revisions_are_never_issued_twice(source, clusters, folder):
 @pytest.mark.full
 def test_retention_changes_are_logged(source):
     """Every node logs changes of retention and holds."""
-    source.cluster.ok("hold", "set", "inquiry", "--keyspace", "fhir", "--for", "1h")
+    source.cluster.ok("retention", "hold", "set", "inquiry", "--keyspace", "fhir", "--for", "1h")
     source.cluster.ok("retention", "set", "--keyspace", "fhir", "--revisions", 1, "--erase-history")
-    source.cluster.ok("hold", "release", "inquiry", "--keyspace", "fhir")
+    source.cluster.ok("retention", "hold", "release", "inquiry", "--keyspace", "fhir")
     source.expect_logged("retention set", "fhir", "erase_history=true", "revisions:1")
     source.expect_logged("hold set", "inquiry")
     source.expect_logged("hold released", "inquiry")
@@ -236,7 +236,7 @@ def test_create_survives_kills(source, spinectl, folder):
         """Stopped in mid-stream: the point is several flow-control windows long."""
         for _ in range(5):
             process = subprocess.Popen(
-                spinectl.command("snapshot", "create", point, "--timeout", 30, "--endpoints", ",".join(endpoints)),
+                spinectl.command("backup", "create", point, "--timeout", 30, "--endpoints", ",".join(endpoints)),
                 stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
             processes.wait_until("the stream", (point / "packs").exists, SECONDS, pause=0.001)
             process.send_signal(signal.SIGSTOP)
@@ -249,17 +249,17 @@ def test_create_survives_kills(source, spinectl, folder):
         raise AssertionError("create could not be stopped in mid-stream")
 
     def expect_whole(point):
-        report = spinectl.json("snapshot", "verify", point)
+        report = spinectl.json("backup", "verify", point)
         assert report["keyspaces"][0]["records"] == 13, report
 
     with check("create runs again after it was killed, but not beside a running one"):
         process = frozen_create(folder / "again")
         try:
-            refusal = source.cluster.run("snapshot", "create", folder / "again", code=1).stderr
+            refusal = source.cluster.run("backup", "create", folder / "again", code=1).stderr
         finally:
             process.kill()
             process.communicate(timeout=SECONDS)
-        source.cluster.ok("snapshot", "create", folder / "again")
+        source.cluster.ok("backup", "create", folder / "again")
         expect_whole(folder / "again")
         assert "in use" in refusal, refusal
     with check("create survives the death of its node, the leader"):

@@ -93,10 +93,10 @@ def test_restored_member_does_not_hold_up_its_start(binaries, clusters, folder):
     with serving([binaries / "spined", f"--data-dir={folder / 'source'}", *as_flags(source)], folder / "log"):
         endpoint = ["--endpoints", source["listen-client-urls"]]
         run(binaries / "spinectl", "put", *endpoint, "k", "v")
-        run(binaries / "spinectl", "snapshot", "create", *endpoint, folder / "backup")
+        run(binaries / "spinectl", "backup", "create", *endpoint, folder / "backup")
     cluster = clusters.new(wrap=manager.wrap)
     cluster.nodes[0].folder.mkdir(parents=True)
-    run(binaries / "spinectl", "snapshot", "restore", folder / "backup", "--data-dir", cluster.nodes[0].data)
+    run(binaries / "spinectl", "backup", "restore", folder / "backup", "--data-dir", cluster.nodes[0].data)
     cluster.start(cluster.nodes[:1])
     assert "Waiting for a majority" in manager.until("READY")[-1]["STATUS"]
 

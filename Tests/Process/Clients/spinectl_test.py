@@ -160,7 +160,7 @@ def test_status_and_members_name_every_node(ctl, cluster):
     rows = ctl.json("status")
     assert sorted(row["endpoint"] for row in rows) == sorted(cluster.endpoints), rows
     assert [row["leader"] for row in rows].count(True) == 1, rows
-    members = json.dumps(ctl.json("members"))
+    members = json.dumps(ctl.json("member", "list"))
     assert all(n.name in members and n.client in members for n in cluster.nodes), members
 
 
@@ -406,14 +406,14 @@ def test_retention_and_holds_are_set_and_ended(ctl):
     assert ctl.json("retention")["keeps"] == "uncompacted"
     ctl.ok("retention", "set", "--revisions", 1)
     ctl.ok("retention", "set", "--age", "90m")
-    [hold] = ctl.json("hold", "set", "archive", "--for", "36h", "--rev", first + 1)
+    [hold] = ctl.json("retention", "hold", "set", "archive", "--for", "36h", "--rev", first + 1)
     assert (hold["name"], hold["revision"]) == ("archive", first + 1), hold
     status = ctl.json("retention", "show")
     assert status["keeps"] == "age 90m" and status["holds"] == [hold], status
     assert status["history_floor"] == first, status
-    assert "archive" in ctl.ok("hold", "list").stdout
-    ctl.ok("hold", "release", "archive")
-    assert "no such hold" in ctl.run("hold", "release", "archive", code=1).stderr
+    assert "archive" in ctl.ok("retention", "hold", "list").stdout
+    ctl.ok("retention", "hold", "release", "archive")
+    assert "no such hold" in ctl.run("retention", "hold", "release", "archive", code=1).stderr
     ctl.ok("retention", "set", "--uncompacted")
     ctl.run("retention", "set", "--all", "--uncompacted", code=64)
     ctl.run("retention", "set", "--age", "soon", code=64)
@@ -500,12 +500,12 @@ def test_recovery_point_is_verified_and_restored(spinectl, clusters, binaries, f
         writer = threading.Thread(target=writing, args=(cluster.endpoints[1], stop), daemon=True)
         writer.start()
         processes.wait_until("a first write", lambda: client.get(b"cut/a", timeout=60)["count"], 60)
-        ctl.ok("snapshot", "create", point)
+        ctl.ok("backup", "create", point)
         stop.set()
         writer.join(20)
-        spinectl.ok("snapshot", "verify", point)
+        spinectl.ok("backup", "verify", point)
     with check("create refuses a directory that holds something"):
-        ctl.run("snapshot", "create", point, code=1)
+        ctl.run("backup", "create", point, code=1)
     with check("verify names a changed, a missing and an added file"):
         files = sorted(path for path in point.rglob("*") if path.is_file())
         for i, harm in enumerate((flip, cut, Path.unlink, add)):
@@ -513,22 +513,22 @@ def test_recovery_point_is_verified_and_restored(spinectl, clusters, binaries, f
                 copy = folder / f"harmed-{i}-{file.name}"
                 shutil.copytree(point, copy)
                 harmed = harm(copy / file.relative_to(point)) or copy / file.relative_to(point)
-                result = spinectl.run("snapshot", "verify", copy, code=1)
+                result = spinectl.run("backup", "verify", copy, code=1)
                 said = result.stderr + result.stdout
                 assert harmed.name in said, f"{harm.__name__} {harmed.name}: {said}"
                 shutil.rmtree(copy)
     with check("restore into the cluster that holds data is refused"):
-        ctl.run("snapshot", "restore", point, code=1)
+        ctl.run("backup", "restore", point, code=1)
     second = clusters.serving()
     target = pointed_at(binaries, *second.endpoints)
     with check("restore of a harmed point is refused, and the cluster stays empty"):
         copy = folder / "harmed"
         shutil.copytree(point, copy)
         flip(max(copy.rglob("*"), key=lambda path: path.stat().st_size if path.is_file() else 0))
-        target.run("snapshot", "restore", copy, code=1)
+        target.run("backup", "restore", copy, code=1)
         assert target.json("get", "", "--prefix")["count"] == 0
     with check("restore into an empty cluster keeps the cut and every older revision"):
-        revision = target.json("snapshot", "restore", point)[0]["revision"]
+        revision = target.json("backup", "restore", point)[0]["revision"]
         second.wait_serving()
         restored = etcd.Client(second.endpoints[2])
         pair = restored.get(b"cut/", range_end=b"cut0")
@@ -543,7 +543,7 @@ def test_recovery_point_is_verified_and_restored(spinectl, clusters, binaries, f
         assert restored.get(b"after")["kvs"][0]["mod_revision"] == resumed + 1
         restored.close()
     with check("a second restore is refused; the cluster has an identity of its own"):
-        target.run("snapshot", "restore", point, code=1)
+        target.run("backup", "restore", point, code=1)
         ids = {etcd.Client(c.endpoints[0]).status()["header"]["cluster_id"]
                for c in (cluster, second)}
         assert len(ids) == 2, ids

@@ -57,7 +57,7 @@ class CareWriter(ServiceWriter):
         # The segments after that point have a shard's ancestors, and a restored keyspace.
         self.ctl("shard", "split", SHARDED, "--at", "patient/2/")
         self.archived()
-        self.ctl("snapshot", "restore", self.repository, "--latest", "--identity", self.cluster.secrets / "identity.txt",
+        self.ctl("backup", "restore", self.repository, "--latest", "--identity", self.cluster.secrets / "identity.txt",
                  "--keyspace", CREATED, "--as", RESTORED)
         self.plan["created"][RESTORED] = list(self.plan["created"][CREATED])
         self.archived()

@@ -226,7 +226,7 @@ def make_first(binaries: Path, scratch: Path, fixtures: Path) -> Json:
     cluster.wait_serving()
     plan = write_in_two_starts(cluster, Writer(node))
     contents = read_contents(node, plan)
-    recovery.spinectl(binaries / "spinectl", "snapshot", "create", scratch / "point", "--endpoints", node.endpoint)
+    recovery.spinectl(binaries / "spinectl", "backup", "create", scratch / "point", "--endpoints", node.endpoint)
     crash(cluster, plan)
     archive(node.data, fixtures / "data-directory.tar.xz", scratch)
     archive(scratch / "point", fixtures / "recovery-point.tar.xz", scratch)
@@ -235,8 +235,8 @@ def make_first(binaries: Path, scratch: Path, fixtures: Path) -> Json:
 
 def write_drill_report(cluster: SecuredCluster, identity: Path) -> str:
     """Returns its signer."""
-    cluster.ctl("root").ok("drill", "run", "--repository", "/proc/self/cwd/repository", "--identity", identity, "--report-dir", "report")
-    return str(cluster.ctl("root").json("drill", "verify", "report")["signer"])
+    cluster.ctl("root").ok("backup", "drill", "run", "--repository", "/proc/self/cwd/repository", "--identity", identity, "--report-dir", "report")
+    return str(cluster.ctl("root").json("backup", "drill", "verify", "report")["signer"])
 
 
 def reopen(cluster: SecuredCluster, safeguards: Json, restored: Path) -> Json:
@@ -331,7 +331,7 @@ def make_secured(binaries: Path, scratch: Path, release: Release) -> Json:
         contents |= read_safeguards(cluster, safeguards)
     audit = read_audit_log(cluster, scratch / "repository")
     if has_care:
-        ctl_json(cluster, "snapshot", "create", "point")
+        ctl_json(cluster, "backup", "create", "point")
     crash(cluster, plan)
     if has_care:
         plan["report signer"] = write_drill_report(cluster, identity)

@@ -271,7 +271,7 @@ class SafeguardWriter(CareWriter):
         self.ctl("recover", "plan", "incident", *self.keys, "--signer", self.first_signer, "--exclude", f"jwt:intruder@{start}..")
         approver = self.cluster.ctl("root").json("recover", "approve", "incident", "--signing-key", self.cluster.approver_key)["approver"]
         self.ctl("recover", "run", "incident", *self.keys, "--approver", approver)
-        self.safeguards["recovery signer"] = self.cluster.ctl("root").json("drill", "verify", "incident")["signer"]
+        self.safeguards["recovery signer"] = self.cluster.ctl("root").json("backup", "drill", "verify", "incident")["signer"]
         self.cluster.ctl("root").ok("backup", "pin", "inquiry", "--repository", self.repository, "--from", start, "--reason", "An inquiry")
         for period in ("3650d", "3660d"):
             self.ctl("backup", "enable", "--repository", self.repository, "--recipient", self.recipient, "--keep", period)
@@ -284,7 +284,7 @@ class SafeguardWriter(CareWriter):
         self.put(MOVED, labelled | {"meta": people.security("R")})
         self.archived()
         self.cluster.ctl("root", {"SPINE_INGEST_VERSIONS_MIN": "1"}).ok(
-            "snapshot", "restore", self.repository, "--to-time", clean, *self.keys, "--keyspace", MOVED, "--as", PAST, *self.cluster.connection)
+            "backup", "restore", self.repository, "--to-time", clean, *self.keys, "--keyspace", MOVED, "--as", PAST, *self.cluster.connection)
         self.wait_indexed(PAST)
         self.expect("reverts and replays", f"/{PAST}/Observation?patient={WARD[0]}")
 

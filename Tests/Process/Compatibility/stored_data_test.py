@@ -283,7 +283,7 @@ def test_the_recovery_point_of_the_first_release_restores(clusters):
     unpack(site.fixtures / "recovery-point.tar.xz", site.cluster.folder)
     site.start()
     with check(f"{site.title}: restores at the release's revisions"):
-        keyspaces = site.cluster.json("snapshot", "restore", site.cluster.folder / "point")
+        keyspaces = site.cluster.json("backup", "restore", site.cluster.folder / "point")
         assert {keyspace["name"]: keyspace["revision"] for keyspace in keyspaces} == expected["revisions"], keyspaces
     check_contents(site, restorable(expected))
     check_writes(site, restorable(expected))
@@ -348,8 +348,8 @@ def test_a_clear_text_point_and_a_drill_report_verify(spinectl, folder, release)
     plan = read_written(release)["plan"]
     for name in ("recovery-point", "drill-report"):
         unpack(fixtures / f"{name}.tar.xz", folder)
-    spinectl.ok("snapshot", "verify", folder / "point")
-    spinectl.ok("drill", "verify", folder / "report", "--signer", plan["report signer"])
+    spinectl.ok("backup", "verify", folder / "point")
+    spinectl.ok("backup", "drill", "verify", folder / "report", "--signer", plan["report signer"])
 
 
 @pytest.mark.parametrize("release", SECURED)
@@ -358,7 +358,7 @@ def test_a_sealed_repository_restores(clusters, release):
     unpack(site.fixtures / "repository.tar.xz", site.cluster.folder)
     repository, identity = site.cluster.folder / "repository", ["--identity", site.cluster.secrets / "identity.txt"]
     with check(f"{site.title}: verifies under the old signer, and restores whole"):
-        site.cluster.ctl("root").ok("snapshot", "verify", repository, *identity, "--signer", site.plan["backup signer"])
+        site.cluster.ctl("root").ok("backup", "verify", repository, *identity, "--signer", site.plan["backup signer"])
         site.node.folder.mkdir()
         restore_offline(site.cluster, repository, site.node.data)
         site.expect_restored(site.expected)
@@ -367,7 +367,7 @@ def test_a_sealed_repository_restores(clusters, release):
         with check(f"{site.title}: its pins and the recovery's plan are read, and the recovery's report verifies"):
             unpack(site.fixtures / "recovery-plan.tar.xz", site.cluster.folder)
             expect_same(site.reopened["recovery"], read_recovery(site.cluster, site.cluster.folder))
-            site.cluster.ctl("root").ok("drill", "verify", site.cluster.folder / "incident", "--signer", site.safeguards["recovery signer"])
+            site.cluster.ctl("root").ok("backup", "drill", "verify", site.cluster.folder / "incident", "--signer", site.safeguards["recovery signer"])
 
 
 @pytest.mark.parametrize("release", SECURED)

@@ -126,6 +126,6 @@ def read_audit_log(cluster: SecuredCluster, repository: Path) -> Json:
 
 def restore_offline(cluster: SecuredCluster, repository: Path, target: Path, *options: object) -> None:
     """With the cluster's own encryption key and root password."""
-    cluster.ctl("root").ok("snapshot", "restore", repository, "--latest", "--identity", cluster.secrets / "identity.txt",
+    cluster.ctl("root").ok("backup", "restore", repository, "--latest", "--identity", cluster.secrets / "identity.txt",
                            "--data-dir", target, "--encryption-key-file", cluster.encryption_key,
                            "--admin-password-file", cluster.password_file("root"), *options)

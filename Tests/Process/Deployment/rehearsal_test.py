@@ -164,7 +164,7 @@ class Life(Story):
         reports = list(self.kubelet.volume("recovery", "spine-drill-reports").iterdir())
         assert len(reports) == 2, reports
         for report in reports:
-            run(self.kubelet.binaries / "spinectl", "drill", "verify", report, "--signer", public)
+            run(self.kubelet.binaries / "spinectl", "backup", "drill", "verify", report, "--signer", public)
 
     def lost_majority(self):
         """two pods with new volumes found nothing while the third is down, even without the bootstrap record"""

@@ -102,11 +102,11 @@ def check_reads(node, client, keys):
 
 
 def check_backups(spinectl, node, client):
-    with check("snapshot create fails and leaves nothing that verifies"):
+    with check("backup create fails and leaves nothing that verifies"):
         point = node.folder / "point"
-        created = spinectl.run("snapshot", "create", point, "--endpoints", node.endpoint)
+        created = spinectl.run("backup", "create", point, "--endpoints", node.endpoint)
         assert created.returncode != 0 and "damaged" in created.stderr, created
-        assert spinectl.run("snapshot", "verify", point).returncode != 0
+        assert spinectl.run("backup", "verify", point).returncode != 0
     with check("an etcd snapshot fails"):
         save = client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")
         assert is_refused(lambda: sum(1 for _ in save(b"", timeout=300)))

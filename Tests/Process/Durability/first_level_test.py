@@ -124,10 +124,10 @@ def test_an_existing_cluster_waits_for_every_member(clusters):
 @pytest.mark.parametrize(("nodes", "flags", "level"), [(3, [], LATEST_LEVEL), (1, cap(3), 3), (1, cap(1), 2)], ids=["two of three", "capped", "capped too low"])
 def test_a_restored_cluster_serves_at_its_level(single, clusters, spinectl, folder, nodes, flags, level):
     single.ok("put", "k", "v")
-    single.ok("snapshot", "create", folder / "point")
+    single.ok("backup", "create", folder / "point")
     cluster = clusters.new(nodes=nodes, flags=flags)
     started = cluster.nodes[:2]
-    spinectl.ok("snapshot", "restore", folder / "point", *(word for node in started for word in ("--data-dir", node.data)))
+    spinectl.ok("backup", "restore", folder / "point", *(word for node in started for word in ("--data-dir", node.data)))
     cluster.start(started)
     assert {first_level(cluster, node) for node in started} == {level}
     assert status(cluster) == (level, False) and "v" in cluster.ok("get", "k").split()

@@ -322,7 +322,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
             cluster.use(*old)
             cluster.wait_level(release.level)
             cluster.wait_archived()
-            cluster.ctl("root").ok("snapshot", "verify", repository, *trust)
+            cluster.ctl("root").ok("backup", "verify", repository, *trust)
             assert cluster.admin("audit", "verify", "--signer", audit["signer"], "--checkpoint", audit["checkpoint"])["ok"]
 
     with check("after finalize, every member has every patient and prescription"):
@@ -342,7 +342,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         roles = cluster.admin("role", "list")
         cluster.use(*old)
         assert cluster.admin("role", "list") == roles
-        cluster.admin("snapshot", "create", clusters.folder / "point", *([] if released else ["--allow-unencrypted"]))
+        cluster.admin("backup", "create", clusters.folder / "point", *([] if released else ["--allow-unencrypted"]))
         cluster.use(binaries)
 
     with check("no member has an alarm"):
@@ -355,7 +355,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
         restored = clusters.new(UpgradedCluster, nodes=1, flags=flags, sandbox=False)
         restored.prepare()
         restored.nodes[0].folder.mkdir()
-        restored.ctl("root").ok("snapshot", "restore", repository, "--point", first_point, "--latest", *trust,
+        restored.ctl("root").ok("backup", "restore", repository, "--point", first_point, "--latest", *trust,
                                 "--data-dir", restored.nodes[0].data, "--encryption-key-file", restored.encryption_key,
                                 "--admin-password-file", restored.password_file("root"))
         restored.start()

@@ -86,8 +86,8 @@ def test_searches_find_what_the_model_has(clusters, tmp_path, seed):
     (tmp_path / "patients.ndjson").write_text("\n".join(map(json.dumps, model.values())))
     assert source.json("fhir", "load", tmp_path / "patients.ndjson", "--base", BASE)["loaded"] == PEOPLE
     live(source, BASE, model, chance)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
-    source.ctl().ok("snapshot", "restore", point, *site.identity, "--keyspace", BASE, "--as", "fhir-past")
+    source.ok("backup", "create", point, "--recipient", site.recipient)
+    source.ctl().ok("backup", "restore", point, *site.identity, "--keyspace", BASE, "--as", "fhir-past")
     live(source, "fhir-past", dict(model), chance)
     with site.restored(point) as restored:
         live(restored, BASE, model, chance)

@@ -171,8 +171,8 @@ def test_a_restored_base_leaves_the_same_parameters_unindexed(clusters, base):
     server = serving(source, base)
     store(server, [PATIENT])
     set_off(server, True)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
-    source.ctl().ok("snapshot", "restore", point, *site.identity, "--keyspace", base, "--as", "fhir-past")
+    source.ok("backup", "create", point, "--recipient", site.recipient)
+    source.ctl().ok("backup", "restore", point, *site.identity, "--keyspace", base, "--as", "fhir-past")
     with site.restored(point) as restored:
         for node, name in [(restored.nodes[0], base), (source.nodes[0], "fhir-past")]:
             node.base = name
@@ -203,10 +203,10 @@ def test_an_online_restore_indexes_in_the_zone_of_the_members_flags(clusters, mo
     source, point = site.cluster(flags=["--fhir-time-zone", "Asia/Tokyo"]), site.path("point")
     eventually("the stored zone", lambda: "Asia/Tokyo" in source.ok("settings", "list"))
     store(serving(source, "fhir"), [PATIENT | {"deceasedDateTime": "2020-06-01T22:30:00Z"}])
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     target = site.cluster(flags=["--fhir-time-zone", "Europe/London"])
     eventually("the stored zone", lambda: "Europe/London" in target.ok("settings", "list"))
-    said = target.ctl().ok("snapshot", "restore", point, *site.identity).stderr
+    said = target.ctl().ok("backup", "restore", point, *site.identity).stderr
     assert "--fhir-time-zone overrides" in said, said
     assert ids(serving(target, "fhir").get("Patient?death-date=2020-06-01")) == ["a"]
     assert "another time zone" in said, said

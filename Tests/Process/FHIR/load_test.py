@@ -135,7 +135,7 @@ def test_a_loaded_base_equals_an_imported_one(clusters, seed, monkeypatch, nodes
     if LARGE:
         with check("backup and restore"):
             backups.wait_archived(site.ctl, cluster, PATIENCE)
-            cluster.ok("snapshot", "restore", repository, *site.identity, "--latest", "--keyspace", "fhir-loaded", "--as", "fhir-copy")
+            cluster.ok("backup", "restore", repository, *site.identity, "--latest", "--keyspace", "fhir-loaded", "--as", "fhir-copy")
             reindexing.wait_complete(server(cluster, "fhir-copy"), PATIENCE)
             assert state(server(cluster, "fhir-copy")) == expected
     with check("a load is no recovery: it has undone nothing, and Subscriptions need no release"):

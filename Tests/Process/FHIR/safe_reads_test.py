@@ -79,12 +79,12 @@ def test_records_that_were_written_under_utc_stay_there(clusters, spinectl, fold
     """Below level 4, neither a cluster nor its backup states a zone."""
     old, point = clusters.serving(nodes=1, sandbox=False, flags=["--max-cluster-level", "3"]), folder / "point"
     assert server(old).put("Observation/night", NIGHT).status == 201
-    old.ok("snapshot", "create", point)
+    old.ok("backup", "create", point)
     old.flags = []
     old.restart(old.nodes[0])
     online, offline = clusters.serving(nodes=1, sandbox=False), clusters.new(nodes=1, sandbox=False)
-    online.ok("snapshot", "restore", point)
-    spinectl.ok("snapshot", "restore", point, "--data-dir", offline.nodes[0].data)
+    online.ok("backup", "restore", point)
+    spinectl.ok("backup", "restore", point, "--data-dir", offline.nodes[0].data)
     for cluster in (old, online, offline.serve()):
         assert stored(cluster, "fhir-time-zone") == "UTC"
         reindexing.wait_complete(server(cluster), 60)

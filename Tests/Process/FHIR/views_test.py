@@ -225,7 +225,7 @@ def test_stored_resources_are_read_at_one_moment(clusters: Any, spinectl: Spinec
         return {"resourceType": "Patient", "id": f"p{number:02}", "name": [{"family": each, "text": "x" * 100_000} for each in families]}
 
     def has_no_export() -> bool:
-        return "fhir-export" not in cluster.ok("hold", "list", "--keyspace", base)
+        return "fhir-export" not in cluster.ok("retention", "hold", "list", "--keyspace", base)
 
     cluster = clusters.serving().use_base(base)
     first, second, third = cluster.nodes

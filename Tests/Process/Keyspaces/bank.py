@@ -46,7 +46,7 @@ class Bank:
     def holders(self):
         """The first member of each shard."""
         nodes = {node.name: node for node in self.site.nodes}
-        shards = json.loads(self.site.ok("keyspace", "describe", self.name, "-o", "json"))["shards"]
+        shards = json.loads(self.site.ok("keyspace", "show", self.name, "-o", "json"))["shards"]
         return [nodes[shard["replicas"][0]["name"]] for shard in shards]
 
     @staticmethod

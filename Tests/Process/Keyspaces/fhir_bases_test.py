@@ -367,18 +367,18 @@ def recovery(site, storage, receiver, clusters, spinectl):
         assert search(server, "Patient?family=ransom") == [] and family(at(storage, "fhir"), "ada") == "fhir"
     wait_archived(spinectl, site)
     with check("a drill checks the resources and searches of each base"):
-        spinectl.ok("drill", "run", "--repository", repository, *identity, "--report-dir", site.folder / "report")
+        spinectl.ok("backup", "drill", "run", "--repository", repository, *identity, "--report-dir", site.folder / "report")
         report = json.loads((site.folder / "report" / "report.json").read_text())["content"]
         assert report["passed"] and f"FHIR searches of {EPS}" in str(report), report
     with check("a restored base serves under --fhir-base-url, and notifies only after the release"):
         target = clusters.serving(nodes=1, flags=[*site.flags, "--fhir-base-url", "https://spine.example/a/fhir"])
-        spinectl.ok("snapshot", "restore", repository, *identity, "--latest", *backups.endpoints(target))
+        spinectl.ok("backup", "restore", repository, *identity, "--latest", *backups.endpoints(target))
         restored = at(target.nodes[0], EPS)
         assert expect(200, served(lambda: restored.get("Patient?family=okafor&_summary=count")))["total"] == 25
         assert write(restored, "restored", "Abara").headers["location"].startswith(f"https://spine.example/a/{EPS}/Patient/")
         time.sleep(2)
         assert "restored" not in receiver.accepted()
-        spinectl.ok("snapshot", "release", *backups.endpoints(target))
+        spinectl.ok("backup", "release", *backups.endpoints(target))
         wait_for_delivery(receiver, "restored")
     site.ok("backup", "disable")
 

@@ -58,7 +58,7 @@ def test_the_rules_of_a_base_hold_at_every_member(sites, clusters, spinectl, fol
     file = f"$export-file?_jobId={job}&_file=Patient"
     lines = [json.loads(line) for line in server.get(file, Prefer="checkpoints").body.splitlines()]
     cut = next(number for number, line in enumerate(lines) if "checkpoint" in line)
-    assert "fhir-export" in site.ok("hold", "list", "--keyspace", BASE)
+    assert "fhir-export" in site.ok("retention", "hold", "list", "--keyspace", BASE)
     expect(204, server.request("DELETE", "Patient/big2"))
     for lost in site.founders[:sized(1, 3)]:
         with check(f"without {lost.name}"):
@@ -70,7 +70,7 @@ def test_the_rules_of_a_base_hold_at_every_member(sites, clusters, spinectl, fol
             site.start([lost])
             site.wait_serving()
     with check("in a restored cluster"):
-        site.ok("snapshot", "create", folder / "point")
+        site.ok("backup", "create", folder / "point")
         restored = clusters.serving(nodes=1, flags=FLAGS)
-        spinectl.ok("snapshot", "restore", folder / "point", *backups.endpoints(restored))
+        spinectl.ok("backup", "restore", folder / "point", *backups.endpoints(restored))
         assert_rules_hold(at(restored.nodes[0], BASE))

@@ -114,7 +114,7 @@ def test_a_cutover_under_load_and_its_rollback_lose_no_write(sites, spinectl, re
         recipient = backups.make_identity(old.folder / "identity.txt")
         old.ok("backup", "enable", "--repository", old.folder / "repository", "--recipient", recipient, "--archive-interval", "1s")
         wait_archived(spinectl, old, PATIENCE)
-        old.ok("snapshot", "create", old.folder / "point")
+        old.ok("backup", "create", old.folder / "point")
     with check("the target has the source's revisions, history, terms, leases and retention"):
         assert stored(target, revision=report["revision"]) == stored(source, serializable=1)
         assert target.records("History", {"key": b"bulk/9"})["versions"] == source.records("History", {"key": b"bulk/9", "serializable": 1})["versions"]
@@ -148,7 +148,7 @@ def test_a_cutover_under_load_and_its_rollback_lose_no_write(sites, spinectl, re
         ledger.finish()
     with check("the archive went on while its cluster followed"):
         wait_archived(spinectl, old, PATIENCE)
-        spinectl.ok("snapshot", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
+        spinectl.ok("backup", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
         old.ok("backup", "disable")
 
 

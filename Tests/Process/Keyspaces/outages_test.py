@@ -208,7 +208,7 @@ def test_other_shards_serve_while_the_first_is_down(sites):
     def login(user, at=None):
         return site.ctl(at, environment=users.ctl(user).environment)
 
-    shards = login("root").json("keyspace", "describe", PEOPLE)["shards"]
+    shards = login("root").json("keyspace", "show", PEOPLE)["shards"]
     victim = next(node for node in site.nodes if node.name == shards[0]["replicas"][0]["name"])
     assert shards[1]["replicas"][0]["name"] != victim.name, shards
     entry = next(node for node in site.founders if node is not victim)

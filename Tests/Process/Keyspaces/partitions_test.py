@@ -101,7 +101,7 @@ def test_a_base_serves_through_every_member(sites, receiver):
         root.ok("keyspace", "partition", "fhir-old", "--into", "fhir-new", "--partitions", 2)
         assert "fhir-new" in root.json("audit", "status")["reads"]
     with check("a lost member fails the requests that need its partitions, and no others"):
-        holder = root.json("keyspace", "describe", BASE)["shards"][0]["replicas"][0]["name"]
+        holder = root.json("keyspace", "show", BASE)["shards"][0]["replicas"][0]["name"]
         lost = next(node for node in site.nodes if node.name == holder)
         server = servers[site.nodes.index(lost) - 1]
         site.kill([lost])
@@ -192,7 +192,7 @@ def test_a_base_serves_during_its_move_and_keeps_its_letters(clusters, spinectl,
         site.refuses("keyspace", "create", "fhir-old", "--replicas", 1, saying="choose another name")
     with check("a restore keeps the letter"):
         backups.wait_archived(spinectl, site)
-        site.ok("snapshot", "restore", folder / "repository", "--identity", identity, "--latest", "--keyspace", BASE, "--as", "fhir-past")
+        site.ok("backup", "restore", folder / "repository", "--identity", identity, "--latest", "--keyspace", BASE, "--as", "fhir-past")
         assert has_letter(at(node, "fhir-past"))
 
 
@@ -247,9 +247,9 @@ def test_a_base_is_moved_and_recovered(clusters, spinectl, folder):
         assert_whole(server)
     backups.wait_archived(spinectl, site)
     with check("a drill and a restore beside the original have every resource"):
-        spinectl.ok("drill", "run", "--repository", repository, *identity, "--report-dir", folder / "report")
+        spinectl.ok("backup", "drill", "run", "--repository", repository, *identity, "--report-dir", folder / "report")
         assert f"FHIR searches of {BASE}" in (folder / "report" / "report.json").read_text()
-        site.ok("snapshot", "restore", repository, *identity, "--to-time", start, "--keyspace", BASE, "--as", "fhir-past", "--no-holds")
+        site.ok("backup", "restore", repository, *identity, "--to-time", start, "--keyspace", BASE, "--as", "fhir-past", "--no-holds")
         assert_whole(at(site.nodes[0], "fhir-past"))
         reindexing.wait_complete(at(site.nodes[0], "fhir-past"), PATIENCE)
         assert_whole(at(site.nodes[0], "fhir-past"))

@@ -33,7 +33,7 @@ def set_up(sites):
         solo = site.json("keyspace", "create", SOLO, "--replicas", 1)
         assert (solo["name"], solo["built_in"], solo["status"], solo["replicas_wanted"]) == (SOLO, False, "ready", 1), solo
         wait_placed(site, "one replica on each member", lambda counts: len(counts) == 4)
-        described = site.json("keyspace", "describe", RX)
+        described = site.json("keyspace", "show", RX)
         assert sorted((r["zone"], r["state"], r["reachable"]) for r in described["replicas"]) == [
             (zone, "serving", True) for zone in ("z1", "z2", "z3")], described
     site.ok("put", "shown", "paracetamol")
@@ -54,7 +54,7 @@ def test_list_and_describe_agree(site):
     for row in listed:
         names = [replica["name"] for replica in row["replicas"] if replica["state"] == "serving"]
         assert rows[row["name"]] == ["ready", f"{len(names)}/{row['replicas_wanted']}", ",".join(names)], (rows, row)
-    text = site.ok("keyspace", "describe", RX, at=at)
+    text = site.ok("keyspace", "show", RX, at=at)
     assert all(replica["member"] in text for replica in listed[3]["replicas"]), text
 
 
@@ -71,7 +71,7 @@ def test_bad_requests_are_refused(site):
     site.refuses("keyspace", "delete", "default", "--confirm", "default", saying="built in")
     site.refuses("keyspace", "delete", RX, saying="nothing was deleted")
     site.refuses("keyspace", "delete", RX, "--confirm", SOLO, saying="nothing was deleted")
-    for words in (["keyspace", "delete", "absent", "--confirm"], ["keyspace", "describe"], ["put", "k", "v", "--keyspace"]):
+    for words in (["keyspace", "delete", "absent", "--confirm"], ["keyspace", "show"], ["put", "k", "v", "--keyspace"]):
         site.refuses(*words, "absent", saying="absent")
     assert placements(site) == before
 
@@ -238,8 +238,8 @@ def test_spinectl_works_on_a_created_keyspace(site, has_replica):
     (holder, *_), (outsider,) = split(site, RX)
     node = holder if has_replica else outsider
     with check(f"spinectl on a created keyspace, at a member {'with' if node is holder else 'without'} a replica"):
-        for words, expected in ((["get", "rx/1"], "amoxicillin"), (["history", "rx/1"], "2"), (["hold", "set", "h", "--for", "1h"], ""),
-                                (["retention"], "compact"), (["hold", "release", "h"], "")):
+        for words, expected in ((["get", "rx/1"], "amoxicillin"), (["history", "rx/1"], "2"), (["retention", "hold", "set", "h", "--for", "1h"], ""),
+                                (["retention"], "compact"), (["retention", "hold", "release", "h"], "")):
             assert expected in site.ok(*words, "--keyspace", RX, at=node), words
         if node is holder:
             assert node.endpoint in site.ok("status", "--keyspace", RX, at=node)
@@ -290,17 +290,17 @@ def test_deletion_with_all_members_and_with_one_down(sites):
         assert all(watch.end() for watch in watches)
     wait_placed(site, "one replica on each member", lambda counts: len(counts) == 4)
     (holder,), others = split(site, SOLO)
-    member = site.json("keyspace", "describe", SOLO)["replicas"][0]["member"]
+    member = site.json("keyspace", "show", SOLO)["replicas"][0]["member"]
     with check("the member with the only replica cannot be removed while it is down"):
         site.assert_running()
         site.kill([holder])
         site.wait_serving(others)
-        eventually("the status", lambda: site.json("keyspace", "describe", SOLO)["status"] == "unavailable")
+        eventually("the status", lambda: site.json("keyspace", "show", SOLO)["status"] == "unavailable")
         site.refuses("member", "remove", member, saying=SOLO)
         assert failure(site.client(others[0], SOLO).get, b"k", timeout=30)[0] == "UNAVAILABLE"
     with check("the name of a deleted keyspace stays taken until its member returns"):
         assert member in site.ok("keyspace", "delete", SOLO, "--confirm", SOLO)
-        assert site.json("keyspace", "describe", SOLO)["status"] == "deleting"
+        assert site.json("keyspace", "show", SOLO)["status"] == "deleting"
         assert member in site.refuses("keyspace", "create", SOLO, saying="still being deleted")
         site.start([holder])
         eventually("the erasure", lambda: SOLO not in placements(site))

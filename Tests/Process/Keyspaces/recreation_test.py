@@ -201,9 +201,9 @@ def test_a_restored_cluster_skips_the_same_revisions(sites, spinectl):
     wait_archived(spinectl, site)
     target = sites()
     with check("the archive holds the jump, and a restore rejects the old revisions too"):
-        assert "valid" in spinectl.ok("snapshot", "verify", repository, "--identity", identity).stdout
+        assert "valid" in spinectl.ok("backup", "verify", repository, "--identity", identity).stdout
         assert len(spinectl.json("backup", "list", "--repository", repository)["points"]) == 1
-        target.ok("snapshot", "restore", repository, "--identity", identity, "--latest")
+        target.ok("backup", "restore", repository, "--identity", identity, "--latest")
         with closing(target.connect(target.nodes[0], "notes")) as restored:
             assert stored(restored) == stored(client)
             assert_rejected(restored, old[0])

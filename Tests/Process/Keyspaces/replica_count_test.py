@@ -18,7 +18,7 @@ def at_level_three(site):
 
 def wait_count(site, name, count):
     def is_reached():
-        row = site.json("keyspace", "describe", name)
+        row = site.json("keyspace", "show", name)
         return row["status"] == "ready" and all(
             (group["replicas_wanted"], sum(replica["state"] == "serving" for replica in group["replicas"])) == (count, count)
             for group in row.get("shards") or [row])
@@ -60,7 +60,7 @@ def site(module_sites):
     ("audit_1 --replicas 1", "audit group"), ("absent --replicas 1", "absent")])
 def test_a_bad_count_changes_nothing(site, words, message):
     site.refuses("keyspace", "set", *words.split(), saying=message)
-    assert site.json("keyspace", "describe", "fixed")["replicas_wanted"] == 3
+    assert site.json("keyspace", "show", "fixed")["replicas_wanted"] == 3
 
 
 @pytest.mark.parametrize(("name", "keys", "message"), [
@@ -90,7 +90,7 @@ def test_a_lower_count_does_not_keep_a_replica_that_has_just_stopped(site):
     processes.suspend(dead.pid)
     try:
         site.ok("keyspace", "set", "shrunk", "--replicas", 1, at=planner)
-        eventually("the plan", lambda: re.search("leaving|retired", site.ok("keyspace", "describe", "shrunk", at=planner)))
+        eventually("the plan", lambda: re.search("leaving|retired", site.ok("keyspace", "show", "shrunk", at=planner)))
     finally:
         site.kill([dead])
     wait_count(site, "shrunk", 1)
@@ -104,7 +104,7 @@ def test_a_lower_count_does_not_keep_a_replica_that_has_just_stopped(site):
 @pytest.mark.parametrize("has_elected", [True, False])
 def test_a_member_without_a_replica_knows_that_a_change_has_lost_its_majority(clusters, has_elected):
     def shards():
-        return site.json("keyspace", "describe", "stuck", at=observer)["shards"]
+        return site.json("keyspace", "show", "stuck", at=observer)["shards"]
 
     site = clusters.serving(nodes=1)
     if not has_elected:
@@ -158,16 +158,16 @@ def test_counts_change_under_backups_and_restores_have_the_count_of_their_time(s
     for target, value, counts, keys in ((["--to-time", early], "early", [1, 3, 3], ["", "g/", "p/"]), (["--latest"], "late", [3, 1, 1], ["", "p/"])):
         with check(f"an offline restore has the {value} counts"):
             restored = clusters.new(nodes=1)
-            spinectl.ok("snapshot", "restore", repository, "--identity", identity, *target, "--data-dir", restored.nodes[0].data)
+            spinectl.ok("backup", "restore", repository, "--identity", identity, *target, "--data-dir", restored.nodes[0].data)
             restored.serve()
             eventually("the keyspaces", lambda r=restored: len(r.json("keyspace", "list")) > 3)
-            assert [restored.json("keyspace", "describe", name)["replicas_wanted"] for name in names] == counts
+            assert [restored.json("keyspace", "show", name)["replicas_wanted"] for name in names] == counts
             assert boundaries(restored, "people") == keys
             for name in names[:2]:
                 assert_holds(restored, name, value)
             restored.kill()
     with check("a restore into the running cluster has the latest count"):
-        site.ok("snapshot", "restore", repository, "--identity", identity, "--latest", "--keyspace", "people", "--as", "copy")
+        site.ok("backup", "restore", repository, "--identity", identity, "--latest", "--keyspace", "people", "--as", "copy")
         wait_count(site, "copy", 1)
         assert_holds(site, "copy", "late")
     assert_no_errors_logged(site)
@@ -183,7 +183,7 @@ def test_five_replicas_shrink_to_the_running_ones(sites):
     set_count(site, ["scripts"], 5)
     storage = site.nodes[3:]
     site.kill(storage)
-    eventually("the outage", lambda: site.json("keyspace", "describe", "scripts")["status"] == "degraded")
+    eventually("the outage", lambda: site.json("keyspace", "show", "scripts")["status"] == "degraded")
     set_count(site, ["scripts"], 3)
     assert_holds(site, "scripts", "kept")
     site.serve(storage)

@@ -55,7 +55,7 @@ def four_shards(sites):
     site.ok("keyspace", "create", NAME, "--sharded", "--partition-segments", 2)
     for key in KEYS + KEYS[::7]:
         site.client(keyspace=NAME).put(key, os.urandom(8), timeout=30)
-    site.ok("hold", "set", "reader", "--for", "1d", "--keyspace", NAME)
+    site.ok("retention", "hold", "set", "reader", "--for", "1d", "--keyspace", NAME)
     for key in ("p/m/", "p/g/", "p/t"):
         site.ok("shard", "split", NAME, "--at", key)
     return site
@@ -92,7 +92,7 @@ def test_a_keyspace_is_split_and_used_across_its_shards(site):
     spanning = [records.put(KEYS[0], b"1", [(b"kind", b"person")]), records.put(KEYS[-1], b"1", [(b"kind", b"person")])]
     first = client.write(spanning, records.token(session, 1))
     before, history = contents(client), client.versions(KEYS[0])
-    site.ok("hold", "set", "reader", "--for", "1d", "--keyspace", NAME)
+    site.ok("retention", "hold", "set", "reader", "--for", "1d", "--keyspace", NAME)
     page = client.records("Query", {"clauses": [TERM], "limit": 7})
     with check("splits keep every record, revision and version, and the holds"):
         site.ok("shard", "split", NAME, "--shard", 1)
@@ -100,7 +100,7 @@ def test_a_keyspace_is_split_and_used_across_its_shards(site):
         site.ok("shard", "split", NAME, "--at", "p/g/")
         site.ok("shard", "split", NAME, "--at", "p/t")
         assert contents(other) == before and other.versions(KEYS[0]) == history
-        assert "reader" in site.ok("hold", "list", "--keyspace", NAME)
+        assert "reader" in site.ok("retention", "hold", "list", "--keyspace", NAME)
         eventually("the old shards' deletion", lambda: len(placements(site)) == 4 and log(site.nodes[0]).count("replica erased") == 3)
     with check("a token is applied once, even if a split has parted its keys"):
         assert other.write(spanning, records.token(session, 1)) == first
@@ -282,7 +282,7 @@ def test_merges_keep_histories_and_watches_resume(four_shards):
         assert client.get(b"p/a", range_end=b"p/e", revision=last)["count"] == 10
         assert client.get(b"p/a", range_end=b"p/l", revision=merged)["count"] == 20
     with check("retention reaches every shard, and a merge does not pass off erased history as complete"):
-        site.ok("hold", "release", "reader", "--keyspace", NAME)
+        site.ok("retention", "hold", "release", "reader", "--keyspace", NAME)
         for _ in range(30):
             top = client.put(KEYS[-1], b"busy")["header"]["revision"]
         site.ok("retention", "set", "--revisions", 5, "--keyspace", NAME)

@@ -146,7 +146,7 @@ def test_a_plain_keyspace_is_held_through_compaction(site: Cluster) -> None:
         ended(site.client(site.nodes[2]), first)
         retention = client.records("Retention", {})
         assert retention["history_floor"] > floor
-        site.ok("hold", "release", retention["holds"][0]["name"].decode())
+        site.ok("retention", "hold", "release", retention["holds"][0]["name"].decode())
         ended(client, list(model.held)[1])
 
 

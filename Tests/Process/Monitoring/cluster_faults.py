@@ -155,7 +155,7 @@ def quarantine(on_call):
 def lost_keyspace(on_call):
     with on_call.watching(on_call.clusters.new()) as cluster:
         on_call.ctl("keyspace", "create", "notes", "--replicas", 1)
-        name = json.loads(on_call.ctl("keyspace", "describe", "notes", "-o", "json"))["replicas"][0]["name"]
+        name = json.loads(on_call.ctl("keyspace", "show", "notes", "-o", "json"))["replicas"][0]["name"]
         cluster.kill([node for node in cluster.nodes if node.name == name])
         on_call.follow("SpineKeyspaceUnavailable", rf"(?s){name} +z\d +serving +no.*is unavailable", variables={"KEYSPACE": "notes"}, keyspace="notes")
         on_call.follow("SpineKeyspacesAtRisk", r"Losing member n\d or n\d would stop")

@@ -285,7 +285,7 @@ def abort_export(on_call, node, server):
     for _ in range(3):
         assert server.post("Patient", {"resourceType": "Patient"}).status == 201
     on_call.ctl("retention", "set", "--keyspace", "fhir", "--revisions", 1, "--erase-history")
-    on_call.ctl("hold", "release", "fhir-export", "--keyspace", "fhir")
+    on_call.ctl("retention", "hold", "release", "fhir-export", "--keyspace", "fhir")
     processes.wait_until("the erasure", lambda: server.get(status.removeprefix(f"{node.fhir}/")).status == 410, PATIENCE, pause=0.5)
     with suppress(OSError, http.client.HTTPException):
         response.read()

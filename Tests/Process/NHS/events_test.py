@@ -390,16 +390,16 @@ def test_a_revert_gives_events_and_a_restore_resumes_them(clusters, receiver, sp
         pending = fhir.put(p.full_patient())
         processes.wait_until("an attempt", lambda: pending.encode() in receiver.requests[-1][3], SECONDS)
         attempt = json.loads(receiver.requests[-1][3])
-        cluster.ok("snapshot", "create", folder / "backup")
+        cluster.ok("backup", "create", folder / "backup")
         cluster.kill()
         receiver.status = 200
         restored = clusters.serving(nodes=1, flags=allowing(receiver))
-        restored.ok("snapshot", "restore", folder / "backup")
+        restored.ok("backup", "restore", folder / "backup")
         harness.wait_indexed(restored)
         fhir = FHIR(restored.nodes[0])
         fhir.change(pending, deceasedDateTime=DIED)
         assert not of_patient(received(receiver), pending)
-        restored.ok("snapshot", "release")
+        restored.ok("backup", "release")
         found = [event for event in catch_up(fhir, receiver) if event["subject"] == pending]
         assert_complete(fhir, found, [pending])
         assert found[0] == attempt

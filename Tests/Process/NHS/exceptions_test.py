@@ -407,7 +407,7 @@ def test_a_free_in_the_recovery_window_meets_supplies_that_no_backup_has(site):
     town.close()
     repository = enable(site, town.cluster)
     with site.restored(repository, "--latest") as restored:
-        restored.ok("snapshot", "release")
+        restored.ok("backup", "release")
         town.move_to(e.ready(restored).nodes[0])
         with check("a supply that followed a lost free is refused until the issue is freed again"):
             refusal = town.eps.send(moved.dispense(town.theirs)).error(400, "PRESCRIPTION_WITH_ANOTHER_DISPENSER").text
@@ -450,7 +450,7 @@ def test_a_restore_and_a_revert_keep_a_free_and_an_early_cancellation_safe(site)
     with site.restored(repository, "--to-time", clean) as restored:
         town.move_to(e.ready(restored).nodes[0])
         cli(town, "").run("eps", "exceptions", code=2)
-        restored.ok("snapshot", "release")
+        restored.ok("backup", "release")
         assert_safe(restored)
         with check("a replay brings both back"):
             replay = ["backup", "replay", "--repository", repository, *site.identity, "--after", clean]

@@ -176,11 +176,11 @@ def test_a_restored_cluster_issues_no_number_twice(clusters, spinectl, folder):
         source = cluster.leader("fhir")
         body, headers = p.registration(), {"X-Request-ID": new_id()}
         before = PDS(source).create(body, headers).ok(201).json
-        spinectl.ok("snapshot", "create", "--endpoints", source.endpoint, folder / "backup")
+        spinectl.ok("backup", "create", "--endpoints", source.endpoint, folder / "backup")
         after = PDS(source).create(p.registration()).ok(201).json["id"]
         cluster.kill()
         restored = harness.start(clusters)
-        spinectl.ok("snapshot", "restore", *endpoints(restored), folder / "backup")
+        spinectl.ok("backup", "restore", *endpoints(restored), folder / "backup")
         harness.wait_indexed(restored)
         pds, url = PDS(restored.nodes[0]), ("--url", restored.nodes[0].fhir)
         assert pds.search(f"family=Okafor&birthdate=eq{body['birthDate']}").ids == [before["id"]]

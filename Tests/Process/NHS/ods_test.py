@@ -281,7 +281,7 @@ def test_impact_revert_restore_and_replay(plain_cluster, node, directory, cluste
 
     target = at_level_four(clusters.serving(nodes=1))
     restored = Directory(target.nodes[0])
-    spinectl.ok("snapshot", "restore", *archive[1:], *backups.endpoints(target), "--to-time", start)
+    spinectl.ok("backup", "restore", *archive[1:], *backups.endpoints(target), "--to-time", start)
     eventually("the restored directory", lambda: restored.name("Y99999") == PRACTICES[0][1])
     replay = ["backup", "replay", *archive, "--after", start, "--until", period[3]]
     target.ok(*replay, "--plan", target.json(*replay, "--dry-run")["plan"], "--out", folder / "review")

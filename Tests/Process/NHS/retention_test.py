@@ -140,7 +140,7 @@ def test_removal_respects_holds_and_recovery(clusters):
     expire(fhir, used)
     finished, archive = moment(), ["--repository", repository, *site.identity]
     with check("a retention hold keeps the versions"):
-        cluster.ok("hold", "set", "inquiry", "--for", "1h", "--keyspace", "fhir")
+        cluster.ok("retention", "hold", "set", "inquiry", "--for", "1h", "--keyspace", "fhir")
         cluster.ok("settings", "set", "eps-retention", "1s")
         until("the deletion", lambda: fhir.request("GET", task(used)).status == 410)
         eps.send(used.order()).error(*SPENT)
@@ -148,7 +148,7 @@ def test_removal_respects_holds_and_recovery(clusters):
         expire(fhir, unused[0])
         until("a later pass", lambda: fhir.get("Task?_summary=count")["total"] == 0)
         assert fhir.versions(task(used)) == 6
-        cluster.ok("hold", "release", "inquiry", "--keyspace", "fhir")
+        cluster.ok("retention", "hold", "release", "inquiry", "--keyspace", "fhir")
         until("the erasure", lambda: not keys(cluster, b"$removing"))
         assert is_erased(fhir, task(used))
     end = moment()
@@ -163,7 +163,7 @@ def test_removal_respects_holds_and_recovery(clusters):
         assert "erasure" not in {each["reason"] for each in restored.json("backup", "holds", "list")["counts"]}
         with check("a recovery hold keeps a prescription that looks finished"):
             restored.ok("settings", "set", "eps-retention", "1s")
-            restored.ok("snapshot", "release")
+            restored.ok("backup", "release")
             other = FHIR(restored.nodes[0])
             until("the removal", lambda: all(is_erased(other, task(each)) for each in unused[2:]))
             assert other.get(task(unused[1]))

@@ -199,7 +199,7 @@ def test_revocations_outlive_their_lists(clusters, spinectl, folder, nodes):
         kept = stored(cluster, "system")
         cluster.kill()
         restored = clusters.new(nodes=1)
-        spinectl.ok("snapshot", "restore", *archive[1:], "--to-time", before, "--data-dir", restored.nodes[0].data)
+        spinectl.ok("backup", "restore", *archive[1:], "--to-time", before, "--data-dir", restored.nodes[0].data)
         service.use(restored.serve())
         service.fails(waiting, REVOKED, is_restored=True)
         assert stored(restored, "system") == kept

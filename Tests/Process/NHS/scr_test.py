@@ -435,7 +435,7 @@ def test_revert_and_restore(clusters, spinectl, folder, base):
     with check("a restored cluster has the summaries, permissions and receipts"):
         backups.wait_archived(spinectl, cluster)
         target = clusters.serving(nodes=1, flags=["--scr-base", base])
-        spinectl.ok("snapshot", "restore", repository, *identity, "--to-time", reverted, *backups.endpoints(target))
+        spinectl.ok("backup", "restore", repository, *identity, "--to-time", reverted, *backups.endpoints(target))
         restored = SCR(target.nodes[0])
         processes.wait_until("the base", lambda: restored.latest(known).status == 200, 60, 0.2)
         check_state(restored, target)

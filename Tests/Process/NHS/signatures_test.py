@@ -294,11 +294,11 @@ def test_revocation_and_a_restore(clusters, spinectl, folder, nodes, others):
         service.fails(repeat, "revoked", issue=2)
     with check("a restored cluster waits for a real list, and verifies as before"):
         waiting, _ = service.order()
-        cluster.ok("snapshot", "create", folder / "point")
+        cluster.ok("backup", "create", folder / "point")
         cluster.kill()
         service.publish(Authority.create(folder / "namesake").revocation_list())
         restored = clusters.new(nodes=1)
-        spinectl.ok("snapshot", "restore", folder / "point", "--data-dir", restored.nodes[0].data)
+        spinectl.ok("backup", "restore", folder / "point", "--data-dir", restored.nodes[0].data)
         service.use(restored.serve())
         assert service.eps.send(waiting.release("FA123")).status == 503
         assert "signature was not checked" in warnings(service.eps.send(kept.dispense("FA123")))

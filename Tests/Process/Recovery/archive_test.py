@@ -38,7 +38,7 @@ def targets(site, source, repository):
 
     kv.call("LeaseGrant", {"TTL": 3600, "ID": 5})
     kv.put(b"lock", b"held", lease=5)
-    site.ctl.ok("hold", "set", *endpoints(source), "--for", "1d", "feed")
+    site.ctl.ok("retention", "hold", "set", *endpoints(source), "--for", "1d", "feed")
     server.put("Patient/a", patient("a", "First"))
     wait_archived(site.ctl, source)
     revision = kv.txn(success=[{"request_put": {"key": b"t/%d" % n, "value": b"1"}} for n in range(3)])["header"]["revision"]
@@ -66,21 +66,21 @@ def targets(site, source, repository):
           site.restored(repository, "--to-time", middle) as target):
         assert (records(target), records(target, "fhir")) == at_middle
         assert client(target).call("LeaseTimeToLive", {"ID": 5, "keys": 1})["keys"] == [b"lock"]
-        assert [hold["name"] for hold in site.ctl.json("hold", "list", *endpoints(target))] == ["feed"]
+        assert [hold["name"] for hold in site.ctl.json("retention", "hold", "list", *endpoints(target))] == ["feed"]
     with check("--to-revision restores the whole transaction online, and cuts the other keyspace at its time"):
         target = site.cluster()
-        site.ctl.ok("snapshot", "restore", repository, *site.identity, "--to-revision", f"default={revision}", *endpoints(target))
+        site.ctl.ok("backup", "restore", repository, *site.identity, "--to-revision", f"default={revision}", *endpoints(target))
         assert (records(target), records(target, "fhir")) == at_middle
         target.kill()
     with (check("--latest restores everything, and the revoked lease stays revoked"),
           site.restored(repository, "--latest") as target):
         assert (records(target), records(target, "fhir")) == (records(source), records(source, "fhir"))
         assert client(target).call("LeaseLeases", {})["leases"] == []
-    restore = ["snapshot", "restore", *site.identity, "--data-dir", site.path("unused")]
+    restore = ["backup", "restore", *site.identity, "--data-dir", site.path("unused")]
     with check("an unreachable target names the nearest one, which then restores"):
         for words in (["--to-time", too_early], ["--to-time", "2999-01-01T00:00:00Z"]):
             nearest = re.search(r"nearest reachable: (\S+)", site.ctl.fails(*restore, repository, *words))[1]
-            site.ctl.ok("snapshot", "restore", *site.identity, "--data-dir", site.path("data"), repository, "--to-time", nearest)
+            site.ctl.ok("backup", "restore", *site.identity, "--data-dir", site.path("data"), repository, "--to-time", nearest)
         assert "--to-revision default=" in site.ctl.fails(*restore, repository, "--to-revision", "default=99999")
         assert "no time zone" in site.ctl.fails(*restore, repository, "--to-time", middle.rstrip("Z"))
     with check("a gap in the archive is found and named; the time before it still restores"):
@@ -89,7 +89,7 @@ def targets(site, source, repository):
                     and any(part["packs"] for part in content(path)["keyspaces"]))
         within = content(lost)["covered"]
         lost.unlink()
-        for text in (site.ctl.fails("snapshot", "verify", copy), site.ctl.fails(*restore, copy, "--latest"),
+        for text in (site.ctl.fails("backup", "verify", copy), site.ctl.fails(*restore, copy, "--latest"),
                      site.ctl.fails(*restore, copy, "--to-time", within)):
             assert "gap in the archive" in text and lost.name in text, text
         site.ctl.ok(*restore, copy, "--to-time", re.search(r"nearest reachable: (\S+)", text)[1])
@@ -104,8 +104,8 @@ def targets(site, source, repository):
             [period] = listing["restorable"]
             assert period["to"] == complete(before) and [pack in problem for problem in listing["problems"]] == [True], listing
             start = "start" if period["from"].startswith("1970") else period["from"]
-            assert re.findall(r"restorable from (\S+) to (\S+)", site.ctl.fails("snapshot", "verify", copy)) == [(start, period["to"])]
-            site.ctl.ok("snapshot", "restore", *site.identity, "--data-dir", site.path("data"), copy, "--to-time", period["to"])
+            assert re.findall(r"restorable from (\S+) to (\S+)", site.ctl.fails("backup", "verify", copy)) == [(start, period["to"])]
+            site.ctl.ok("backup", "restore", *site.identity, "--data-dir", site.path("data"), copy, "--to-time", period["to"])
 
 
 def outages(site, source, repository):
@@ -131,14 +131,14 @@ def outages(site, source, repository):
     with check("history that is lost during an outage starts a new point"):
         repository.rename(away)
         processes.wait_until("the alarm", lambda: alarms() == ["BACKUP"], 90, pause=0.3)
-        site.ctl.ok("hold", "release", *endpoints(source), "feed")
-        site.ctl.ok("hold", "release", *endpoints(source), "spine/backup-archive")
+        site.ctl.ok("retention", "hold", "release", *endpoints(source), "feed")
+        site.ctl.ok("retention", "hold", "release", *endpoints(source), "spine/backup-archive")
         kv.put(b"during", b"3")
         kv.call("Compact", {"revision": kv.put(b"during", b"4")["header"]["revision"]})
         away.rename(repository)
         processes.wait_until("a new point", lambda: points() == 2, 90, pause=0.5)
         wait_archived(site.ctl, source)
-        assert "gap in the archive" in site.ctl.ok("snapshot", "verify", repository, *site.identity).stderr
+        assert "gap in the archive" in site.ctl.ok("backup", "verify", repository, *site.identity).stderr
     with check("a manifest that vanishes starts a new point"):
         wait_archived(site.ctl, source)
         manifests(repository)[-2].unlink()
@@ -204,14 +204,14 @@ def undoing(site, source, repository):
         assert (status["keep"], status["archive_interval"]) == ("2h", "1s"), status
     with check("disable stops the archive and releases its holds"):
         assert site.ctl.json("backup", "disable", *endpoints(source))["enabled"] is False
-        processes.wait_until("the holds", lambda: site.ctl.json("hold", "list", *endpoints(source)) == [], 60)
+        processes.wait_until("the holds", lambda: site.ctl.json("retention", "hold", "list", *endpoints(source)) == [], 60)
     return start
 
 
 def drills(site, repository, clean):
     def drill(source, *words):
         folder = site.path("report")
-        result = site.ctl.run("drill", "run", "--repository", source, *site.identity, "--report-dir", folder, *words)
+        result = site.ctl.run("backup", "drill", "run", "--repository", source, *site.identity, "--report-dir", folder, *words)
         report = content(folder / "report.json")
         return result.returncode, {row["name"]: row["status"] for row in report["checks"]}, folder
 
@@ -222,12 +222,12 @@ def drills(site, repository, clean):
         for path in folder.iterdir():
             assert not re.search("script/|tablet|Untouched|Patient/", path.read_text()), path
     with check("drill verify finds an altered report or page, and another signer"):
-        site.ctl.ok("drill", "verify", folder / "report.json")
-        assert "not a --signer" in site.ctl.fails("drill", "verify", folder, "--signer", "ed25519:" + "11" * 32)
+        site.ctl.ok("backup", "drill", "verify", folder / "report.json")
+        assert "not a --signer" in site.ctl.fails("backup", "drill", "verify", folder, "--signer", "ed25519:" + "11" * 32)
         for name, old, new in (("report.json", '"passed":false', '"passed":true'), ("report.html", "failed", "passed")):
             copy = site.copy(folder)
             (copy / name).write_text((copy / name).read_text().replace(old, new))
-            assert f"{name}: altered" in site.ctl.fails("drill", "verify", copy)
+            assert f"{name}: altered" in site.ctl.fails("backup", "drill", "verify", copy)
 
 
 @pytest.mark.full
@@ -255,20 +255,20 @@ def test_a_restored_cluster_waits_for_its_release(site, request):
                         "channel": {"type": "rest-hook", "endpoint": f"http://127.0.0.1:{hook.server_port}/"}}
         response = fhir.Server(source.nodes[0].fhir).post("Subscription", subscription)
         assert response.status == 201, response
-        site.ctl.ok("snapshot", "create", point, *endpoints(source))
+        site.ctl.ok("backup", "create", point, *endpoints(source))
         source.kill()
         target = site.cluster(flags=flags)
         site.ctl.ok("backup", "enable", *endpoints(target), "--repository", later, "--recipient", site.recipient,
                     "--archive-interval", "1s")
         wait_archived(site.ctl, target)
-        site.ctl.ok("snapshot", "restore", point, *endpoints(target))
+        site.ctl.ok("backup", "restore", point, *endpoints(target))
         fhir.Server(target.nodes[0].fhir).put("Patient/c", patient("c", "Third"))
         time.sleep(3)
         status = site.ctl.json("backup", "status", *endpoints(target))
         assert status["paused"] and status["awaits_release"] and not delivered, (status, delivered)
         assert all(keyspace["rowCount"] == 0 for path in manifests(later) for keyspace in content(path)["keyspaces"])
         hook.phase = "released"
-        site.ctl.ok("snapshot", "release", *endpoints(target))
+        site.ctl.ok("backup", "release", *endpoints(target))
         processes.wait_until("the notification", lambda: delivered == ["released"], 60)
         wait_archived(site.ctl, target)
         with site.restored(later, "--latest") as again:

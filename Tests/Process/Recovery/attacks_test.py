@@ -158,7 +158,7 @@ def test_a_restore_accounts_for_what_came_later(site):
     with check("--latest and a plan warn that the newest manifests are missing"):
         for manifest in manifests(shortened := site.copy(repository))[1:]:
             manifest.unlink()
-        assert "newest manifests" in site.ctl.ok("snapshot", "restore", shortened, *site.identity, "--latest", "--data-dir", site.path("data")).stderr
+        assert "newest manifests" in site.ctl.ok("backup", "restore", shortened, *site.identity, "--latest", "--data-dir", site.path("data")).stderr
         planned = plan(shortened)["plan"]
         assert "newest manifests" in str(planned["warnings"]) and planned["account"]["gaps"]
     with check("a plan and its report name the load that is lost, with a command that brings it back"):

@@ -70,7 +70,7 @@ def test_a_stalled_keyspace_delays_only_itself(site):
         [period] = site.ctl.json("backup", "list", "--repository", repository)["restorable"]
         assert period["to"] == complete(manifests(repository)[-1]) < stalled
     with check("--latest has the other keyspaces' later writes, and names the one that is behind"):
-        restore = ["snapshot", "restore", repository, *site.identity, "--data-dir"]
+        restore = ["backup", "restore", repository, *site.identity, "--data-dir"]
         assert "keyspace notes is archived only through" in site.ctl.ok(*restore, site.path("data"), "--latest").stderr
         with site.restored(repository, "--latest") as restored:
             assert (values(restored), values(restored, "notes")[b"a"]) == ({b"a": b"bad"}, b"before")
@@ -105,7 +105,7 @@ def test_a_keyspace_with_a_lost_shard_returns_with_the_later_writes_of_the_other
     processes.wait_until("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"), PATIENCE, 0.3)
     cluster.ok("put", "--keyspace", "notes", kept, "after", at=voter)
     wait_archived_except(repository, {shard["name"] for shard in shards if shard["replicas"][0]["name"] == storage.name})
-    restore = ["snapshot", "restore", repository, *site.identity, "--keyspace", "notes", "--as"]
+    restore = ["backup", "restore", repository, *site.identity, "--keyspace", "notes", "--as"]
     result = cluster.run(*restore, "copy", "--latest", at=voter)
     assert result.returncode == 0, result
     expected = {lost.encode(): b"before", kept.encode(): b"after"}
@@ -148,7 +148,7 @@ def test_a_base_with_a_lost_partition_returns_with_the_later_writes_of_the_other
     eventually("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"))
     assert all(put(key, "After") for key in keys - lost)
     wait_archived_except(repository, {shard["name"] for shard in shards if shard["replicas"][0]["name"] == victim.name})
-    cluster.ok("snapshot", "restore", repository, *site.identity, "--keyspace", "fhir-parts", "--as", "fhir-copy", "--latest", at=voter)
+    cluster.ok("backup", "restore", repository, *site.identity, "--keyspace", "fhir-parts", "--as", "fhir-copy", "--latest", at=voter)
     assert (eventually("the base", lambda: found("before")), found("after")) == (lost, keys - lost)
 
 

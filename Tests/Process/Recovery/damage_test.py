@@ -95,7 +95,7 @@ def test_damage_is_found_across_splits_and_merges(site, level):
         assert outliers(found) == {("default", "mass deletion")} and start <= found["last_clean"] < halved, found
         assert sum(row["deletes"] for row in found["rows"] if row["group"] == "p") == 12, found
         folder = site.path("report")
-        site.ctl.ok("drill", "run", *source.archive, "--report-dir", folder)
+        site.ctl.ok("backup", "drill", "run", *source.archive, "--report-dir", folder)
         report = content(folder / "report.json")
         assert {c["name"]: c["status"] for c in report["checks"]}["Timeline"] == "warn" and report["lastClean"] < halved, report
     before = moment()
@@ -141,7 +141,7 @@ def test_deleting_an_inspection_copy_is_no_damage(site, name):
     write(name)
     source.enable()
     for keyspace in (copy, f"{name}-used"):
-        source.cluster.ok("snapshot", "restore", source.repository, *site.identity, "--latest", "--keyspace", name, "--as", keyspace)
+        source.cluster.ok("backup", "restore", source.repository, *site.identity, "--latest", "--keyspace", name, "--as", keyspace)
     write(f"{name}-used")
     source.archived()
     for keyspace in (copy, f"{name}-used"):
@@ -160,15 +160,15 @@ def test_verbs_for_all_keyspaces_ignore_a_keyspace(site):
         assert result.stderr.count("warning: --keyspace is ignored") == 1, words
         return result
 
-    assert {"default", "fhir"} <= set(run("snapshot", "create", site.path("point")).stdout.split())
+    assert {"default", "fhir"} <= set(run("backup", "create", site.path("point")).stdout.split())
     run("backup", "enable", "--repository", source.repository, "--recipient", site.recipient, "--archive-interval", "1s")
     source.archived()
     assert "has no lock" in run("backup", "audit", code=1).stdout
     for verb in ("status", "list", "prune", "now", "disable"):
         run("backup", verb)
     # There is nothing to abort, release or restore, but 64 would mean that the command line is refused.
-    drill = ["drill", "run", "--repository", site.path("absent"), "--report-dir", site.path("report"), *site.identity]
-    for words in (["snapshot", "abort"], ["snapshot", "release"], drill):
+    drill = ["backup", "drill", "run", "--repository", site.path("absent"), "--report-dir", site.path("report"), *site.identity]
+    for words in (["backup", "abort-restore"], ["backup", "release"], drill):
         assert run(*words, code=None).returncode in (0, 1), words
 
 
@@ -208,7 +208,7 @@ def test_a_keyspace_is_told_from_a_later_one_with_its_name(site, kind):
     with check(f"{label}: --to-revision never takes another keyspace's revision"):
         words = ["--to-revision", f"imports={revision}"]
         if kind or later_revision == revision:
-            said = site.ctl.fails("snapshot", "restore", source.repository, *site.identity, *words, "--data-dir", site.path("data"))
+            said = site.ctl.fails("backup", "restore", source.repository, *site.identity, *words, "--data-dir", site.path("data"))
             assert ("is sharded" if kind else "ambiguous") in said, said
         else:
             with site.restored(source.repository, *words) as restored:

@@ -106,7 +106,7 @@ def test_damage_is_found_and_repaired_and_a_restore_needs_only_the_repository(si
     with check("the copies are locked, and verified"):
         assert not site.ctl.json("backup", "audit", "--repository", source.repository)["findings"]
         assert sum(each["Size"] for each in versions(minio, "whole/packs/")) > LARGE + 3 * documents.SMALL
-        site.ctl.ok("snapshot", "verify", source.repository, *source.keys)
+        site.ctl.ok("backup", "verify", source.repository, *source.keys)
     with check("a check, doctor and the metric show a missing and an altered object, also of an earlier version"):
         assert report(cluster, "check")["documents"] == 4
         source.delete(replaced[0])
@@ -118,12 +118,12 @@ def test_damage_is_found_and_repaired_and_a_restore_needs_only_the_repository(si
         assert b"\nspine_documents_damaged 2\n" in http_get(f"{cluster.nodes[0].client}/metrics", 30)
     with check("a point goes on without them, and says so"):
         source.point()
-        assert "Binary/large" in site.ctl.fails("snapshot", "verify", source.repository, *source.keys, saying="lacks 2 documents")
+        assert "Binary/large" in site.ctl.fails("backup", "verify", source.repository, *source.keys, saying="lacks 2 documents")
     with check("a repair takes them from the earlier point"):
         assert report(cluster, "repair", *source.trust)["repaired"] == 2
         assert library.wrong(source.server) == []
     with check("a clear-text point and a change of the bucket are refused"):
-        cluster.refuses("snapshot", "create", site.path("clear"), saying="Binary/a has a document in the bucket")
+        cluster.refuses("backup", "create", site.path("clear"), saying="Binary/a has a document in the bucket")
         cluster.refuses("settings", "set", "document-bucket", elsewhere(minio), saying="first copy its folder")
         cluster.refuses("settings", "set", "document-bucket", "", saying="still holds documents")
     source.archived()
@@ -146,7 +146,7 @@ def test_a_restore_has_the_documents_although_the_setting_was_cleared(site, mini
     assert source.server.put("Patient/later", {"resourceType": "Patient", "id": "later"}).status == 201
     source.archived()
     source.cluster.kill()
-    site.ctl.fails("snapshot", "restore", source.repository, *source.keys, "--latest", "--data-dir", site.path("refused"),
+    site.ctl.fails("backup", "restore", source.repository, *source.keys, "--latest", "--data-dir", site.path("refused"),
                    saying="its settings name no bucket")
     with site.restored(source.repository, "--latest", "--document-bucket", elsewhere(minio)) as target:
         assert source.library.wrong(at(target)) == []
@@ -195,8 +195,8 @@ def test_a_check_names_the_bases_that_are_closed(site, minio):
     source, target, point = Source(site, minio), site.cluster(), site.path("point")
     source.put("Binary/a")
     assert report(source.cluster, "check")["closed_bases"] == []
-    source.cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
-    target.ok("snapshot", "restore", point, *site.identity, "--keyspace", "default")
+    source.cluster.ok("backup", "create", point, "--recipient", site.recipient)
+    target.ok("backup", "restore", point, *site.identity, "--keyspace", "default")
     target.refuses("documents", "check", saying="the documents of fhir were not checked")
     assert report(target, "check", code=1)["closed_bases"] == ["fhir"]
 
@@ -212,8 +212,8 @@ def test_a_restore_under_another_name_names_the_letters_that_it_detaches(site):
         letter = {"resourceType": "DocumentReference", "id": name, "status": "current", "content": [{"attachment": {"url": f"{url}Binary/scan"}}]}
         assert server.put(f"DocumentReference/{name}", letter).status in (200, 201)
     assert server.request("DELETE", "DocumentReference/deleted").status in (200, 204)
-    cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
-    warnings = cluster.ctl().ok("snapshot", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-copy").stderr
+    cluster.ok("backup", "create", point, "--recipient", site.recipient)
+    warnings = cluster.ctl().ok("backup", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-copy").stderr
     assert "fhir-copy has 1 resource with a link" in warnings
     assert f": DocumentReference/absolute to {base}/Binary/scan. " in warnings
 
@@ -241,9 +241,9 @@ def test_only_unused_objects_of_an_unshared_folder_are_deleted(site, minio):
         assert source.parts() == needed | {foreign}
     with check("a restored cluster shares the folder, and then neither deletes"):
         point = site.path("point")
-        source.cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
+        source.cluster.ok("backup", "create", point, "--recipient", site.recipient)
         restored = site.cluster(flags=flags)
-        restored.ok("snapshot", "restore", point, *site.identity)
+        restored.ok("backup", "restore", point, *site.identity)
         later = source.put("Binary/later")
         assert collect(restored)["other_clusters"] == 1
         assert source.library.wrong(source.server) == []
@@ -272,7 +272,7 @@ def test_restores_replays_and_reverts_bring_their_documents(site, minio, base):
     with check("an online restore keeps the new cluster's bucket, and a replay adds the later documents"):
         target = site.cluster()
         target.ok("settings", "set", "document-bucket", elsewhere(minio))
-        restore = ["snapshot", "restore", source.repository, *source.keys, "--to-time", clean]
+        restore = ["backup", "restore", source.repository, *source.keys, "--to-time", clean]
         target.refuses(*restore, "--document-bucket", elsewhere(minio), saying="the cluster keeps its documents in")
         target.ok(*restore)
         assert early.wrong(at(target, base)) == []
@@ -326,7 +326,7 @@ def test_a_moment_is_archived_only_with_its_documents(site, minio):
         source.cluster.refuses("documents", "repair", *source.trust, saying="no intact copy")
     with check("a restore names it and fails, but restores the rest"):
         target = site.cluster()
-        target.refuses("snapshot", "restore", source.repository, *source.keys, "--latest", "--document-bucket", elsewhere(minio),
+        target.refuses("backup", "restore", source.repository, *source.keys, "--latest", "--document-bucket", elsewhere(minio),
                        saying="has the documents of Binary/lost")
         assert source.library.latest().wrong(at(target)) == ["Binary/lost"]
     with check("once it is expunged, a restore succeeds"):
@@ -361,7 +361,7 @@ def test_pruning_and_copies_keep_the_documents(site, minio):
         with site.restored(copy, "--latest", "--document-bucket", elsewhere(minio)) as target:
             assert source.library.wrong(at(target)) == []
     with check("a drill opens the documents"):
-        drill = site.ctl.json("drill", "run", "--repository", copy, *source.keys, "--rpo", "1h", "--report-dir", site.path("report"))
+        drill = site.ctl.json("backup", "drill", "run", "--repository", copy, *source.keys, "--rpo", "1h", "--report-dir", site.path("report"))
         assert {each["name"]: each["status"] for each in drill["checks"]}["Documents"] == "pass"
 
 

@@ -50,9 +50,9 @@ def make_backup(site, partitions, padding=(), prepare=lambda node: None):
     unique = UNIQUE | {"extension": [{"url": "http://hapifhir.io/fhir/StructureDefinition/sp-unique", "valueBoolean": True}]}
     eventually("the unique parameter", lambda: send(source.nodes[0], "PUT", "SearchParameter/one-id", unique).status == 200)
     prepare(source.nodes[0])
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     source.kill()
-    return Backup(["snapshot", "restore", point, *site.identity], *(each["id"] for each in (plain, removed, survivor, merged)))
+    return Backup(["backup", "restore", point, *site.identity], *(each["id"] for each in (plain, removed, survivor, merged)))
 
 
 @pytest.fixture(scope="module")

@@ -114,7 +114,7 @@ def test_a_damaged_pack_starts_a_new_point(site, backup, kind, name, damage):
 @pytest.mark.full
 def test_a_stale_point_does_not_cut_the_chain(site, backup):
     """A --stale point with a one-time key does not cut the chain."""
-    stale = site.ctl.json("snapshot", "create", backup.repository, "--stale", "--recipient", site.recipient, *endpoints(backup.source))
+    stale = site.ctl.json("backup", "create", backup.repository, "--stale", "--recipient", site.recipient, *endpoints(backup.source))
     assert stale["signer"] != backup.signer
     backup.expect_restorable()
 
@@ -124,7 +124,7 @@ def test_an_invalid_object_keeps_the_alarm_up(site, backup):
     junk = backup.repository / "manifests" / "000000900000.json"
     junk.write_text("junk")
     backup.await_alarm(junk.name)
-    assert "unreachable" in site.ctl.fails("snapshot", "restore", backup.repository, *site.identity, "--latest", "--data-dir", site.path("data"))
+    assert "unreachable" in site.ctl.fails("backup", "restore", backup.repository, *site.identity, "--latest", "--data-dir", site.path("data"))
     junk.unlink()
     backup.expect_restorable()
 
@@ -158,9 +158,9 @@ def test_a_truncated_pack_ends_a_restore_in_order(site):
     kv, damaged = client(source), site.path("damaged")
     for number in range(64):
         kv.put(b"large/%02d" % number, os.urandom(1 << 20))
-    point = site.ctl.json("snapshot", "create", damaged, "--recipient", site.recipient, *endpoints(source))
+    point = site.ctl.json("backup", "create", damaged, "--recipient", site.recipient, *endpoints(source))
     source.kill()
     pack = content(manifests(damaged)[point["sequence"] - 1])["keyspaces"][0]["packs"][0]
     os.truncate(damaged / "packs" / f"{pack['sha256']}.age", 100)
     for _ in range(30):
-        assert "truncated" in site.ctl.fails("snapshot", "restore", damaged, *site.identity, "--data-dir", site.path("data"))
+        assert "truncated" in site.ctl.fails("backup", "restore", damaged, *site.identity, "--data-dir", site.path("data"))

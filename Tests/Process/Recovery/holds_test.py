@@ -39,7 +39,7 @@ class Incident:
         eps.ok(self.used.release(OURS), self.used.dispense(OURS), self.later.order(), self.later.release(OURS))
         self.end = moment()
         wait_archived(site.ctl, cluster, PATIENCE)
-        self.restore = ["snapshot", "restore", self.repository, *site.identity, "--to-time", self.clean]
+        self.restore = ["backup", "restore", self.repository, *site.identity, "--to-time", self.clean]
         self.revert = ["backup", "revert", *site.identity, "--from", self.clean, "--to", self.end]
 
     def assert_held(self, cluster):
@@ -169,8 +169,8 @@ def test_every_kind_of_restore_holds_in_a_partitioned_base(site):
         files = eps.request("GET", export.headers["content-location"].removeprefix(eps.root)).json["output"]
         assert {each["type"] for each in files} == {"Bundle", "Patient", "Task"} and "held after" in export.headers["warning"]
         point = site.path("point")
-        cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
-        site.ctl.ok("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
+        cluster.ok("backup", "create", point, "--recipient", site.recipient)
+        site.ctl.ok("backup", "drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
 
 
 @pytest.mark.full
@@ -219,7 +219,7 @@ def test_erasures_are_held_by_actor_and_their_clearing_is_audited(clusters):
     assert "no hold (death 1)" in source.ctl("reverter").ok(*revert).stderr
     target = site.cluster()
     root, team, at = target.ctl("root"), target.ctl("team"), endpoints(target)
-    site.anonymous.ok("snapshot", "restore", site.repository, *site.identity, "--to-time", clean, "--exclude-actor", "thief",
+    site.anonymous.ok("backup", "restore", site.repository, *site.identity, "--to-time", clean, "--exclude-actor", "thief",
                       *at, *new_root(target))
     target.make_password("team")
     root.ok("user", "passwd", "team", "--password-file", target.password_file("team"), *at)

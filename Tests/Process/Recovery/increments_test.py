@@ -63,7 +63,7 @@ def test_differential_points_outlive_the_archive(site):
         unpruned = site.copy(repository)
         assert site.ctl.json("backup", "prune", "--repository", repository)["manifests"] > 0
         assert points(site, repository) == before
-        assert "valid" in site.ctl.ok("snapshot", "verify", repository, *site.identity).stdout
+        assert "valid" in site.ctl.ok("backup", "verify", repository, *site.identity).stdout
         with site.restored(repository, "--point", small["sequence"]) as restored:
             assert values(restored) == expected
     with check("a raised --keep-archive saves them, even before the next backup is stored"):
@@ -129,11 +129,11 @@ def test_a_copy_in_s3_is_locked_and_restores(site, server):
         manifests(repository)[0].unlink()
         repaired = reader.json("backup", "repair", "--repository", repository, "--from", copy, *signer)
         assert (repaired["manifests"], repaired["packs"]) == (1, 1)
-        site.ctl.ok("snapshot", "verify", repository, *site.identity, *signer)
+        site.ctl.ok("backup", "verify", repository, *site.identity, *signer)
         for key in (f"packs/{pack.name}", f"manifests/{manifests(repository)[0].name}"):
             server.client().put_object(Bucket=BUCKET, Key=f"ruined/{key}", Body=b"junk")
         admin.ok("backup", "repair", "--repository", server.url(BUCKET, "ruined"), "--from", repository, *signer)
-        admin.ok("snapshot", "verify", server.url(BUCKET, "ruined"), *site.identity, *signer)
+        admin.ok("backup", "verify", server.url(BUCKET, "ruined"), *site.identity, *signer)
 
 
 @pytest.mark.full
@@ -192,6 +192,6 @@ def test_a_long_chain_gets_a_catalogue(site):
         manifests(repository)[20].write_text("damaged")
         with site.restored(repository, "--latest") as restored:
             assert values(restored) == values(cluster)
-        site.ctl.ok("drill", "run", "--repository", repository, *site.identity, "--report-dir", report := site.path("report"))
+        site.ctl.ok("backup", "drill", "run", "--repository", repository, *site.identity, "--report-dir", report := site.path("report"))
         assert [row["status"] for row in content(report / "report.json")["checks"] if row["name"] == "Chain"] == ["pass"]
-        assert manifests(repository)[20].name in site.ctl.run("snapshot", "verify", repository).stdout
+        assert manifests(repository)[20].name in site.ctl.run("backup", "verify", repository).stdout

@@ -56,7 +56,7 @@ def wait_indexed(cluster, base=""):
 def restore(site, repository, *words):
     """The started cluster, and the restore's messages."""
     cluster = site.clusters.new(nodes=1)
-    said = site.ctl.ok("snapshot", "restore", repository, *site.identity, *words, "--data-dir", cluster.nodes[0].data).stderr
+    said = site.ctl.ok("backup", "restore", repository, *site.identity, *words, "--data-dir", cluster.nodes[0].data).stderr
     cluster.start()
     cluster.wait_serving()
     return cluster, said
@@ -130,14 +130,14 @@ def test_a_restore_uses_the_entries_of_unchanged_records(site):
     with check("a lost index pack is reported, and prevents no restore"):
         (pack,) = index_packs(repository)
         pack.unlink()
-        verified = site.ctl.run("snapshot", "verify", repository, *site.identity)
+        verified = site.ctl.run("backup", "verify", repository, *site.identity)
         assert verified.returncode == 1 and "still restores" in verified.stdout + verified.stderr
         restored, said = restore(site, repository, *target)
         assert "an index pack cannot be read" in said and searches(restored) == expected
         assert "FHIR indexing started" not in log(restored.nodes[0])
     with check("a repair brings it back"):
         assert site.ctl.json("backup", "repair", "--repository", repository, "--from", live)["packs"] == 1
-        site.ctl.ok("snapshot", "verify", repository, *site.identity)
+        site.ctl.ok("backup", "verify", repository, *site.identity)
 
 
 @pytest.mark.parametrize("online", [False, pytest.param(True, marks=pytest.mark.full)], ids=["offline", "online"])
@@ -146,14 +146,14 @@ def test_a_forged_index_is_found_without_a_drill(site, monkeypatch, online):
         if not online:
             return restore(site, point)
         cluster = site.cluster(flags=LONDON)
-        return cluster, cluster.ctl().ok("snapshot", "restore", point, *site.identity).stderr
+        return cluster, cluster.ctl().ok("backup", "restore", point, *site.identity).stderr
 
     def is_reported():
         return "differed from their resources" in cluster.run("doctor", "--output", "json").stdout
 
     monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     source, point = filled(site)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     expected = searches(source)
     source.kill()
     forge(site, point)
@@ -179,12 +179,12 @@ def test_an_early_pass_does_not_hide_a_forgery(site, monkeypatch, cause):
     monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     monkeypatch.setenv("SPINE_INDEX_SAMPLE", "0")
     source, point = filled(site)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     expected = searches(source)
     source.kill()
     forge(site, point)
     cluster = site.cluster(flags=LONDON)
-    with paused_at(site, cluster, ("ApplyRestoreRows", 1, True, b"okafos"), ["snapshot", "restore", point, *site.identity]) as resume:
+    with paused_at(site, cluster, ("ApplyRestoreRows", 1, True, b"okafos"), ["backup", "restore", point, *site.identity]) as resume:
         send(cluster, "PUT", "/SearchParameter/rank", RANK)
         if cause == "request":
             assert http("POST", f"{cluster.nodes[0].fhir}/$reindex")[0] == 202
@@ -203,11 +203,11 @@ def test_the_verification_reads_in_bulk(site):
         for n in random.Random(1).sample(range(count), count)))
     source.ok("fhir", "load", file, "--base", "fhir-loaded", "--replicas", 1)
     wait_indexed(source, "-loaded")
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     source.kill()
     disk = SlowDisk(site.path("disk"), seconds=0)
     restored = site.clusters.new(nodes=1, wrap=disk.wrap, flags=["--cache-bytes", 4 << 20, "--scrub-bytes-per-second", 0])
-    site.ctl.ok("snapshot", "restore", point, *site.identity, "--data-dir", restored.nodes[0].data)
+    site.ctl.ok("backup", "restore", point, *site.identity, "--data-dir", restored.nodes[0].data)
     restored.start()
     restored.wait_serving()
     server = fhir.Server(f"{restored.nodes[0].fhir}-loaded")
@@ -224,7 +224,7 @@ def test_a_clear_text_point_has_the_index(site):
 
     def restored(folder):
         cluster = site.clusters.new(nodes=1)
-        said = site.ctl.ok("snapshot", "restore", folder, "--data-dir", cluster.nodes[0].data).stderr
+        said = site.ctl.ok("backup", "restore", folder, "--data-dir", cluster.nodes[0].data).stderr
         cluster.start()
         cluster.wait_serving()
         assert searches(cluster) == expected
@@ -232,18 +232,18 @@ def test_a_clear_text_point_has_the_index(site):
         return cluster.nodes[0].data, said
 
     source, point = filled(site)
-    source.ok("snapshot", "create", point)
+    source.ok("backup", "create", point)
     expected = searches(source)
-    site.ctl.ok("snapshot", "verify", point)
+    site.ctl.ok("backup", "verify", point)
     data, said = restored(point)
     assert "covers 12 of 12" in said
     with check("so has the point of a stopped node"):
-        site.ctl.ok("snapshot", "create", again := site.path("point"), "--data-dir", data)
+        site.ctl.ok("backup", "create", again := site.path("point"), "--data-dir", data)
         assert len(packs_of(again)) == 1
     with check("a damaged index pack is reported, and prevents no restore"):
         (pack,) = packs_of(point)
         pack.write_bytes(pack.read_bytes()[:-1])
-        verified = site.ctl.run("snapshot", "verify", point)
+        verified = site.ctl.run("backup", "verify", point)
         assert verified.returncode == 1 and "still restores" in verified.stdout + verified.stderr
         assert "an index pack cannot be read" in restored(point)[1]
 
@@ -252,14 +252,14 @@ def test_a_clear_text_point_has_the_index(site):
 def test_a_cluster_below_level_5_gets_the_earlier_formats(site, monkeypatch):
     monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     source, point = filled(site)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     held = site.cluster(flags=[*LONDON, "--max-cluster-level", 4])
-    said = held.ctl().ok("snapshot", "restore", point, *site.identity).stderr
+    said = held.ctl().ok("backup", "restore", point, *site.identity).stderr
     assert "below level 5 cannot verify it" in said and searches(held) == searches(source)
-    held.ok("snapshot", "create", clear := site.path("point"))
+    held.ok("backup", "create", clear := site.path("point"))
     assert "indexPacks" not in (clear / "manifest.json").read_text()
     with check("its sealed point has entries without blocks, which a restore uses"):
-        held.ok("snapshot", "create", sealed := site.path("point"), "--recipient", site.recipient)
+        held.ok("backup", "create", sealed := site.path("point"), "--recipient", site.recipient)
         restored, said = restore(site, sealed)
         assert "covers 12 of 12" in said and searches(restored) == searches(source) and repaired(restored, is_outdated=True) == 0
 
@@ -272,7 +272,7 @@ def test_partitions_have_the_parameters_of_their_base(site):
     write(source, range(40), "Okafor", "-parts")
     expected = searches(source, [*QUERIES, "rank=3"], "-parts")
     wait_indexed(source, "-parts")
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     restored, said = restore(site, point)
     assert said.count("search index covers") == 4, said
     assert len(expected[-1]) == 10 and searches(restored, [*QUERIES, "rank=3"], "-parts") == expected
@@ -281,12 +281,12 @@ def test_partitions_have_the_parameters_of_their_base(site):
 @pytest.mark.full
 def test_a_drill_finds_a_wrong_entry(site, monkeypatch):
     def drill(*words):
-        result = site.ctl.run("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"), "-o", "json", *words)
+        result = site.ctl.run("backup", "drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"), "-o", "json", *words)
         assert ("covers 12 of 12" in result.stderr) == (result.returncode == 0), result
         return {one["name"]: one["status"] for one in json.loads(result.stdout)["checks"]}["FHIR index"], result.returncode
 
     source, point = filled(site)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     assert drill() == drill("--first", "default") == ("pass", 0)
     forge(site, point, 1)
@@ -303,22 +303,22 @@ def test_a_deferred_prescription_is_derived_again(site):
     server.put({name: value for name, value in server.get(retention_test.task(broken)).items() if name != "output"})
     assert retention_test.failed(eps.ok(prescriptions.nominated_release(code))) == [broken.id]
     wait_indexed(source)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     # The drill's node writes lists of exceptions, which are no difference from the backup.
-    site.ctl.ok("drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
+    site.ctl.ok("backup", "drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"))
     queued = f"{code}\0urn:spine:eps:nominated".encode()
     assert queued + b"\0\3" in index_bytes(site, point)
     restored, said = restore(site, point)
     assert "search index covers" in said and repaired(restored) == 0
     wait_indexed(restored)
-    restored.ok("snapshot", "create", again := site.path("point"), "--recipient", site.recipient)
+    restored.ok("backup", "create", again := site.path("point"), "--recipient", site.recipient)
     assert queued in index_bytes(site, again) and queued + b"\0\3" not in index_bytes(site, again)
 
 
 @pytest.mark.full
 def test_pruning_deletes_the_terms_of_an_erased_patient_and_keeps_the_rest(site):
     source, repository = filled(site)
-    create = ["snapshot", "create", repository, "--recipient", site.recipient, "--keep", "1s"]
+    create = ["backup", "create", repository, "--recipient", site.recipient, "--keep", "1s"]
     write(source, [20], "Erased")
     source.ok(*create)
     (old,) = index_packs(repository)
@@ -328,7 +328,7 @@ def test_pruning_deletes_the_terms_of_an_erased_patient_and_keeps_the_rest(site)
     processes.wait_until("the pruning", lambda: site.ctl.ok("backup", "prune", "--repository", repository) and not old.exists(), PATIENCE, 0.5)
     kept = index_bytes(site, repository)
     assert b"okafor" in kept and b"erased" not in kept
-    site.ctl.ok("snapshot", "verify", repository, *site.identity)
+    site.ctl.ok("backup", "verify", repository, *site.identity)
     restored, said = restore(site, repository)
     assert "covers 12 of 12" in said and searches(restored) == searches(source)
 
@@ -340,7 +340,7 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
         if not online:
             return restore(site, repository, *target)
         cluster = site.cluster(flags=LONDON)
-        return cluster, cluster.ctl().ok("snapshot", "restore", repository, *site.identity, *target).stderr
+        return cluster, cluster.ctl().ok("backup", "restore", repository, *site.identity, *target).stderr
 
     def count(cluster, family):
         """Reads only the index, so it would show a posting without a record."""
@@ -367,7 +367,7 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
         restored, said = restored_to("--latest")
         assert "covers 12 of 14" in said and searches(restored, queries) == after
         assert (after[0], count(restored, "erased"), count(restored, "later")) == ([], 0, 1)
-        restored.ok("snapshot", "create", again := site.path("point"), "--recipient", site.recipient)
+        restored.ok("backup", "create", again := site.path("point"), "--recipient", site.recipient)
         exported = index_bytes(site, again)
         assert b"later" in exported and b"erased" not in exported
         restored.kill()
@@ -377,7 +377,7 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
         assert "covers 15 of 22" in said and searches(restored, queries) == held
         assert count(restored, "erased") == count(restored, "hidden") == 0
     with check("a point of the held base keeps the holds, and clearing them shows the whole index"):
-        restored.ok("snapshot", "create", repository := site.path("point"), "--recipient", site.recipient)
+        restored.ok("backup", "create", repository := site.path("point"), "--recipient", site.recipient)
         restored.kill()
         restored, said = restored_to()
         assert "covers 22 of 22" in said and searches(restored, queries) == held

@@ -88,8 +88,8 @@ def backup(module_site):
             connection.call("Put", {"key": b"%d" % (number % 9), "value": random.Random(number).randbytes(250_000)}, 30)
     source.etcdctl("put", "lock", "held", "--lease", source.etcdctl("lease", "grant", "3000").split()[1])
     fill(source.nodes[0])
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
-    made = Backup(["snapshot", "restore", point, *site.identity], records(source), records(source, revision=6), searches(source.nodes[0]))
+    source.ok("backup", "create", point, "--recipient", site.recipient)
+    made = Backup(["backup", "restore", point, *site.identity], records(source), records(source, revision=6), searches(source.nodes[0]))
     source.kill()
     return made
 
@@ -126,7 +126,7 @@ def test_a_killed_spinectl(site, backup, monkeypatch, call, follow):
     target.refuses("get", "1", saying="being restored")
     assert bool(staged_files(target)) == (call > 1)
     if follow == "abort":
-        target.ok("snapshot", "abort")
+        target.ok("backup", "abort-restore")
         assert not records(target)
     elif follow == "through the log":
         monkeypatch.delenv("SPINE_INGEST_VERSIONS_MIN")
@@ -230,14 +230,14 @@ def test_partitions_move_and_are_archived_afterwards(site):
     eventually("the base", lambda: http("GET", first.fhir + "-parts/Patient?family=a")[0] == 200)
     fill(first, "-parts")
     expected = searches(first, "-parts")
-    cluster.ok("snapshot", "create", point, "--recipient", site.recipient)
+    cluster.ok("backup", "create", point, "--recipient", site.recipient)
     cluster.ok("keyspace", "delete", "fhir-parts", "--confirm", "fhir-parts")
     cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
     wait_archived(site.ctl, cluster, PATIENCE)
     storage = cluster.add_storage("z2")
     cluster.wait_serving()
     with check("the parts are forwarded to a storage member"):
-        cluster.ok("snapshot", "restore", point, *site.identity, "--keyspace", "fhir-parts", "--as", "fhir-past", at=first)
+        cluster.ok("backup", "restore", point, *site.identity, "--keyspace", "fhir-parts", "--as", "fhir-past", at=first)
         assert searches(first, "-past") == expected
         assert INGESTED in log(storage)
         assert not [path for path in storage.data.rglob("*.sst") if b"rocksdb.properties" in path.read_bytes()]

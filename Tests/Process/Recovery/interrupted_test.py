@@ -71,7 +71,7 @@ def backup(module_site):
     wait_archived(site.ctl, source, PATIENCE)
     latest = state(site, source)
     source.kill()
-    restore = ["snapshot", "restore", repository, *site.identity]
+    restore = ["backup", "restore", repository, *site.identity]
     return Backup([*restore, "--to-time", moment], early, [*restore, "--latest"], latest)
 
 
@@ -82,9 +82,9 @@ def repeat(site, backup, target, _):
 
 def abort(site, backup, target, stage):
     if stage[0] == "ActivateRestore":
-        assert "already serves" in site.ctl.fails("snapshot", "abort", *endpoints(target))
+        assert "already serves" in site.ctl.fails("backup", "abort-restore", *endpoints(target))
     else:
-        assert site.ctl.json("snapshot", "abort", *endpoints(target))
+        assert site.ctl.json("backup", "abort-restore", *endpoints(target))
         assert not any(state(site, target).values())
     repeat(site, backup, target, stage)
 
@@ -98,7 +98,7 @@ def discard(site, backup, target, stage):
     site.ctl.ok(*backup.to_early, "--discard-interrupted", *endpoints(target))
     # A keyspace that the restore had only created cannot be told from one that the operator has.
     assert state(site, target) == backup.early | ({"later": []} if stage == ("Create", 1) else {})
-    site.ctl.ok("snapshot", "create", site.path("point"), *endpoints(target))
+    site.ctl.ok("backup", "create", site.path("point"), *endpoints(target))
 
 
 SHORT = [(("ApplyRestoreRows", 3), repeat)]
@@ -132,7 +132,7 @@ def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, bac
         assert client.query([records.clause((b"value", "prefix", b""))]) == backup.latest["people"]
     for keyspace in ("default", "later"):
         assert "restor" in site.ctl.fails("get", "a/1", "--keyspace", keyspace, *endpoints(target))
-    assert "already serves" in site.ctl.fails("snapshot", "abort", *endpoints(target))
+    assert "already serves" in site.ctl.fails("backup", "abort-restore", *endpoints(target))
     repository = site.path("repository")
     target.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
     wait_archived(site.ctl, target, PATIENCE)
@@ -160,18 +160,18 @@ def test_a_killed_restore_into_a_running_cluster(site, backup, stage):
         target.refuses("get", "t/1", "--keyspace", "past", saying="being restored")
         target.refuses("put", "t/1", "x", "--keyspace", "past", saying="being restored")
     if stage[0] == "ActivateRestore":
-        target.refuses("snapshot", "abort", saying="already serves")
+        target.refuses("backup", "abort-restore", saying="already serves")
         wait_archived(site.ctl, target, PATIENCE)
-        partial = site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", "--data-dir", site.path("data"))
+        partial = site.ctl.ok("backup", "restore", repository, *site.identity, "--latest", "--data-dir", site.path("data"))
         assert "unavailable: past." in partial.stderr and partial.stdout.count("past.") == 1
     else:
         with check("it is reported, and backups continue without it"):
             assert {row["name"]: row["status"] for row in target.json("keyspace", "list")}["past"] == "restoring"
             assert "is being restored" in target.run("doctor", "--output", "json").stdout
             wait_archived(site.ctl, target, PATIENCE)
-            assert "past" not in target.ok("snapshot", "create", site.path("point"))
+            assert "past" not in target.ok("backup", "create", site.path("point"))
         with check("an abort deletes it"):
-            target.ok("snapshot", "abort")
+            target.ok("backup", "abort-restore")
             processes.wait_until("the deletion", lambda: "past" not in target.ok("keyspace", "list"), PATIENCE, 0.3)
         kill_at(site, target, ("BeginRestore", 1), [*backup.to_early, *renaming])
         target.refuses(*backup.to_latest, *renaming, saying="--discard-interrupted")
@@ -210,7 +210,7 @@ def test_each_member_loads_its_own_replicas(site, backup):
                 for group in (group for path in manifests(copy) for group in content(path)["keyspaces"]):
                     for pack in group["packs"] if group["name"] in holders.keys() - own else []:
                         (copy / "packs" / f"{pack['sha256']}.age").unlink()
-                assert {row["name"] for row in target.json("snapshot", "restore", copy, *backup.to_latest[3:], "--member", member)} == own
+                assert {row["name"] for row in target.json("backup", "restore", copy, *backup.to_latest[3:], "--member", member)} == own
             assert coordinator.wait(PATIENCE) == 0, coordinator.stderr.read()
         finally:
             coordinator.kill()
@@ -225,18 +225,18 @@ def test_only_the_chosen_keyspaces_are_restored(module_site, backup):
     assert "leaves out default, fhir\n" in site.ctl.ok(*backup.to_latest, "--keyspace", "people, later", *endpoints(target)).stderr
     target.refuses("get", "a/1", saying="was not restored")
     point = site.path("point")
-    target.ok("snapshot", "create", point)
+    target.ok("backup", "create", point)
     with check("an aborted later restore leaves them closed, and a whole one fills only them"):
         kill_at(site, target, ("ApplyRestoreRows", 1), backup.to_latest)
-        target.ok("snapshot", "abort")
+        target.ok("backup", "abort-restore")
         target.refuses("get", "a/1", saying="was not restored")
         target.ok(*backup.to_latest)
         assert state(site, target) == backup.latest
     target.kill()
     second = site.clusters.new(nodes=1)
-    site.ctl.ok("snapshot", "restore", point, "--keyspace", "later", "--data-dir", second.nodes[0].data)
+    site.ctl.ok("backup", "restore", point, "--keyspace", "later", "--data-dir", second.nodes[0].data)
     assert http("GET", f"{second.serve().nodes[0].fhir}/Patient/a")[0] == 503
     for name in ("default", "fhir"):
-        second.ok("snapshot", "open-empty", "--keyspace", name)
+        second.ok("backup", "open-empty", "--keyspace", name)
     assert state(site, second) == {"default": backup.latest["fhir"], "fhir": backup.latest["fhir"], "later": backup.latest["later"]}
     second.kill()

@@ -132,7 +132,7 @@ def fill(site, cluster, keyspace):
     call(cluster, keyspace, "DeleteRange", key=b"item/2")
     call(cluster, keyspace, "LeaseGrant", TTL=3600 + len(keyspace), ID=5)
     put(cluster, keyspace, b"lock", b"held", lease=5)
-    site.ctl.ok("hold", "set", f"feed-{keyspace}", "--for", "1d", "--keyspace", keyspace, *endpoints(cluster))
+    site.ctl.ok("retention", "hold", "set", f"feed-{keyspace}", "--for", "1d", "--keyspace", keyspace, *endpoints(cluster))
 
 
 def make_source(site):
@@ -166,18 +166,18 @@ def points(module_site):
     source, storage = make_source(site)
     made = SimpleNamespace(expected=state(source), began=time.time(), identity=site.identity,
                            clear=site.path("clear"), sealed=site.path("sealed"), forwarded=site.path("forwarded"))
-    site.ctl.ok("snapshot", "create", made.clear, *endpoints(source))
-    site.ctl.ok("snapshot", "create", made.sealed, "--recipient", site.recipient, *endpoints(source))
-    site.ctl.ok("snapshot", "create", made.forwarded, "--recipient", site.recipient, *source.options(storage))
+    site.ctl.ok("backup", "create", made.clear, *endpoints(source))
+    site.ctl.ok("backup", "create", made.sealed, "--recipient", site.recipient, *endpoints(source))
+    site.ctl.ok("backup", "create", made.forwarded, "--recipient", site.recipient, *source.options(storage))
     source.kill()
     return made
 
 
 def test_points_name_every_keyspace_and_verify(site, points):
     """Clear-text and sealed points name every keyspace and verify, also when a storage member makes them."""
-    assert "valid" in site.ctl.ok("snapshot", "verify", points.clear).stdout
+    assert "valid" in site.ctl.ok("backup", "verify", points.clear).stdout
     for point in (points.sealed, points.forwarded):
-        assert "valid" in site.ctl.ok("snapshot", "verify", point, *points.identity).stdout
+        assert "valid" in site.ctl.ok("backup", "verify", point, *points.identity).stdout
         (listed,) = site.ctl.json("backup", "list", "--repository", point)["points"]
         assert listed["revisions"] == {"default": 8, "fhir": 1, "notes": 8, "scripts": 8}, listed
 
@@ -185,11 +185,11 @@ def test_points_name_every_keyspace_and_verify(site, points):
 @pytest.mark.full
 def test_an_online_restore_into_one_node_is_degraded_and_grows(site, points):
     target = site.cluster()
-    restore = ["snapshot", "restore", points.clear, *endpoints(target)]
+    restore = ["backup", "restore", points.clear, *endpoints(target)]
     with check("abort after an interrupted restore leaves a cluster that serves and has no records"):
         interrupt(site, *restore)
         assert not target.serves(target.nodes[0])
-        aborted = site.ctl.ok("snapshot", "abort", *endpoints(target))
+        aborted = site.ctl.ok("backup", "abort-restore", *endpoints(target))
         target.wait_serving()
         assert "default" in aborted.stdout and all(name in aborted.stderr for name in created(target)), aborted
         assert all(records(target, name) == {} for name in ["default", *created(target)])
@@ -208,7 +208,7 @@ def test_an_online_restore_into_one_node_is_degraded_and_grows(site, points):
 @pytest.mark.full
 def test_an_online_restore_needs_an_empty_target_and_continues(site, points):
     target = site.cluster(3)
-    restore = ["snapshot", "restore", points.forwarded, *points.identity, *endpoints(target)]
+    restore = ["backup", "restore", points.forwarded, *points.identity, *endpoints(target)]
     with check("a target with records in a created keyspace is refused, and stays unchanged and serving"):
         site.ctl.ok("keyspace", "create", "other", "--replicas", 1, *endpoints(target))
         put(target, "other", b"live", b"record")
@@ -253,12 +253,12 @@ def test_a_partial_point_names_the_missing_keyspaces(site):
 
     def create(*words):
         point = site.path("partial")
-        warnings = site.ctl.ok("snapshot", "create", point, "--recipient", site.recipient, *words).stderr
+        warnings = site.ctl.ok("backup", "create", point, "--recipient", site.recipient, *words).stderr
         return point, set(re.findall(r"keyspace (\S+) is not included", warnings))
 
     source.kill([storage])
     with check("with a keyspace's only member down, a point fails and names the keyspace"):
-        refusal = site.ctl.fails("snapshot", "create", site.path("refused"), "--endpoints", source.endpoints[0])
+        refusal = site.ctl.fails("backup", "create", site.path("refused"), "--endpoints", source.endpoints[0])
         assert "notes" in refusal, refusal
     with check("--stale then warns that it leaves the keyspace out, and restores the others"):
         point, missing = create("--stale", *endpoints(source))
@@ -269,11 +269,11 @@ def test_a_partial_point_names_the_missing_keyspaces(site):
         assert missing == {"default", "fhir", "scripts"}, missing
         only_notes = {"default": {"versions": []}, "notes": expected["notes"]}
         with site.restored(point) as target:
-            site.ctl.ok("snapshot", "open-empty", "--keyspace", "default", *endpoints(target))
+            site.ctl.ok("backup", "open-empty", "--keyspace", "default", *endpoints(target))
             assert_state(target, only_notes)
         with empty_cluster(site) as target:
-            site.ctl.ok("snapshot", "restore", point, *site.identity, *endpoints(target))
-            site.ctl.ok("snapshot", "open-empty", "--keyspace", "default", *endpoints(target))
+            site.ctl.ok("backup", "restore", point, *site.identity, *endpoints(target))
+            site.ctl.ok("backup", "open-empty", "--keyspace", "default", *endpoints(target))
             assert_state(target, only_notes)
     source.start([storage])
     source.kill([source.nodes[2]])
@@ -329,7 +329,7 @@ def lifetimes(site, source, repository):
     wait_archived(site.ctl, source)
     with check("--latest after a deletion leaves the keyspace out, and names a time that restores it"):
         with empty_cluster(site) as target:
-            warnings = site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", *endpoints(target)).stderr
+            warnings = site.ctl.ok("backup", "restore", repository, *site.identity, "--latest", *endpoints(target)).stderr
             assert_state(target, after_deletion[0])
         named = re.search(r"keyspace visits was deleted .* --to-time (\S+)", warnings)
         assert named, warnings
@@ -406,7 +406,7 @@ def disruptions(site, source, storage, repository):
         with site.restored(repository, "--to-time", between) as target:
             assert values(target, "visits")[b"item/1"] == b"compacted at once"
     with check("the repository verifies, and restores every write made during those disruptions"):
-        assert "valid" in site.ctl.ok("snapshot", "verify", repository, *site.identity).stdout
+        assert "valid" in site.ctl.ok("backup", "verify", repository, *site.identity).stdout
         assert_restores(site, state(source), repository, "--latest")
 
 
@@ -448,13 +448,13 @@ def undoing(site, source, repository):
         assert {name: values(source, name) for name in clean} == clean
     with check("a drill passes, and its report covers the created keyspaces"):
         folder = site.path("report")
-        site.ctl.ok("drill", "run", "--repository", repository, *site.identity, "--report-dir", folder)
+        site.ctl.ok("backup", "drill", "run", "--repository", repository, *site.identity, "--report-dir", folder)
         report = content(folder / "report.json")
         assert report["passed"] and all(name in str(report) for name in ("scripts", "notes", "visits")), report
     with check("disable releases the archive's hold in every keyspace"):
         def held():
             return [name for name in ("scripts", "notes", "visits") if ARCHIVE_HOLD in [
-                hold["name"] for hold in site.ctl.json("hold", "list", "--keyspace", name, *endpoints(source))]]
+                hold["name"] for hold in site.ctl.json("retention", "hold", "list", "--keyspace", name, *endpoints(source))]]
 
         assert held() == ["scripts", "notes", "visits"]
         site.ctl.ok("backup", "disable", *endpoints(source))
@@ -468,10 +468,10 @@ def permissions(site, source):
         users.add_role("reader", auth.READ, b"item/", keyspace="notes")
         users.add("nurse", "reader")
         point, password = site.path("point"), site.path("password")
-        users.ctl("root").ok("snapshot", "create", point, *endpoints(source))
+        users.ctl("root").ok("backup", "create", point, *endpoints(source))
         source.kill()
         password.write_text("a new password for the test\n")
-        site.ctl.ok("snapshot", "restore", point, "--admin-password-file", password, *endpoints(target))
+        site.ctl.ok("backup", "restore", point, "--admin-password-file", password, *endpoints(target))
         users.cluster, users.passwords = target, dict.fromkeys(users.passwords, password.read_text().strip())
         users.ctl("root").ok("user", "passwd", "nurse", "--password-file", password, *endpoints(target))
         for name, wanted in expected.items():
@@ -530,7 +530,7 @@ def test_changes_within_one_interval_are_archived(site):
 def test_incomplete_backups_are_reported(site):
     """A restore must say what it lacks."""
     def restore(repository, *words):
-        return ["snapshot", "restore", repository, *site.identity, "--data-dir", site.path("restored"), *words]
+        return ["backup", "restore", repository, *site.identity, "--data-dir", site.path("restored"), *words]
 
     with empty_cluster(site) as source:
         storage = add_storage(source, "z2")
@@ -555,7 +555,7 @@ def test_incomplete_backups_are_reported(site):
             assert re.findall(r"keyspace (\S+) was deleted before it was archived again", warnings) == ["brief"], warnings
         with check("--latest refuses a newer point that lacks a keyspace, and --point warns of it"):
             repository = site.path("points")
-            create = ["snapshot", "create", repository, "--recipient", site.recipient]
+            create = ["backup", "create", repository, "--recipient", site.recipient]
             site.ctl.ok(*create, *endpoints(source))
             put(source, near, b"after", b"the first point")
             source.kill(source.founders)

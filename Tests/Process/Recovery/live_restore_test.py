@@ -25,7 +25,7 @@ def test_a_deleted_keyspace_returns_and_is_backed_up_without_a_gap(site):
     wait_archived(site.ctl, cluster, PATIENCE)
     before, good = moment(), records(cluster, "notes")
     cluster.ok("keyspace", "delete", "notes", "--confirm", "notes")
-    restore = ["snapshot", "restore", repository, *site.identity, "--to-time", before]
+    restore = ["backup", "restore", repository, *site.identity, "--to-time", before]
     with check("wrong names are refused"):
         site.ctl.fails("backup", "copy", "--repository", repository, "--to", f"{repository}/", saying="the repository itself")
         cluster.refuses(*restore, "--as", "notes", saying="--as needs --keyspace")
@@ -43,7 +43,7 @@ def test_a_deleted_keyspace_returns_and_is_backed_up_without_a_gap(site):
         wait_archived(site.ctl, cluster, PATIENCE)
         listed = site.ctl.json("backup", "list", "--repository", repository)
         assert (len(listed["points"]), len(listed["restorable"])) == (1, 1), listed
-        site.ctl.ok("snapshot", "verify", repository, *site.identity)
+        site.ctl.ok("backup", "verify", repository, *site.identity)
         for target, expected in [(["--to-time", opened], good), (["--latest"], records(cluster, "notes"))]:
             with site.restored(repository, *target) as restored:
                 assert records(restored, "notes") == expected
@@ -54,7 +54,7 @@ def test_a_deleted_keyspace_returns_and_is_backed_up_without_a_gap(site):
         early = moment()
         cluster.ok("put", "--keyspace", "notes", "c", "1")
         wait_archived(site.ctl, cluster, PATIENCE)
-        other.ok("snapshot", "restore", repository, *site.identity, "--latest", "--keyspace", "notes", "--as", "copy")
+        other.ok("backup", "restore", repository, *site.identity, "--latest", "--keyspace", "notes", "--as", "copy")
         other.ok("put", "--keyspace", "copy", "a", "bad")
         end = moment()
         wait_archived(site.ctl, other, PATIENCE)
@@ -83,7 +83,7 @@ def test_a_restored_base_is_indexed_before_it_opens(site):
              "resource": {"resourceType": "Patient", "id": f"p{n % 600}", "name": [{"family": f"O'Brien{n % 11}"}],
                           "birthDate": f"{1950 + n % 13}", "multipleBirthInteger": n % 7}} for n in range(first, first + 100)]})
     expected = searches(source)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
 
     def assert_indexed(cluster, base, passes):
         progress = {row.pop("name"): row.popitem()[1] for row in send(cluster, f"{base}/$reindex")["parameter"]}
@@ -95,11 +95,11 @@ def test_a_restored_base_is_indexed_before_it_opens(site):
         assert_indexed(restored, "", passes=0)
     with check("online, beside the original"):
         passes = log(source.nodes[0]).count("FHIR indexing started")
-        result = source.ctl().ok("snapshot", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-past")
+        result = source.ctl().ok("backup", "restore", point, *site.identity, "--keyspace", "fhir", "--as", "fhir-past")
         assert "linked by the absolute URL of fhir " in result.stderr
         assert_indexed(source, "-past", passes)
     with check("a drill reports the times to first and to full service"):
-        report = site.ctl.json("drill", "run", "--repository", point, *site.identity, "--first", "default", "--report-dir", site.path("report"))
+        report = site.ctl.json("backup", "drill", "run", "--repository", point, *site.identity, "--first", "default", "--report-dir", site.path("report"))
         assert report["passed"] and report["firstService"]["keyspace"] == "default"
         assert 0 < report["firstService"]["achievedSeconds"] < report["rto"]["achievedSeconds"]
 
@@ -110,9 +110,9 @@ def test_it_needs_level_3_and_free_space(site):
     with closing(client(source)) as connection:
         for number in range(250):
             connection.call("Put", {"key": b"%d" % number, "value": os.urandom(500_000)}, 30)
-    source.ok("snapshot", "create", point, "--recipient", site.recipient)
+    source.ok("backup", "create", point, "--recipient", site.recipient)
     source.kill()
-    restore = ["snapshot", "restore", point, *site.identity, "--keyspace", "default", "--as", "copy"]
+    restore = ["backup", "restore", point, *site.identity, "--keyspace", "default", "--as", "copy"]
     site.cluster(flags=["--max-cluster-level", "2"]).refuses(*restore, saying="cluster level 3")
     small = site.cluster(flags=["--quota-backend-bytes", str(100 << 20)])
     small.refuses(*restore, saying="short of space")

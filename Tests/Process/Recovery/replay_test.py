@@ -121,7 +121,7 @@ def test_a_replay_resumes_in_shards_and_partitions_through_any_member(site):
     plan = Plan(site.ctl, site.path("review"), "--repository", repository, *site.identity, "--after", clean)
 
     restored = site.cluster(3)
-    restored.ok("snapshot", "restore", repository, *site.identity, "--to-time", clean)
+    restored.ok("backup", "restore", repository, *site.identity, "--to-time", clean)
     with subprocess.Popen(site.ctl.command(*plan.words, *endpoints(restored))) as first:
         processes.wait_until("the first replayed write", lambda: values(restored, "people"), PATIENCE, 0.02)
         first.kill()
@@ -161,7 +161,7 @@ def test_a_replay_keeps_authors_and_needs_rights(clusters):
 
     restored = site.cluster()
     at, root = endpoints(restored), restored.ctl("root")
-    site.anonymous.ok("snapshot", "restore", site.repository, *site.identity, "--to-time", clean, *at, *new_root(restored))
+    site.anonymous.ok("backup", "restore", site.repository, *site.identity, "--to-time", clean, *at, *new_root(restored))
     for _ in range(2):
         assert plan.apply(at, root) == ((4, 0, 0), {})
     assert root.json("backup", "holds", "list", *at)["total"] == 0

@@ -245,7 +245,7 @@ def test_a_restored_cluster_lacks_the_later_changes(site, clusters):
     end = backups.now()
     store("lost", "k1", "k2")
     revert, target = [*site.reverting(start, end), "--restored-cluster"], clusters.serving(nodes=1)
-    said = site.ctl.ok("snapshot", "restore", *site.archive[1:], *backups.endpoints(target), "--to-time", restored_to).stderr
+    said = site.ctl.ok("backup", "restore", *site.archive[1:], *backups.endpoints(target), "--to-time", restored_to).stderr
     target.ok("put", "k3", "newer")
     done = target.json(*revert)
     assert (done["restored"], done["deleted"], actions(done)) == (5, 2, {"k3": "keep: changed later"})

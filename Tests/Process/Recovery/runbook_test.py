@@ -197,7 +197,7 @@ def test_recover_restores_and_replays(site, incident):
                 assert any(moment in line for line in process.stderr), (directory / "log.txt").read_text()
                 process.kill()
         site.ctl.ok(*run, *as_root, "--signing-key", folder / "report.pem")
-        site.ctl.ok("drill", "verify", directory, "--signer", folder / "report.pub")
+        site.ctl.ok("backup", "drill", "verify", directory, "--signer", folder / "report.pub")
     with check("every step can be repeated, also with the identity in a pipe"):
         first = json.loads((directory / "report.json").read_text())["content"]
         forget_steps(directory, 0)
@@ -205,7 +205,7 @@ def test_recover_restores_and_replays(site, incident):
         again = json.loads(site.ctl.ok(*piped, *as_root, "-o", "json", stdin=site.identity_file.read_text()).stdout)
         assert first["counts"] == again["counts"] == {"versions": 21, "replayed": 1, "excluded": 1, "review": 0, "holds": 0}
         assert new.ok("get", "allergy/", "--prefix", "--count-only", "--credentials", folder / "root.credentials").split()[-1] == "22"
-        site.ctl.ok("snapshot", "verify", values["NEW_REPOSITORY"], *site.identity, "--signer", first["backupSigner"])
+        site.ctl.ok("backup", "verify", values["NEW_REPOSITORY"], *site.identity, "--signer", first["backupSigner"])
     with check("the files are private, and hold no secret"):
         for file in (path for path in directory.rglob("*") if path.is_file()):
             assert file.stat().st_mode & 0o777 == 0o600 and not re.search("SECRET-KEY|PRIVATE KEY|a-new-password", file.read_text()), file

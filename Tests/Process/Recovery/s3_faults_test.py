@@ -143,7 +143,7 @@ def test_backups_and_restores_outlast_throttling_and_a_deleted_pack(site, server
             "Expiration": (datetime.now(UTC) + timedelta(seconds=280)).strftime("%Y-%m-%dT%H:%M:%SZ")}).encode()]
         team = Spinectl(site.binaries, {"AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{proxy.endpoint}/credentials"})
         proxy.throttle("GET")
-        result = team.ok("snapshot", "restore", url, *site.identity, "--latest", "--data-dir", site.path("data"))
+        result = team.ok("backup", "restore", url, *site.identity, "--latest", "--data-dir", site.path("data"))
         assert "SlowDown; retrying" in result.stderr and proxy.refreshes > 1, result
 
 
@@ -153,7 +153,7 @@ def test_a_refused_connection_is_tried_six_times(binaries, server):
     with socket.socket() as closed:
         closed.bind((HOST, 0))
         url = f"s3://{BUCKET}/x?endpoint=http://{HOST}:{closed.getsockname()[1]}"
-        assert "after 6 attempts" in Spinectl(binaries, server.administrator).fails("snapshot", "verify", url)
+        assert "after 6 attempts" in Spinectl(binaries, server.administrator).fails("backup", "verify", url)
 
 
 @pytest.mark.full
@@ -161,7 +161,7 @@ def test_pruning_respects_holds_and_multipart_uploads_are_not_trusted(site, serv
     source = site.cluster()
     client(source).put(b"key", b"value")
     admin, url = Spinectl(site.binaries, server.administrator), server.url(BUCKET, "held")
-    create = ["snapshot", "create", url, "--recipient", site.recipient, *endpoints(source)]
+    create = ["backup", "create", url, "--recipient", site.recipient, *endpoints(source)]
     with check("pruning passes a long-kept point and a pack under a legal hold, and both still restore"):
         admin.ok(*create, "--keep", "365d")
         admin.ok(*create, "--keep", "3s")
@@ -175,7 +175,7 @@ def test_pruning_respects_holds_and_multipart_uploads_are_not_trusted(site, serv
         pruner = Spinectl(site.binaries, server.role("prune", BUCKET, "held"))
         pruned = pruner.json("backup", "prune", "--repository", url)
         assert [pruned[name] for name in ("kept_point", "verified_point", "manifests", "packs", "locked_packs")] == [1, 5, 2, 2, 1], pruned
-        assert pruner.json("snapshot", "verify", url, *site.identity)["points"] == 3
+        assert pruner.json("backup", "verify", url, *site.identity)["points"] == 3
         for point in (1, 3):
             with site.restored(url, "--point", point, ctl=pruner) as target:
                 assert records(target) == records(source)
@@ -184,5 +184,5 @@ def test_pruning_respects_holds_and_multipart_uploads_are_not_trusted(site, serv
         upload = bucket.create_multipart_upload(**place)["UploadId"]
         part = bucket.upload_part(**place, UploadId=upload, PartNumber=1, Body=b"junk")
         bucket.complete_multipart_upload(**place, UploadId=upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
-        assert "000000000006.json" in admin.fails("snapshot", "verify", url)
-        admin.ok("snapshot", "verify", url, "--trusted-before", "2999-01-01T00:00:00Z")
+        assert "000000000006.json" in admin.fails("backup", "verify", url)
+        admin.ok("backup", "verify", url, "--trusted-before", "2999-01-01T00:00:00Z")

@@ -29,14 +29,14 @@ def admin(binaries, server):
 @pytest.fixture
 def create(site, source):
     """Without the repository."""
-    return ["snapshot", "create", "--recipient", site.recipient, *endpoints(source)]
+    return ["backup", "create", "--recipient", site.recipient, *endpoints(source)]
 
 
 def test_locked_objects_cannot_be_deleted_or_hidden(site, server, source):
     prefix = "a b+c/ü"
     url, admin = server.url(BUCKET, prefix), server.client()
     writer, team = (Spinectl(site.binaries, server.role(role, BUCKET, "a b+c/*")) for role in ("cluster", "recovery"))
-    create = ["snapshot", "create", url, "--recipient", site.recipient, *endpoints(source)]
+    create = ["backup", "create", url, "--recipient", site.recipient, *endpoints(source)]
     first = writer.json(*create)
     expected = records(source)
     with check("every object has a compliance lock, which even the administrator cannot lift"):
@@ -51,7 +51,7 @@ def test_locked_objects_cannot_be_deleted_or_hidden(site, server, source):
     with check("an audit with the wrong signer fails, and a missing bucket is named"):
         assert "incomplete" in team.fails("backup", "audit", "--repository", url, "--signer", "ed25519:" + "11" * 32)
         assert "NoSuchBucket" in Spinectl(site.binaries, server.administrator).fails(
-            "snapshot", "create", server.url("absent", "x"), *create[3:])
+            "backup", "create", server.url("absent", "x"), *create[3:])
     with check("the recovery role cannot write"):
         assert "AccessDenied" in team.fails(*create)
     with check("delete markers and newer versions hide nothing, also across pages of the listing"):
@@ -62,7 +62,7 @@ def test_locked_objects_cannot_be_deleted_or_hidden(site, server, source):
         for _ in range(1010):
             admin.put_object(Bucket=BUCKET, Key=f"{prefix}/manifests/000000000001.json", Body=b"junk")
         admin.delete_object(Bucket=BUCKET, Key=f"{prefix}/manifests/000000000001.json")
-        result = team.ok("snapshot", "verify", url, *site.identity, "--signer", first["signer"])
+        result = team.ok("backup", "verify", url, *site.identity, "--signer", first["signer"])
         assert "laid over" in result.stderr and first["manifest_sha256"] in result.stdout, result
         with site.restored(url, ctl=team) as target:
             assert records(target) == expected
@@ -74,7 +74,7 @@ def test_locked_objects_cannot_be_deleted_or_hidden(site, server, source):
         assert writer.json(*create)["sequence"] == 2
         with site.restored(url, "--latest", "--trusted-before", moment, ctl=team) as target:
             assert records(target) == expected
-        assert team.json("snapshot", "verify", url)["points"] == 2
+        assert team.json("backup", "verify", url)["points"] == 2
 
 
 def test_audit_lists_weak_locks(server, admin, create):
@@ -94,8 +94,8 @@ def test_a_bucket_without_object_lock_is_refused(site, server, admin, create):
     server.create_bucket("plain", locks=False)
     assert "--object-lock none" in admin.fails(*create, server.url("plain", "x"))
     admin.ok(*create, server.url("plain", "x"), "--object-lock", "none")
-    admin.ok("snapshot", "verify", server.url("plain", "x"), *site.identity)
-    assert "NoSuchBucket" in admin.fails("snapshot", "verify", server.url("absent", "x"))
+    admin.ok("backup", "verify", server.url("plain", "x"), *site.identity)
+    assert "NoSuchBucket" in admin.fails("backup", "verify", server.url("absent", "x"))
 
 
 def test_only_the_pruning_role_prunes(site, server, admin, create):
@@ -118,7 +118,7 @@ def test_only_the_pruning_role_prunes(site, server, admin, create):
     assert pruner.json(*prune, "--dry-run")["manifests"] == 2 and len(versions(server, "short/")) == 6
     assert pruner.json(*prune)["kept_point"] == 3 and len(versions(server, "short/")) == 2
     assert pruner.json(*prune)["manifests"] == 0
-    pruner.ok("snapshot", "verify", url, *site.identity)
+    pruner.ok("backup", "verify", url, *site.identity)
 
 
 def test_pruning_keeps_a_manifest_with_a_locked_overlay(server, admin, create):
@@ -177,7 +177,7 @@ def test_each_source_of_credentials_is_used(site, server, admin, create, request
     token.write_text("t0ken\n")
     profile.write_text("\ufeff[other]\r\naws_access_key_id=x\r\n[team]\r\n"
                        + "".join(f"{name.lower()} = {value}\r\n" for name, value in role.items()))
-    verify = ["snapshot", "verify", f"s3://{BUCKET}/readable/"]
+    verify = ["backup", "verify", f"s3://{BUCKET}/readable/"]
     identity = {"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ROLE_ARN": "r", "AWS_ENDPOINT_URL_STS": f"{base}/sts"}
     for name, variables in {
             "a profile": {"AWS_SHARED_CREDENTIALS_FILE": str(profile), "AWS_PROFILE": "team"},
@@ -218,9 +218,9 @@ def test_a_profile_assumes_a_role(site, server, admin, create):
         return Spinectl(site.binaries, {"AWS_CONFIG_FILE": str(config), "AWS_PROFILE": profile, "AWS_ENDPOINT_URL_STS": server.endpoint})
 
     for name in ("own", "other"):
-        ctl(name).ok("snapshot", "verify", url)
+        ctl(name).ok("backup", "verify", url)
     for name, cause in {"brief": "STS did not grant", "loop": "leads back", "lost": "absent was not found", "bare": "needs one of"}.items():
-        ctl(name).fails("snapshot", "verify", url, saying=cause)
+        ctl(name).fails("backup", "verify", url, saying=cause)
 
 
 def test_objects_are_encrypted_with_a_kms_key(site, server, admin, create):
@@ -229,7 +229,7 @@ def test_objects_are_encrypted_with_a_kms_key(site, server, admin, create):
     admin.ok(*create, f"{url}&kms_key_id=backups")
     heads = [server.client().head_object(Bucket=BUCKET, Key=version["Key"]) for version in versions(server, "kms/")]
     assert [(head["ServerSideEncryption"], head["SSEKMSKeyId"].split(":")[-1]) for head in heads] == [("aws:kms", "backups")] * 2
-    admin.ok("snapshot", "verify", url, *site.identity, "--trusted-before", now())
+    admin.ok("backup", "verify", url, *site.identity, "--trusted-before", now())
 
 
 @pytest.mark.full

@@ -27,7 +27,7 @@ def fill(site, source):
     patient = {"resourceType": "Patient", "id": "p", "name": [{"family": "Okafor"}]}
     assert fhir.Server(source.nodes[0].fhir).put("Patient/p", patient).status == 201
     site.ctl.ok("retention", "set", *endpoints(source), "--revisions", 500)
-    site.ctl.ok("hold", "set", *endpoints(source), "--for", "1d", "--rev", 5, "feed/pharmacy")
+    site.ctl.ok("retention", "hold", "set", *endpoints(source), "--for", "1d", "--rev", 5, "feed/pharmacy")
 
 
 def expect_everything(site, source, restored):
@@ -55,7 +55,7 @@ class Backup:
         self.source, self.repository = site.cluster(3), site.path("repository")
         fill(site, self.source)
         second = backups.make_identity(site.path("second"))
-        create = ["snapshot", "create", self.repository, "--recipient", second, "--recipient", site.recipient,
+        create = ["backup", "create", self.repository, "--recipient", second, "--recipient", site.recipient,
                   *endpoints(self.source)]
         self.first = site.ctl.json(*create)
         for _ in range(points - 1):
@@ -112,13 +112,13 @@ def test_a_majority_confirmed_each_keyspace(one):
 
 def test_a_point_verifies_without_the_identity(site, one):
     """The chain and hashes verify without the identity, with a warning about the origin."""
-    result = site.ctl.ok("snapshot", "verify", one.repository)
+    result = site.ctl.ok("backup", "verify", one.repository)
     assert "origin is unproved" in result.stderr and result.stdout.endswith("valid\n"), result
 
 
 def test_a_point_verifies_with_signer_and_identity(site, one):
     """With signer and identity there is no warning, and the digests are those of create."""
-    result = site.ctl.ok("snapshot", "verify", one.repository, *site.identity, "--signer", one.first["signer"], "-o", "json")
+    result = site.ctl.ok("backup", "verify", one.repository, *site.identity, "--signer", one.first["signer"], "-o", "json")
     report = json.loads(result.stdout)
     assert "warning" not in result.stderr, result.stderr
     assert [(k["digest"], k["records"]) for k in report["keyspaces"]] == [
@@ -133,7 +133,7 @@ def test_files_saved_by_windows_work(site, one):
     manifest.write_bytes(b"\xef\xbb\xbf" + pretty.encode())
     (copy / "manifests" / ".DS_Store").write_text("x")
     (copy / "id").write_bytes(site.identity_file.read_text().replace("\n", "\r\n").encode("utf-16"))
-    report = site.ctl.json("snapshot", "verify", copy, "--identity", copy / "id")
+    report = site.ctl.json("backup", "verify", copy, "--identity", copy / "id")
     assert report["manifest_sha256"] == one.first["manifest_sha256"], report
 
 
@@ -144,8 +144,8 @@ def found(site, chain, target):
         with check(f"{name} is found and named"):
             copy = site.copy(chain.repository)
             named = change(copy) or ""
-            for text in (site.ctl.fails("snapshot", "verify", copy, *site.identity, *options),
-                         site.ctl.fails("snapshot", "restore", copy, *site.identity, *options, "--latest", *endpoints(target))):
+            for text in (site.ctl.fails("backup", "verify", copy, *site.identity, *options),
+                         site.ctl.fails("backup", "restore", copy, *site.identity, *options, "--latest", *endpoints(target))):
                 assert all(word in text for word in (*words, named)), text
             assert values(target) == {}
 
@@ -188,7 +188,7 @@ def test_the_files_that_a_drill_leaves_need_a_key(site, chain):
     # The first ten arguments are all but the key.
     wrapper.write_text(f'#!/bin/bash\ntimeout 20 {spined} "${{@:1:10}}" 2>{log}\nexec {spined} "$@"\n')
     wrapper.chmod(0o700)
-    site.ctl.ok("drill", "run", "--repository", chain.repository, *site.identity, "--report-dir", site.path("report"),
+    site.ctl.ok("backup", "drill", "run", "--repository", chain.repository, *site.identity, "--report-dir", site.path("report"),
                 "--spined", wrapper, "--rpo", "1h")
     assert "give that key" in log.read_text()
 
@@ -198,14 +198,14 @@ def test_a_fork_is_found(site, chain, found):
         other = site.copy(chain.repository)
         for manifest in manifests(other)[1:]:
             manifest.unlink()
-        site.ctl.ok("snapshot", "create", other, "--recipient", site.recipient, *endpoints(chain.source))
+        site.ctl.ok("backup", "create", other, "--recipient", site.recipient, *endpoints(chain.source))
         manifests(copy)[1].write_bytes(manifests(other)[1].read_bytes())
 
     found("a swapped manifest with a valid signature", fork, "fork in the chain")
 
 
 def test_a_rollback_is_found(site, chain, found):
-    newest = site.ctl.json("snapshot", "verify", chain.repository)["manifest_sha256"]
+    newest = site.ctl.json("backup", "verify", chain.repository)["manifest_sha256"]
     found("a repository that was rolled back", lambda copy: remove(manifests(copy)[-1]) and None, "rolled back",
           options=["--manifest-sha256", newest])
 
@@ -213,7 +213,7 @@ def test_a_rollback_is_found(site, chain, found):
 def test_another_signer_is_found(site, chain, found):
     def forge(copy):
         backups.make_signing_key(site.folder / "forger.pem")
-        site.ctl.ok("snapshot", "create", copy, "--recipient", site.recipient, *endpoints(chain.source),
+        site.ctl.ok("backup", "create", copy, "--recipient", site.recipient, *endpoints(chain.source),
                     "--signing-key", site.folder / "forger.pem")
         return manifests(copy)[-1].name
 
@@ -224,18 +224,18 @@ def test_a_wrong_key_is_named(site, chain, target):
     """A wrong key is named, and a missing one is asked for."""
     backups.make_identity(site.folder / "other.txt")
     for verb in (["verify"], ["restore", "--latest", *endpoints(target)]):
-        text = site.ctl.fails("snapshot", *verb, chain.repository, "--identity", site.folder / "other.txt")
+        text = site.ctl.fails("backup", *verb, chain.repository, "--identity", site.folder / "other.txt")
         assert "wrong key" in text and site.recipient in text and "AGE-SECRET" not in text, text
-    assert "--identity" in site.ctl.fails("snapshot", "restore", chain.repository, "--latest", *endpoints(target))
+    assert "--identity" in site.ctl.fails("backup", "restore", chain.repository, "--latest", *endpoints(target))
 
 
 def test_mistyped_commands_name_their_cause(site, chain, target):
     """Mistyped commands name their cause."""
-    restore, data = ["snapshot", "restore", chain.repository, *site.identity, "--latest"], site.path("data")
-    for words, cause in ((["snapshot", "verify", data, "--signer", chain.first["signer"]], "No such file"),
+    restore, data = ["backup", "restore", chain.repository, *site.identity, "--latest"], site.path("data")
+    for words, cause in ((["backup", "verify", data, "--signer", chain.first["signer"]], "No such file"),
                          ([*restore, "--data-dir", data, *endpoints(target)], "only one of"),
                          ([*restore, "--data-dir", data, "--data-dir", f"{data}/."], "twice"),
-                         (["snapshot", "create", chain.repository, *endpoints(chain.source)], "give --recipient")):
+                         (["backup", "create", chain.repository, *endpoints(chain.source)], "give --recipient")):
         assert cause in site.ctl.fails(*words), words
 
 
@@ -243,9 +243,9 @@ def test_a_missing_manifest_is_a_gap(site, chain):
     """A missing manifest is a gap, and the later point still restores."""
     copy = site.copy(chain.repository)
     name = remove(manifests(copy)[1])
-    text = site.ctl.fails("snapshot", "verify", copy)
+    text = site.ctl.fails("backup", "verify", copy)
     assert "gap" in text and name in text, text
-    site.ctl.ok("snapshot", "restore", copy, *site.identity, "--latest", "--data-dir", site.path("data"))
+    site.ctl.ok("backup", "restore", copy, *site.identity, "--latest", "--data-dir", site.path("data"))
 
 
 def test_a_restore_ignores_untrusted_points_and_makes_another_cluster(site, chain, clusters):
@@ -254,20 +254,20 @@ def test_a_restore_ignores_untrusted_points_and_makes_another_cluster(site, chai
         copy = site.copy(chain.repository)
         trusted = moment()
         client(chain.source).put(b"planted", b"x")
-        site.ctl.ok("snapshot", "create", copy, "--recipient", site.recipient, *endpoints(chain.source))
-        site.ctl.ok("snapshot", "restore", copy, *site.identity, "--signer", chain.first["signer"], "--trusted-before", trusted,
+        site.ctl.ok("backup", "create", copy, "--recipient", site.recipient, *endpoints(chain.source))
+        site.ctl.ok("backup", "restore", copy, *site.identity, "--signer", chain.first["signer"], "--trusted-before", trusted,
                     "--latest", *endpoints(target))
         assert SECRET_KEY in values(target) and b"planted" not in values(target)
     with check("another cluster does not write into the repository, and a choice of moments needs a target"):
         assert "holds the backups of cluster" in site.ctl.fails(
-            "snapshot", "create", chain.repository, "--recipient", site.recipient, *endpoints(target))
-        assert "--latest" in site.ctl.fails("snapshot", "restore", chain.repository, *site.identity, "--data-dir", site.path("data"))
+            "backup", "create", chain.repository, "--recipient", site.recipient, *endpoints(target))
+        assert "--latest" in site.ctl.fails("backup", "restore", chain.repository, *site.identity, "--data-dir", site.path("data"))
 
 
 @pytest.fixture(scope="module")
 def clear(site, one):
     point = site.path("clear")
-    site.ctl.ok("snapshot", "create", point, *endpoints(one.source))
+    site.ctl.ok("backup", "create", point, *endpoints(one.source))
     return point
 
 
@@ -275,21 +275,21 @@ def clear(site, one):
 def test_an_online_restore_brings_everything(site, one, clear, clusters, name):
     with check(f"an online restore of a {name} point brings history, leases, retention and holds"):
         words, target = [one.repository, *site.identity] if name == "sealed" else [clear], clusters.serving(nodes=1)
-        site.ctl.ok("snapshot", "restore", *words, *endpoints(target))
+        site.ctl.ok("backup", "restore", *words, *endpoints(target))
         expect_everything(site, one.source, target)
 
 
 def test_an_unsigned_point_has_no_signer(site, clear):
     """An unsigned point is refused when a signer is asked for."""
-    assert "not signed" in site.ctl.fails("snapshot", "verify", clear, "--signer", "ed25519:" + "11" * 32)
+    assert "not signed" in site.ctl.fails("backup", "verify", clear, "--signer", "ed25519:" + "11" * 32)
 
 
 @pytest.mark.full
 def test_separately_restored_directories_form_a_cluster(site, one, clusters):
     """Directories that were restored separately form a cluster, even with the source's token."""
     target = clusters.new(token=one.source.token)
-    site.ctl.ok("snapshot", "restore", one.repository, *site.identity, "--data-dir", target.nodes[0].data)
-    site.ctl.ok("snapshot", "restore", one.repository, *site.identity,
+    site.ctl.ok("backup", "restore", one.repository, *site.identity, "--data-dir", target.nodes[0].data)
+    site.ctl.ok("backup", "restore", one.repository, *site.identity,
                 "--data-dir", target.nodes[1].data, "--data-dir", target.nodes[2].data)
     target.start(target.nodes[:2])
     target.wait_serving(target.nodes[:2])
@@ -300,7 +300,7 @@ def test_separately_restored_directories_form_a_cluster(site, one, clusters):
     assert records(target, node=2) == records(target)
     target.kill()
     assert "holds a node's data" in site.ctl.fails(
-        "snapshot", "restore", one.repository, *site.identity, "--data-dir", target.nodes[0].data)
+        "backup", "restore", one.repository, *site.identity, "--data-dir", target.nodes[0].data)
 
 
 @pytest.mark.full
@@ -310,7 +310,7 @@ def test_a_restored_lock_expires(site, chain):
     kv.call("LeaseGrant", {"TTL": 12, "ID": 77})
     kv.put(b"short", b"x", lease=77)
     point = site.path("point")
-    created = site.ctl.json("snapshot", "create", point, "--recipient", site.recipient, *endpoints(chain.source))
+    created = site.ctl.json("backup", "create", point, "--recipient", site.recipient, *endpoints(chain.source))
     kv.call("LeaseRevoke", {"ID": 77})
     with site.restored(point) as target:
         assert b"short" in records(target, revision=created["keyspaces"][0]["revision"])
@@ -327,21 +327,21 @@ def test_one_member_gives_a_point_after_the_loss_of_a_majority(site, clusters):
     survivor = ["--endpoints", source.nodes[2].endpoint]
     with check("a lone survivor gives a stale point, and says what may be missing"):
         point = site.path("stale")
-        result = site.ctl.ok("snapshot", "create", point, "--stale", "--recipient", site.recipient, *survivor)
+        result = site.ctl.ok("backup", "create", point, "--stale", "--recipient", site.recipient, *survivor)
         assert "may be missing" in result.stderr and f"after revision {expected[b'last']['mod_revision']}" in result.stderr
-        assert "no majority" in site.ctl.ok("snapshot", "verify", point).stderr
+        assert "no majority" in site.ctl.ok("backup", "verify", point).stderr
         with site.restored(point) as target:
             assert records(target) == expected
     data = source.nodes[2].data
     with check("a running node's directory is refused"):
-        assert "in use" in site.ctl.fails("snapshot", "create", site.path("point"), "--data-dir", data)
+        assert "in use" in site.ctl.fails("backup", "create", site.path("point"), "--data-dir", data)
     source.kill()
     with check("a killed node's directory gives the writes in its log, and stays untouched"):
         def listing():
             return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in data.rglob("*")}
 
         before, point = listing(), site.path("stopped")
-        assert "may be missing" in site.ctl.ok("snapshot", "create", point, "--data-dir", data).stderr
+        assert "may be missing" in site.ctl.ok("backup", "create", point, "--data-dir", data).stderr
         assert listing() == before
         with site.restored(point) as target:
             assert records(target) == expected
@@ -370,7 +370,7 @@ def test_an_etcd_snapshot_restores(site, folder):
 
     with check("an etcd snapshot restores online and offline, with revisions and leases"):
         target = site.cluster()
-        site.ctl.ok("snapshot", "restore", file, *endpoints(target))
+        site.ctl.ok("backup", "restore", file, *endpoints(target))
         expect_same(target)
         target.kill()
         with site.restored(file) as target:
@@ -379,7 +379,7 @@ def test_an_etcd_snapshot_restores(site, folder):
         data = file.read_bytes()
         for changed, word in ((data[:9000] + bytes([data[9000] ^ 1]) + data[9001:], "SHA-256"), (data[:20_000], "truncated")):
             file.write_bytes(changed)
-            assert word in site.ctl.fails("snapshot", "restore", file, "--data-dir", site.path("data"))
+            assert word in site.ctl.fails("backup", "restore", file, "--data-dir", site.path("data"))
     source.kill()
 
 
@@ -390,5 +390,5 @@ def test_libcrypto_stays_usable_until_the_process_ends(site):
         #include <openssl/crypto.h>
         #include <unistd.h>
         __attribute__((destructor)) static void last(void) { _exit(OPENSSL_init_crypto(0, NULL) ? 42 : 99); }""")
-    result = site.cluster().ctl(environment={"LD_PRELOAD": str(probe)}).run("snapshot", "create", site.path("point"), "--recipient", site.recipient)
+    result = site.cluster().ctl(environment={"LD_PRELOAD": str(probe)}).run("backup", "create", site.path("point"), "--recipient", site.recipient)
     assert result.returncode == 42, result.stderr

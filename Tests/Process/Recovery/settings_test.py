@@ -70,7 +70,7 @@ def backup(module_site):
     undone = now()
     wait_archived(site.ctl, source, PATIENCE)
     source.kill()
-    yield SimpleNamespace(restore=["snapshot", "restore", repository, *site.identity, "--to-time", clean, "--allow-unencrypted"], undone=undone, links=links,
+    yield SimpleNamespace(restore=["backup", "restore", repository, *site.identity, "--to-time", clean, "--allow-unencrypted"], undone=undone, links=links,
                           revision=revision, prescription=prescription, receiver=receiver, hosts=hosts, subscriber=subscriber)
     receiver.shutdown()
 
@@ -122,7 +122,7 @@ def test_feeds_and_subscribers_are_told(restored, backup):
     def marked():
         return {path for _, path, headers, *_ in list(backup.receiver.requests) if headers["Spine-Restored-To"]}
 
-    restored.ok("snapshot", "release")
+    restored.ok("backup", "release")
     until("a notification without a write", lambda: "/in/ping" in marked())
     server, patient = base(restored), people.patient()
     assert write(server, "c", "Later") and server.put(f"Patient/{patient['id']}", patient).status == 201
@@ -144,9 +144,9 @@ def test_left_out_keyspaces_wait_and_the_others_are_backed_up(module_site, backu
         response = base(target, name).get("Patient/a")
         assert response.status == 503 and b"not restored" in response.body, response
     assert "were not restored" in findings(target)
-    target.ok("snapshot", "abort")
+    target.ok("backup", "abort-restore")
     target.refuses("put", "a", "x", saying="was not restored")
-    target.ok("snapshot", "release")
+    target.ok("backup", "release")
     repository = enable_backups(site, target)
     target.ok("put", "k", "new", "--keyspace", "people")
     partial = moment()
@@ -156,13 +156,13 @@ def test_left_out_keyspaces_wait_and_the_others_are_backed_up(module_site, backu
     target.ok("put", "k", "v", "--keyspace", "busy")
     target.ok(*backup.restore, "--keyspace", "fhir,fhir-eps")
     until("the prescription", lambda: all(tracks(target, backup, node) for node in range(3)))
-    target.ok("snapshot", "open-empty", "--keyspace", "default")
+    target.ok("backup", "open-empty", "--keyspace", "default")
     assert target.client().put(b"b", b"")["header"]["revision"] > backup.revision + 1
     target.refuses(*backup.restore, "--keyspace", "default", saying="not empty")
     until("an empty list", lambda: not target.json("settings")["not_restored"])
     wait_archived(site.ctl, target, PATIENCE)
     target.kill()
-    site.ctl.ok("snapshot", "verify", repository, *site.identity)
+    site.ctl.ok("backup", "verify", repository, *site.identity)
     assert len(site.ctl.json("backup", "list", "--repository", repository)["points"]) == 1
     site.ctl.ok("backup", "timeline", "--repository", repository, *site.identity)
     with site.restored(repository, "--to-time", partial, nodes=3) as again:
@@ -180,10 +180,10 @@ def test_a_service_opens_first_together_with_pds(site, backup):
     assert notes.index("keyspace fhir serves") < notes.index("keyspace fhir-eps serves")
     until("the prescription", lambda: tracks(target, backup))
     with check("a clear-text point has the settings, and needs their file"):
-        target.ok("snapshot", "create", point := site.path("point"))
-        assert "eps-base fhir-eps" in site.ctl.ok("snapshot", "restore", point, "--data-dir", site.path("data")).stdout
+        target.ok("backup", "create", point := site.path("point"))
+        assert "eps-base fhir-eps" in site.ctl.ok("backup", "restore", point, "--data-dir", site.path("data")).stdout
         (point / ".settings").unlink()
-        assert "settings are missing" in site.ctl.fails("snapshot", "restore", point, "--data-dir", site.path("data"))
+        assert "settings are missing" in site.ctl.fails("backup", "restore", point, "--data-dir", site.path("data"))
 
 
 @pytest.mark.full
@@ -213,14 +213,14 @@ def test_a_missing_shard_is_restored_from_another_survivor(site, is_online):
     source.kill()
     points = [site.path("point"), site.path("point")]
     for point, node in zip(points, (source.nodes[0], storage)):
-        site.ctl.ok("snapshot", "create", point, "--data-dir", node.data)
+        site.ctl.ok("backup", "create", point, "--data-dir", node.data)
     target = site.clusters.new(nodes=1)
     if is_online:
-        target.serve().ok("snapshot", "restore", points[0])
+        target.serve().ok("backup", "restore", points[0])
     else:
-        site.ctl.ok("snapshot", "restore", points[0], "--data-dir", target.nodes[0].data)
+        site.ctl.ok("backup", "restore", points[0], "--data-dir", target.nodes[0].data)
         target.serve()
     reads = [target.run("get", key, "--keyspace", "people") for key in "abcdef"]
     assert {("v" in read.stdout, "was not restored" in read.stderr) for read in reads} == {(True, False), (False, True)}, reads
-    target.ok("snapshot", "restore", points[1])
+    target.ok("backup", "restore", points[1])
     assert len(values(target, "people")) == 6

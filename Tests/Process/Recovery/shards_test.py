@@ -72,7 +72,7 @@ def restore_stopped_member(site, source):
         with connect(source) as client:
             held = client.open_snapshot(3600)
         source.stop()
-        site.ctl.ok("snapshot", "create", point, "--data-dir", source.nodes[0].data, "--recipient", site.recipient)
+        site.ctl.ok("backup", "create", point, "--data-dir", source.nodes[0].data, "--recipient", site.recipient)
         with site.restored(point) as restored, connect(restored) as client:
             assert "the keyspace was restored" in failure(client.at, held, "get", key=KEYS[0])[1]
             assert state(site, restored) == expected
@@ -104,15 +104,15 @@ def points_beside_a_writer(site, source):
     with ThreadPoolExecutor() as pool:
         writer = pool.submit(count)
         try:
-            source.ok("snapshot", "create", clear)
-            source.ok("snapshot", "create", sealed, "--recipient", site.recipient)
+            source.ok("backup", "create", clear)
+            source.ok("backup", "create", sealed, "--recipient", site.recipient)
             repository = enable(site, source)
         finally:
             stop.set()
         writer.result()
     point = next(found for found in map(content, manifests(repository)) if found["kind"] == "point")
     for name, words in (("clear", [clear]), ("sealed", [sealed, *site.identity]), ("scheduled", [repository, *site.identity, "--point", point["sequence"]])):
-        source.ok("snapshot", "restore", *words, "--keyspace", NAME, "--as", name)
+        source.ok("backup", "restore", *words, "--keyspace", NAME, "--as", name)
         a, b, y, z = map(int, values(source, name).values())
         assert a == z >= b >= y >= a - 1, name
     return repository
@@ -202,13 +202,13 @@ def test_backups_follow_splits_and_merges(site):
         write(source, b"fifth", KEYS[::2])
         wait_archived(site.ctl, source, PATIENCE)
         expected, target = state(site, source), site.cluster(3)
-        site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", *endpoints(target))
+        site.ctl.ok("backup", "restore", repository, *site.identity, "--latest", *endpoints(target))
         assert state(site, target) == expected
         site.ctl.ok("shard", "merge", NAME, "--shard", expected["shards"][0][0], *endpoints(target))
         site.ctl.ok("shard", "split", NAME, "--at", "g/", *endpoints(target))
         assert state(site, target)["histories"] == expected["histories"]
         point = site.path("point")
-        site.ctl.ok("snapshot", "create", point, *endpoints(target))
+        site.ctl.ok("backup", "create", point, *endpoints(target))
         expected = state(site, target)
         target.kill()
         with site.restored(point) as restored:
@@ -226,9 +226,9 @@ def test_backups_follow_splits_and_merges(site):
     revert_all_shards(site, source)
     with check("the repository verifies, and a drill passes"):
         wait_archived(site.ctl, source, PATIENCE)
-        site.ctl.ok("snapshot", "verify", repository, *site.identity)
+        site.ctl.ok("backup", "verify", repository, *site.identity)
         folder = site.path("report")
-        site.ctl.ok("drill", "run", "--repository", repository, *site.identity, "--report-dir", folder)
+        site.ctl.ok("backup", "drill", "run", "--repository", repository, *site.identity, "--report-dir", folder)
         report = content(folder / "report.json")
         assert report["passed"] and f"{NAME}." in str(report), report
     restore_stopped_member(site, source)

@@ -39,7 +39,7 @@ class Site:
         """A cluster that was restored offline."""
         cluster = self.clusters.new(nodes=nodes)
         directories = [word for node in cluster.nodes for word in ("--data-dir", node.data)]
-        (ctl or self.ctl).json("snapshot", "restore", source, *self.identity, *words, *directories)
+        (ctl or self.ctl).json("backup", "restore", source, *self.identity, *words, *directories)
         cluster.start()
         try:
             cluster.wait_serving()

@@ -125,7 +125,7 @@ def test_members_write_their_own_chains(folder, clusters):
     with check("the cluster and the copy verify, and a backup holds no audit group"):
         assert site.auditor.json("audit", "verify")["member_chains"] == site.offline.json("audit", "verify", *site.copy)["member_chains"] == 3
         assert site.offline.json("audit", "search", *site.copy, "--patient", "ada")[:6] == found
-        assert "audit_" not in site.offline.ok("snapshot", "verify", site.repository, "--identity", site.identity).stdout
+        assert "audit_" not in site.offline.ok("backup", "verify", site.repository, "--identity", site.identity).stdout
     with check("a chain that is missing from the copy is named"):
         damaged = folder / "damaged"
         shutil.copytree(site.repository / "audit", damaged / "audit")
@@ -223,7 +223,7 @@ def test_a_lost_group_is_passed_over_reported_and_replaced(folder, clusters):
         root.ok("keyspace", "create", base, *options)
     token = site.users.token("root")
     with check("a member without a replica appends through another, and looks an NHS number up in every base"):
-        assert {replica["name"] for replica in root.json("keyspace", "describe", "audit_1")["replicas"]} == {"n2", "n3", "n4"}
+        assert {replica["name"] for replica in root.json("keyspace", "show", "audit_1")["replicas"]} == {"n2", "n3", "n4"}
         for base in BASES:
             root.ok("audit", "set", "all", "--keyspace", base)
             for name, number in ((f"in-{base}", NUMBER), ("in-elsewhere" if base == "fhir" else "in-fhir", None)):
@@ -359,7 +359,7 @@ def test_groups_and_durable_mode_survive_a_restore(folder, clusters, is_offline)
     site.cluster.stop()
     target = clusters.new(SecuredCluster, tls=False, nodes=1)
     target.prepare()
-    restore = ["snapshot", "restore", site.repository, "--identity", site.identity, "--latest", "--admin-password-file", target.password_file("root")]
+    restore = ["backup", "restore", site.repository, "--identity", site.identity, "--latest", "--admin-password-file", target.password_file("root")]
     if is_offline:
         site.offline.ok(*restore, "--data-dir", target.nodes[0].data, "--encryption-key-file", target.encryption_key)
     target.start()

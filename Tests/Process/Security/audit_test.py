@@ -206,7 +206,7 @@ def test_the_log_is_copied_to_the_repository_and_trimmed(site):
         assert not any(b"service" in file.read_bytes() for file in (site.repository / "audit").iterdir())
         backups.make_identity(site.folder / "other.txt")
         assert "wrong key" in site.offline.fails("audit", "verify", "--repository", site.repository, "--identity", site.folder / "other.txt")
-        site.offline.ok("snapshot", "verify", site.repository, "--identity", site.identity)
+        site.offline.ok("backup", "verify", site.repository, "--identity", site.identity)
     for problem, damage in (("altered", flip), ("removed", lambda files: files[1].unlink()),
                             ("truncated", lambda files: [file.unlink() for file in files[1:]])):
         with check(f"a copy that was {problem} is named so"):
@@ -255,9 +255,9 @@ def test_destructive_actions_need_a_second_person(site):
                       ["keyspace", "set", "any", "--replicas", 1],
                       ["audit", "set", "reads"], ["auth", "disable"], ["member", "add", "n4", "--peer-urls", "http://127.0.0.1:1", "--learner"],
                       ["member", "add", "s", "--peer-urls", "http://127.0.0.1:1", "--standby"], ["member", "replace", "n1"],
-                      ["del", "", "--prefix"], ["snapshot", "create", site.folder / "point"], ["approval", "disable"],
+                      ["del", "", "--prefix"], ["backup", "create", site.folder / "point"], ["approval", "disable"],
                       ["auth", "record-policy", "off"],
-                      ["approval", "enrol", "third", site.folder / "stranger.pub"], ["hold", "release", "spine/backup-archive"]):
+                      ["approval", "enrol", "third", site.folder / "stranger.pub"], ["retention", "hold", "release", "spine/backup-archive"]):
             request(*words, *site.at)
         request(*site.enable_backups)
         root = site.users.client("root")

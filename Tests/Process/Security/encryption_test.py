@@ -298,7 +298,7 @@ def test_one_member_is_encrypted_rotated_and_restored(clusters, spinectl):
 
 def check_tools(clusters, ctl, source, key, expected):
     point = source.folder / "point"
-    create = ["snapshot", "create", point, "--data-dir", source.nodes[0].data]
+    create = ["backup", "create", point, "--data-dir", source.nodes[0].data]
     with check("a stopped member's directory is copied only with its key, and stays unchanged"):
         before = digests(source.nodes[0].data)
         assert "is encrypted with key" in ctl.fails(*create)
@@ -308,9 +308,9 @@ def check_tools(clusters, ctl, source, key, expected):
     with check("an offline restore writes encrypted directories that form a cluster"):
         cluster = clusters.new(nodes=2, flags=FLAGS)
         flags = ["--encryption-key-file", new_key(cluster, "key")]
-        assert "only to --data-dir" in ctl.fails("snapshot", "restore", point, *flags)
+        assert "only to --data-dir" in ctl.fails("backup", "restore", point, *flags)
         targets = [word for node in cluster.nodes for word in ("--data-dir", node.data)]
-        ctl.ok("snapshot", "restore", point, *targets, *flags)
+        ctl.ok("backup", "restore", point, *targets, *flags)
         assert not readable(cluster.folder), readable(cluster.folder)
         assert "is encrypted with key" in refusal(cluster)
         cluster.extra.update({node.name: flags for node in cluster.nodes})
@@ -322,7 +322,7 @@ def check_tools(clusters, ctl, source, key, expected):
         cluster.stop()
         assert not readable(cluster.folder), readable(cluster.folder)
     with check("a restore in clear text is not continued with a key"):
-        clear = ["snapshot", "restore", point, "--data-dir", source.folder / "clear"]
+        clear = ["backup", "restore", point, "--data-dir", source.folder / "clear"]
         ctl.ok(*clear, "--allow-unencrypted")
         assert "in clear text" in ctl.fails(*clear, "--encryption-key-file", key)
 

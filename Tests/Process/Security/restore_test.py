@@ -59,7 +59,7 @@ class Site:
         """Each member's directory comes from a run of its own."""
         cluster = self.cluster(nodes, start=False)
         for node in cluster.nodes:
-            self.anonymous.ok("snapshot", "restore", source, *words, *new_root(cluster), "--data-dir", node.data,
+            self.anonymous.ok("backup", "restore", source, *words, *new_root(cluster), "--data-dir", node.data,
                               "--encryption-key-file", cluster.encryption_key)
         cluster.start()
         cluster.wait_serving()
@@ -256,7 +256,7 @@ def revert_resources(site):
 def test_an_offline_restore_needs_a_usable_password(site):
     """an offline restore without a usable password creates nothing"""
     target = site.path("data")
-    restore = ["snapshot", "restore", site.repository, *site.identity, "--latest", "--data-dir", target]
+    restore = ["backup", "restore", site.repository, *site.identity, "--latest", "--data-dir", target]
     assert "give --admin-password-file" in site.anonymous.fails(*restore)
     for text, cause in (("\n", "exactly one line"), ("x" * 2000, "1 to 1024 bytes")):
         (site.folder / "bad").write_text(text)
@@ -285,7 +285,7 @@ def test_an_offline_restore_is_secured_with_the_users_of_its_time(site):
 def test_one_offline_restore_fills_several_directories(site):
     """one run fills several directories, and a repeated run replaces the password"""
     cluster = site.cluster(2, start=False)
-    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.end, "--encryption-key-file", cluster.encryption_key]
+    restore = ["backup", "restore", site.repository, *site.identity, "--to-time", site.end, "--encryption-key-file", cluster.encryption_key]
     first, second = (["--data-dir", node.data] for node in cluster.nodes)
     site.anonymous.ok(*restore, *first, *new_root(site.source))
     site.anonymous.ok(*restore, *first, *second, *new_root(cluster))
@@ -302,7 +302,7 @@ def test_one_offline_restore_fills_several_directories(site):
 def test_a_drill_reports_users_roles_and_the_author(site):
     """a drill reports the users, the roles and the author of the damage"""
     folder = site.path("report")
-    report = site.team.json("drill", "run", *site.archive, "--point", 1, "--to-time", site.clean, "--report-dir", folder)
+    report = site.team.json("backup", "drill", "run", *site.archive, "--point", 1, "--to-time", site.clean, "--report-dir", folder)
     statuses = {check["name"]: check["status"] for check in report["checks"]}
     assert statuses["Users"] == statuses["FHIR searches"] == "pass", report["checks"]
     assert {user["name"]: user["roles"] for user in report["users"]} == {name: sorted(roles) for name, roles in USERS.items()}
@@ -312,7 +312,7 @@ def test_a_drill_reports_users_roles_and_the_author(site):
 @pytest.mark.full
 def test_a_refused_online_restore_leaves_authentication_off(site):
     """a refused online restore leaves authentication off"""
-    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.clean]
+    restore = ["backup", "restore", site.repository, *site.identity, "--to-time", site.clean]
     cluster = site.cluster()
     assert "give --admin-password-file" in site.anonymous.fails(*restore, *endpoints(cluster))
     site.anonymous.ok("put", "k", "v", *endpoints(cluster))
@@ -324,7 +324,7 @@ def test_a_refused_online_restore_leaves_authentication_off(site):
 @pytest.mark.full
 def test_an_online_restore_shows_nothing_to_anonymous_readers(site):
     """no member shows a record to an anonymous reader during an online restore"""
-    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.clean]
+    restore = ["backup", "restore", site.repository, *site.identity, "--to-time", site.clean]
     cluster, seen, done = site.cluster(3), [], threading.Event()
 
     def read():
@@ -350,15 +350,15 @@ def test_an_online_restore_shows_nothing_to_anonymous_readers(site):
 @pytest.mark.full
 def test_the_role_recovery_restores_into_a_secured_cluster(site):
     """the role recovery restores into a secured cluster, whose users stay"""
-    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.clean]
+    restore = ["backup", "restore", site.repository, *site.identity, "--to-time", site.clean]
     cluster = site.cluster()
     cluster.enable_access_control({"team": ["recovery"]}, two_person=False)
     team = cluster.ctl("team")
     assert "already on" in team.fails(*restore, *endpoints(cluster), *new_root(site.source))
     assert "needs a user" in site.anonymous.fails(*restore, *endpoints(cluster))
-    team.ok("snapshot", "abort", *endpoints(cluster))
+    team.ok("backup", "abort-restore", *endpoints(cluster))
     team.ok(*restore, *endpoints(cluster))
-    team.ok("snapshot", "release", *endpoints(cluster))
+    team.ok("backup", "release", *endpoints(cluster))
     assert users(cluster) == dict.fromkeys(USERS, "locked") | {"root": "password", "team": "password"}
     cluster.kill()
 
@@ -373,11 +373,11 @@ def test_every_kind_of_point_has_the_users(clusters):
     # The limit applies to root as soon as it is restored, which leaves time to interrupt the restore.
     site.root.ok("auth", "limit", "--default", "--rate", 4, *site.at)
     point = site.path("point")
-    site.team.ok("snapshot", "create", point, *site.at, "--allow-unencrypted")
+    site.team.ok("backup", "create", point, *site.at, "--allow-unencrypted")
     site.root.ok("auth", "limit", "--default", "--remove", *site.at)
     with check("an interrupted online restore continues with the same command"):
         cluster = site.cluster()
-        restore = ["snapshot", "restore", point, *endpoints(cluster), *new_root(cluster)]
+        restore = ["backup", "restore", point, *endpoints(cluster), *new_root(cluster)]
         process = subprocess.Popen(site.anonymous.command(*restore), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
         assert "authentication is on" in process.stderr.readline()
         processes.end(process)
@@ -388,17 +388,17 @@ def test_every_kind_of_point_has_the_users(clusters):
         site.assert_secured(cluster, names)
         cluster.kill()
     with check("a clear-text point is refused if its users are missing or altered"):
-        assert not site.anonymous.json("snapshot", "verify", point).get("warnings")
+        assert not site.anonymous.json("backup", "verify", point).get("warnings")
         for damage, cause in ((os.unlink, "hidden files"), (lambda file: file.write_bytes(file.read_bytes().replace(b"thief", b"chief")), "hash")):
             copy = site.path("copy")
             shutil.copytree(point, copy)
             damage(copy / ".policy")
-            assert cause in site.anonymous.fails("snapshot", "restore", copy, "--data-dir", site.path("data"), *new_root(site.source))
+            assert cause in site.anonymous.fails("backup", "restore", copy, "--data-dir", site.path("data"), *new_root(site.source))
     service.delete(b"large/", range_end=b"large0")
 
     def restores(*words, ctl=site.team):
         backup = site.path("backup")
-        ctl.ok("snapshot", "create", backup, *words)
+        ctl.ok("backup", "create", backup, *words)
         cluster = site.offline(backup, *(site.identity if "--recipient" in words else []))
         site.assert_secured(cluster, names)
         cluster.kill()
@@ -412,7 +412,7 @@ def test_every_kind_of_point_has_the_users(clusters):
         survivor = site.source.nodes[0]
         # Until then, the login waits for the quorum too.
         processes.wait_until("the loss of the leader", lambda: b'has_leader{keyspace="system"} 0' in site.source.get(f"{survivor.client}/metrics", 5), 60)
-        text = site.team.fails("snapshot", "create", site.path("backup"), "--endpoints", survivor.endpoint, "--stale", "--allow-unencrypted")
+        text = site.team.fails("backup", "create", site.path("backup"), "--endpoints", survivor.endpoint, "--stale", "--allow-unencrypted")
         assert "use --data-dir" in text, text
     site.source.kill()
     with check("a point of a stopped node has the users"):
@@ -424,13 +424,13 @@ def test_the_restore_of_a_point_is_secured_and_locks_the_users(clusters):
     site.start_source()
     client(site.source, "service").put(b"a/0", b"good")
     point = site.path("point")
-    site.team.ok("snapshot", "create", point, *site.at, *site.recipient)
+    site.team.ok("backup", "create", point, *site.at, *site.recipient)
     restored = site.offline(point, *site.identity)
     site.assert_secured(restored)
     assert (restored.nodes[0].data / "restored").read_text().startswith("version 2\n")
     with check("a cluster at a lower level enforces the backup's record policy too"):
         older = clusters.serving(nodes=1, flags=["--max-cluster-level", "3"])
-        older.ok("snapshot", "restore", point, *site.identity, *new_root(restored), "--allow-unencrypted")
+        older.ok("backup", "restore", point, *site.identity, *new_root(restored), "--allow-unencrypted")
         assert b"\nspine_auth_record_policy_enforced 1" in older.get(f"{older.nodes[0].client}/metrics", 30)
 
 
@@ -441,12 +441,12 @@ def test_a_password_secures_the_restore_of_a_backup_without_users(clusters):
     with check("a password secures the restore of a backup without users, and of an etcd snapshot"):
         source, point, database = site.cluster(), site.path("point"), site.path("etcd")
         site.anonymous.ok("put", "a/0", "good", *endpoints(source))
-        site.anonymous.ok("snapshot", "create", point, *endpoints(source), "--allow-unencrypted")
+        site.anonymous.ok("backup", "create", point, *endpoints(source), "--allow-unencrypted")
         site.anonymous.ok("backup", "export-etcd", database, *endpoints(source), "--allow-unencrypted")
         source.kill()
         assert sorted(file.name for file in point.iterdir()) == [".settings", "manifest.json", "manifest.sha256", "packs"]
         imported = site.cluster()
-        site.anonymous.ok("snapshot", "restore", database, *endpoints(imported), *new_root(imported))
+        site.anonymous.ok("backup", "restore", database, *endpoints(imported), *new_root(imported))
         for cluster in (imported, site.offline(point), site.offline(database)):
             site.assert_secured(cluster, [])
             cluster.kill()
@@ -464,7 +464,7 @@ def test_chosen_keyspaces_are_restored_only_into_an_empty_cluster(clusters):
     site.anonymous.ok("backup", "pin", "incident", "--repository", site.repository)
     assert "pin incident" in site.team.ok("backup", "copy", *site.at, "--to", copy).stderr
     site.source.kill()
-    restore = ["snapshot", "restore", copy, *site.identity, "--latest", "--keyspace", "notes", "--first", "notes"]
+    restore = ["backup", "restore", copy, *site.identity, "--latest", "--keyspace", "notes", "--first", "notes"]
     live = site.cluster()
     site.anonymous.ok("keyspace", "create", "other", "--replicas", 1, *endpoints(live))
     for keyspace in ("other", "default"):
@@ -479,7 +479,7 @@ def test_chosen_keyspaces_are_restored_only_into_an_empty_cluster(clusters):
         site.anonymous.ok(*restore, *new_root(target), *endpoints(target))
         assert users(target) == {"root": "password"} | dict.fromkeys(USERS, "locked")
         assert "good" in target.ctl("root").ok("get", "--keyspace", "notes", "a", *endpoints(target)).stdout
-        target.ctl("root").ok("snapshot", "open-empty", "--keyspace", "default", *endpoints(target))
+        target.ctl("root").ok("backup", "open-empty", "--keyspace", "default", *endpoints(target))
         target.ctl("root").ok("put", "a", "new", *endpoints(target))
 
 
@@ -506,8 +506,8 @@ def test_a_copy_in_a_running_cluster_keeps_its_auditing(clusters):
     site = Site(clusters, nodes=1)
     site.start_source()
     site.root.ok("put", "a", "good", *site.at)
-    site.team.ok("snapshot", "create", site.repository, *site.recipient, *site.at)
-    restore = ["snapshot", "restore", site.repository, *site.identity, "--keyspace", "default", "--as", "past", *site.at]
+    site.team.ok("backup", "create", site.repository, *site.recipient, *site.at)
+    restore = ["backup", "restore", site.repository, *site.identity, "--keyspace", "default", "--as", "past", *site.at]
     read, before = ["get", "a", "--keyspace", "past", *site.at], users(site.source)
     site.source.ctl("service").fails(*restore, saying="permission denied")
     site.team.ok(*restore)

@@ -30,7 +30,7 @@ def test_verification_follows_rotations(clusters, spinectl, folder):
         backups.wait_archived(users.ctl("root"), site)
 
     def restored(name, *words):
-        root.ok("snapshot", "restore", repository, *identity, *words, "--keyspace", "default", "--as", name)
+        root.ok("backup", "restore", repository, *identity, *words, "--keyspace", "default", "--as", name)
         return users.client("root", keyspace=name).get(b"key")["kvs"][0]["value"].decode()
 
     with check("enabling authentication rotates the keys that exist"):
@@ -52,26 +52,26 @@ def test_verification_follows_rotations(clusters, spinectl, folder):
         archive("repaired", points + 1)
         assert len(listing("--signer", first)["restorable"]) == 1
         for signer in signers("backup"):
-            spinectl.ok("snapshot", "verify", repository, *identity, "--signer", signer)
+            spinectl.ok("backup", "verify", repository, *identity, "--signer", signer)
         for signer in signers("audit"):
             root.ok("audit", "verify", "--signer", signer)
             eventually("the copy", lambda signer=signer: spinectl.run("audit", "verify", "--repository", repository, *identity, "--signer", signer).returncode == 0)
     with check("a distrusted key signs nothing from then on, not even its successor"):
         *_, old, new = signers("backup")
         distrust = ["--distrust", f"{old}@{stolen}"]
-        spinectl.fails("snapshot", "restore", repository, *identity, "--latest", "--signer", first, *distrust, "--data-dir", folder / "data", saying="--distrust")
+        spinectl.fails("backup", "restore", repository, *identity, "--latest", "--signer", first, *distrust, "--data-dir", folder / "data", saying="--distrust")
         assert restored("before", "--to-time", clean, "--signer", first, *distrust) == "clean"
         assert restored("after", "--latest", "--signer", new, *distrust) == "repaired"
         oldest, old, new = signers("audit")
         assert "has no effect" in root.ok("audit", "verify", *distrust).stderr
-        assert "has no effect" in spinectl.ok("snapshot", "verify", repository, "--distrust", f"{old}@{stolen}").stderr
+        assert "has no effect" in spinectl.ok("backup", "verify", repository, "--distrust", f"{old}@{stolen}").stderr
         assert "truncated" not in root.run("audit", "verify", "--signer", first).stdout
         for ctl, source in ((root, []), (spinectl, ["--repository", repository, *identity])):
             found = ctl.run("audit", "search", *source, "--signer", oldest, "--signer", new, "--distrust", f"{old}@{stolen}", "-o", "json")
             assert found.returncode == 1 and "suspect" not in found.stdout and any(new in entry["detail"] for entry in json.loads(found.stdout)), found
     with check("a manual point elsewhere and a change of the settings follow too"):
-        root.ok("snapshot", "create", folder / "manual", *recipient)
-        spinectl.ok("snapshot", "verify", folder / "manual", "--signer", first)
+        root.ok("backup", "create", folder / "manual", *recipient)
+        spinectl.ok("backup", "verify", folder / "manual", "--signer", first)
         root.ok("backup", "disable")
         root.ok("signer", "rotate", "backup")
         root.ok(*enable)

@@ -164,7 +164,7 @@ def restore_beside(world: World, chance: Random) -> None:
     """Restores a keyspace's past under another name, while its clients carry on."""
     def attempt() -> None:
         try:
-            world.ctl("snapshot", "restore", *world.trust[1:], "--identity", world.identity, "--to-time", format_time(moment),
+            world.ctl("backup", "restore", *world.trust[1:], "--identity", world.identity, "--to-time", format_time(moment),
                       "--keyspace", name, "--as", copy, environment=environment)
         except Unavailable as error:
             # An earlier attempt may have opened it.

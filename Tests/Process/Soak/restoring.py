@@ -57,11 +57,11 @@ def _restore(world: World, moment: int, words: list[str], replays: bool) -> Rest
     cluster = SecuredCluster(folder, world.binaries, tls=False, nodes=1, flags=["--disk-reserve-bytes", "0"])
     cluster.prepare()
     result = Spinectl(world.binaries).run(
-        "snapshot", "restore", *world.trust[1:], "--identity", world.identity, *words, "--data-dir", cluster.nodes[0].data,
+        "backup", "restore", *world.trust[1:], "--identity", world.identity, *words, "--data-dir", cluster.nodes[0].data,
         "--admin-password-file", cluster.password_file("root"), "--encryption-key-file", cluster.encryption_key,
         *(world.documents.restore_options() if world.documents else []),
         seconds=600 + world.megabytes)
-    world.log(f"spinectl snapshot restore {' '.join(words)}: {result.returncode} {result.stderr}", is_detail=True)
+    world.log(f"spinectl backup restore {' '.join(words)}: {result.returncode} {result.stderr}", is_detail=True)
     if result.returncode == 1:
         return result.stderr
     if result.returncode:

@@ -57,7 +57,7 @@ spec:
                 capabilities: {drop: [ALL]}
               # Each report goes to drill-TIME in the working directory.
               workingDir: /reports
-              command: [spinectl, drill, run]
+              command: [spinectl, backup, drill, run]
               args:
                 - {{ printf "--repository=%s" (.Values.repository | default "/repository") | quote }}
                 - --identity=/etc/spine/keys/identity.txt
