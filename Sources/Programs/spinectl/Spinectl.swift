@@ -86,7 +86,7 @@ struct Spinectl: AsyncParsableCommand {
 
     /// The command line as the parser takes it.
     static func normalised(_ arguments: [String]) -> [String] {
-        ArgumentOrder.verbFirst(FormerNames.replaced(in: arguments), of: self)
+        ArgumentOrder.verbFirst(arguments, of: self)
     }
 
     static func command(namedBy words: [String]) -> any ParsableCommand.Type {

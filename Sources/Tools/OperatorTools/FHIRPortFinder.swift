@@ -1,5 +1,3 @@
-import NIOCore
-import NIOPosix
 import SpineClient
 import WireProtocol
 
@@ -15,21 +13,6 @@ package struct FHIRPortFinder: Sendable {
     /// - Parameter timeout: of each request.
     package init(security: SpineClient.Security?, timeout: Duration) {
         (self.security, self.timeout) = (security, timeout)
-    }
-
-    /// Whether a program listens on this port of `localhost`. It is sent nothing.
-    package static func isListening(onLocalPort port: Int) async -> Bool {
-        let bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .connectTimeout(.seconds(3))
-        do {
-            try await bootstrap.connect(host: "localhost", port: port).get().close(promise: nil)
-            return true
-        } catch ChannelError.connectTimeout {
-            // A closed port refuses at once, so this is a listener with a full backlog.
-            return true
-        } catch {
-            return false
-        }
     }
 
     enum Outcome: Sendable {
@@ -107,16 +90,8 @@ package struct FHIRPortFinder: Sendable {
                 isSecure: address.isSecure ?? (security != nil))
         } catch {
             let cause: String = error.remedy.map { "\(error): \($0)" } ?? "\(error)"
-            // 12 is UNIMPLEMENTED.
             outcome =
-                if error.grpcStatus == 12 {
-                    .unusable(
-                        cause: "\(endpoint) does not report it, like release 0.4.0 and earlier")
-                } else if error.code == .unavailable {
-                    .unreachable(cause: cause)
-                } else {
-                    .unusable(cause: cause)
-                }
+                error.code == .unavailable ? .unreachable(cause: cause) : .unusable(cause: cause)
         }
         await client.close()
         return outcome

@@ -64,9 +64,8 @@ def test_a_token_is_enough_with_tls_and_authentication(clusters: Clusters, ctl: 
         ctl.fails("fhir", "import", patient, *connection, saying="401")
 
 
-@pytest.mark.parametrize(("response", "message"), [(None, "like release 0.4.0 and earlier"), (b"", "has no FHIR port")])
+@pytest.mark.parametrize(("response", "message"), [(None, "cannot find the FHIR port"), (b"", "has no FHIR port")])
 def test_a_member_that_names_no_port_gets_no_credentials(ctl: Spinectl, response: bytes | None, message: str) -> None:
-    """A server that lacks the method stands for release 0.4.0."""
     calls = []
 
     class Handler(grpc.GenericRpcHandler):

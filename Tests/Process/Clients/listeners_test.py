@@ -54,17 +54,14 @@ def test_fhir_commands_prefer_the_default_port_to_the_default_endpoint(binaries,
         def keys(port):
             return run(*inside, binaries / "spinectl", "get", "Patient/", "--prefix", "--keyspace=fhir", f"--endpoints={HOST}:{port}")
 
-        with check("if port 8080 is closed, the member at port 2379 is used, with a notice"):
-            result = imported("ada", *inside)
-            assert result.returncode == 0 and "using http://localhost:2381/fhir" in result.stderr, result
         second = [binaries / "spined", "--data-dir", folder / "second", f"--listen-client-urls=http://{HOST}:3379",
                   f"--listen-peer-urls=http://{HOST}:3380"]
-        with check("a server at port 8080 comes first"), serving([*inside, *second], folder / "second.log"):
+        with check("the member at port 2379 is used, even if another listens at port 8080"), serving([*inside, *second], folder / "second.log"):
             assert imported("bob", *inside).returncode == 0
-            assert "Patient/bob" in keys(3379) and "Patient/bob" not in keys(2379) and "Patient/ada" in keys(2379)
-    with check("without either, the error gives both causes"):
+            assert "Patient/bob" in keys(2379) and "Patient/bob" not in keys(3379)
+    with check("without it, the error names that port"):
         result = imported("cy", "unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
-        assert result.returncode == 1 and "localhost:8080" in result.stderr and "cannot find the FHIR port" in result.stderr, result
+        assert result.returncode == 1 and "localhost:2379" in result.stderr and "cannot find the FHIR port" in result.stderr, result
 
 
 def test_each_listener_takes_several_urls(binaries, folder):

@@ -4,12 +4,12 @@ import json
 
 import pytest
 from Compatibility.command_lines import refusal
-from Compatibility.releases import RELEASES
+from Compatibility.releases import WITH_BASELINES
 
 
-@pytest.mark.parametrize("version", RELEASES)
+@pytest.mark.parametrize("version", WITH_BASELINES)
 def test_spined_parses_the_released_flags(binaries, folder, version):
-    lines = map(json.loads, (RELEASES[version].folder / "command-lines.jsonl").read_text().splitlines())
+    lines = map(json.loads, (WITH_BASELINES[version].folder / "command-lines.jsonl").read_text().splitlines())
     refusals = {" ".join(line): refusal(binaries, line, folder) for line in lines if line[0] == "spined"}
     # The changelog has the step.
     withdrawn = {line for line in refusals if "--fhir-handling lenient" in line}

@@ -20,4 +20,6 @@ RELEASES = {version: Release(version, commit, int(level))
             for version, commit, level in map(str.split, (ROOT / "Cluster/releases.txt").read_text().splitlines())}
 # `ClusterLevel.latest` of this build.
 LATEST_LEVEL = 6
+# Those whose programs must keep working. Of the others, only the stored data must.
+WITH_BASELINES = {version: release for version, release in RELEASES.items() if release.level >= 5}
 NEWEST = list(RELEASES.values())[-1]

@@ -15,25 +15,7 @@ struct ReleasedCommandLineTests {
         return try Spinectl.root(for: words).parseAsRoot(words)
     }
 
-    /// The commands that no longer have their released names.
-    private let moved: [String: any ParsableCommand.Type] = [
-        "snapshot create": BackupCreateCommand.self, "snapshot verify": BackupVerifyCommand.self,
-        "snapshot restore": BackupRestoreCommand.self,
-        "snapshot abort": BackupAbortRestoreCommand.self,
-        "snapshot release": BackupReleaseCommand.self,
-        "snapshot open-empty": BackupOpenEmptyCommand.self,
-        "drill run": DrillRunCommand.self, "drill verify": DrillVerifyCommand.self,
-        "hold list": HoldListCommand.self, "hold set": HoldSetCommand.self,
-        "hold release": HoldReleaseCommand.self, "members": MemberListCommand.self,
-        "keyspace describe": KeyspaceCommand.Show.self,
-        "user add": UserCommand.Create.self, "user get": UserCommand.Show.self,
-        "role add": RoleCommand.Create.self, "role get": RoleCommand.Show.self,
-    ]
-
     private func releasedCommand(of words: [String]) -> any ParsableCommand.Type {
-        if let command = moved[words.prefix(2).joined(separator: " ")] ?? moved[words[0]] {
-            return command
-        }
         let named = Spinectl.command(namedBy: words)
         return named.configuration.defaultSubcommand ?? named
     }
@@ -43,7 +25,6 @@ struct ReleasedCommandLineTests {
             .deletingLastPathComponent()
             .deletingLastPathComponent().appending(path: "Fixtures")
         var seen: Set<Substring> = []
-        var reached: Set<ObjectIdentifier> = []
         for release in try FileManager.default.contentsOfDirectory(atPath: folder.path).sorted() {
             let file = folder.appending(path: "\(release)/command-lines.jsonl")
             guard FileManager.default.fileExists(atPath: file.path) else { continue }
@@ -55,7 +36,6 @@ struct ReleasedCommandLineTests {
                     let found = ObjectIdentifier(type(of: try parse(arguments)))
                     let wanted = ObjectIdentifier(releasedCommand(of: arguments))
                     #expect(found == wanted, "\(release): \(line)")
-                    reached.insert(found)
                 } catch {
                     let command = words.joined(separator: " ")
                     Issue.record(
@@ -64,26 +44,27 @@ struct ReleasedCommandLineTests {
             }
         }
         #expect(seen.count > 300)
-        let missed: [String] = moved.filter { !reached.contains(ObjectIdentifier($0.value)) }.map(
-            \.key)
-        #expect(missed.isEmpty)
     }
 
     @Test(arguments: [
-        ("-o json snapshot --context c abort", "backup abort-restore -o json --context c"),
-        ("--keyspace=k hold list", "retention hold list --keyspace=k"),
-        ("--context members user get add", "user show --context members add"),
-        ("help snapshot restore", "help backup restore"), ("help drill", "help backup drill"),
-        ("snapshot --help", "backup --help"), ("snapshot prune", "snapshot prune"),
-        ("put snapshot create", "put snapshot create"), ("get members", "get members"),
+        "snapshot create point", "drill verify report", "hold list", "members",
+        "keyspace describe notes",
     ])
-    func onlyTheNameOfACommandIsReplaced(line: String, expected: String) {
-        let words: [String] = line.split(separator: " ").map(String.init)
-        #expect(Spinectl.normalised(words).joined(separator: " ") == expected)
+    func aCommandHasNoHiddenName(line: String) {
+        #expect(throws: (any Error).self) {
+            _ = try parse(line.split(separator: " ").map(String.init))
+        }
+    }
+
+    @Test func usersAndRolesAlsoHaveEtcdctlsVerbs() throws {
+        #expect(try parse(["user", "add", "ada", "--no-password"]) is UserCommand.Create)
+        #expect(try parse(["user", "get", "ada"]) is UserCommand.Show)
+        #expect(try parse(["role", "add", "clerk"]) is RoleCommand.Create)
+        #expect(try parse(["role", "get", "clerk"]) is RoleCommand.Show)
     }
 
     @Test func anIgnoredKeyspaceIsNotSentToTheCluster() throws {
-        let command = try parse(["--keyspace", "notes", "snapshot", "create", "point"])
+        let command = try parse(["--keyspace", "notes", "backup", "create", "point"])
         let create = try #require(command as? BackupCreateCommand)
         #expect(create.connection.namedKeyspace == nil)
     }

@@ -50,7 +50,7 @@ struct RoleCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "create",
             abstract: "Create a role without permissions.",
-            examples: ["spinectl role create pharmacy"])
+            examples: ["spinectl role create pharmacy"], aliases: ["add"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -95,7 +95,7 @@ struct RoleCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "show",
             abstract: "Show a role's permissions. Users may view their own roles.",
-            examples: ["spinectl role show pharmacy"])
+            examples: ["spinectl role show pharmacy"], aliases: ["get"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 

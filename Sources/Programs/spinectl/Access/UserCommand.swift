@@ -18,7 +18,8 @@ struct UserCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "create",
             abstract: "Create a user without roles.",
-            examples: ["spinectl user create dispensing --password-file password.txt"])
+            examples: ["spinectl user create dispensing --password-file password.txt"],
+            aliases: ["add"])
         @OptionGroup var access: AccessOptions
         @OptionGroup var password: PasswordOptions
         @Argument var name: String
@@ -81,7 +82,7 @@ struct UserCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "show",
             abstract: "Show a user's roles. Users may view their own.",
-            examples: ["spinectl user show dispensing"])
+            examples: ["spinectl user show dispensing"], aliases: ["get"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 

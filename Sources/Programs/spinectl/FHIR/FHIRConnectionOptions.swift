@@ -7,19 +7,16 @@ import Threading
 
 /// How the FHIR port is reached.
 struct FHIRConnectionOptions: ParsableArguments {
-    /// With `localhost`, a member on the default ports has the default URL.
     private static let defaultEndpoint = "localhost:2379"
-    private static let defaultPort = 8080
-    private static let defaultURL = "http://localhost:\(defaultPort)/fhir"
 
     @Option(
         help:
-            "Comma-separated HOST:PORT of client ports. Each member is asked for its FHIR port. (default: the context's, or \(defaultEndpoint) if port \(defaultPort) is closed)"
+            "Comma-separated HOST:PORT of client ports. Each member is asked for its FHIR port. (default: the context's, or \(defaultEndpoint))"
     )
     var endpoints: String?
     @Option(
         help:
-            "Comma-separated FHIR base URLs, tried in turn. (default: $SPINE_FHIR_URL, the context's, those of named endpoints, or \(defaultURL))"
+            "Comma-separated FHIR base URLs, tried in turn. (default: $SPINE_FHIR_URL, the context's, or those of the endpoints)"
     )
     var url: String?
     @Option(help: ContextSelection.help)
@@ -98,28 +95,11 @@ struct FHIRConnectionOptions: ParsableArguments {
         let finder = FHIRPortFinder(
             security: files.authorities != nil || files.certificate != nil ? files : nil,
             timeout: .seconds(min(timeout, 10)))
-        if let named = endpoints ?? stored?[.endpoints] {
-            let patience = Duration.seconds(firstContactSeconds)
-            return try waitFor { try await finder.urls(of: named, retryingFor: patience) }
+        if endpoints == nil, let selection, stored?[.endpoints] == nil {
+            return try selection.required(.fhirURL, or: "--url or --endpoints")
         }
-        if let selection { return try selection.required(.fhirURL, or: "--url or --endpoints") }
-        return try waitFor { await Self.localURL(finder) }
-    }
-
-    /// For when nothing names a cluster. The default URL comes first, because released scripts rely on it.
-    private static func localURL(_ finder: FHIRPortFinder) async -> String {
-        if await FHIRPortFinder.isListening(onLocalPort: defaultPort) { return defaultURL }
-        let absent = "nothing listens at \(defaultURL)"
-        do {
-            let found = try await finder.urls(of: defaultEndpoint, retryingFor: .zero)
-            if found != defaultURL {
-                complain("\(absent); using \(found), the FHIR port of \(defaultEndpoint)")
-            }
-            return found
-        } catch {
-            // The server may be starting, so the command still tries it.
-            complain(printable("\(absent) yet, and \(error)"))
-            return defaultURL
-        }
+        let named: String = endpoints ?? stored?[.endpoints] ?? Self.defaultEndpoint
+        let patience = Duration.seconds(firstContactSeconds)
+        return try waitFor { try await finder.urls(of: named, retryingFor: patience) }
     }
 }

@@ -9,7 +9,7 @@ struct ReadSnapshotCommand: AsyncParsableCommand {
         abstract: "Hold one state of a keyspace for several reads.",
         discussion: """
             Give the token to get or query with --snapshot. `spinectl retention hold list` shows the open \
-            snapshots. For backups, see `spinectl snapshot`.
+            snapshots. For backups, see `spinectl backup`.
             """,
         examples: ["spinectl read-snapshot open --keyspace people --for 10m"],
         subcommands: [ReadSnapshotOpenCommand.self, ReadSnapshotCloseCommand.self])
