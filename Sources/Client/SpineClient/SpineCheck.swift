@@ -1,7 +1,7 @@
 import struct Foundation.Data
 import WireProtocol
 
-/// A condition of a write on records that it need not change. It needs cluster level 4, and permission to read them.
+/// A condition of a write on records that it need not change. It needs permission to read them.
 public struct SpineCheck: Hashable, Sendable {
     var wire = Spine_V1_Check()
 

@@ -17,7 +17,7 @@ extension SpineClient {
         try await call(path, request, type, repetition: .harmless)
     }
 
-    /// The encoded policy with only the caller's roles; nil if the servers are too old to send it.
+    /// The encoded policy with only the caller's roles; nil if the server is etcd.
     package func ownPolicy() async throws(SpineError) -> [UInt8]? {
         try await callWhereImplemented(
             MethodPath.Access.getOwnPolicy, Spine_V1_AccessRequest(), Spine_V1_AccessPolicy.self
@@ -61,7 +61,7 @@ extension SpineClient {
         ).token
     }
 
-    /// nil if the servers cannot say (etcd 3.4, or release 0.1.0).
+    /// nil if the server cannot say, like etcd 3.4.
     package func isAuthenticationEnabled() async throws(SpineError) -> Bool? {
         try await callWhereImplemented(
             MethodPath.Auth.status, Etcdserverpb_AuthStatusRequest(),
@@ -71,23 +71,10 @@ extension SpineClient {
 }
 
 extension SpineClient {
-    /// Audit groups came with the same release as this method.
-    package func knowsAuditGroups() async throws(SpineError) -> Bool {
-        do {
-            _ = try await readAccess(
-                MethodPath.Access.getSigners, Spine_V1_AccessRequest(), Spine_V1_Signers.self)
-            return true
-        } catch {
-            guard error.isUnimplemented else { throw error }
-            return false
-        }
-    }
-
-    /// nil if the server is a release that cannot look up NHS numbers.
     package func findPatients(_ request: Spine_V1_FindPatientsRequest) async throws(SpineError)
-        -> Spine_V1_FindPatientsResponse?
+        -> Spine_V1_FindPatientsResponse
     {
-        try await callWhereImplemented(
+        try await readAccess(
             MethodPath.Access.findPatients, request, Spine_V1_FindPatientsResponse.self)
     }
 }

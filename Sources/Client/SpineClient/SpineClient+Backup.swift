@@ -4,7 +4,7 @@ import WireProtocol
 
 /// `spine.v1.Backup`. Every call may be repeated without harm.
 extension SpineClient {
-    /// nil if the servers have no backup service (etcd, or release 0.1.0).
+    /// nil if the server is etcd.
     package func backupStatus() async throws(SpineError) -> Spine_V1_BackupStatus? {
         try await callWhereImplemented(
             MethodPath.Backup.status, Spine_V1_BackupRequest(), Spine_V1_BackupStatus.self)
@@ -15,51 +15,34 @@ extension SpineClient {
         _ path: String, _ settings: Spine_V1_BackupSettings = Spine_V1_BackupSettings()
     ) async throws(SpineError) -> Spine_V1_BackupStatus {
         // Empty settings encode like a `BackupRequest`.
-        guard
-            let status = try await callWhereImplemented(path, settings, Spine_V1_BackupStatus.self)
-        else { throw Self.lacksBackupService }
-        return status
+        return try await call(path, settings, Spine_V1_BackupStatus.self, repetition: .harmless)
     }
 
     /// Asks for segments that prove the archive complete up to now.
     package func settleArchive() async throws(SpineError) -> Spine_V1_BackupStatus {
         let request = Spine_V1_BackupRequest.with { $0.settles = true }
-        guard
-            let status = try await callWhereImplemented(
-                MethodPath.Backup.status, request, Spine_V1_BackupStatus.self)
-        else { throw Self.lacksBackupService }
-        return status
+        return try await call(
+            MethodPath.Backup.status, request, Spine_V1_BackupStatus.self, repetition: .harmless)
     }
 
     /// False if the resource is not at `modRevision`, which is also the result of a repeated call.
     package func reinstate(row: [UInt8], over modRevision: Int64) async throws(SpineError) -> Bool {
         var request = Spine_V1_ReinstateRequest()
         (request.row, request.expectedModRevision) = (Data(row), modRevision)
-        guard
-            let response = try await callWhereImplemented(
-                MethodPath.Backup.reinstate, request, Spine_V1_ReinstateResponse.self)
-        else { throw Self.lacksBackupService }
-        return response.written
+        return try await call(
+            MethodPath.Backup.reinstate, request, Spine_V1_ReinstateResponse.self,
+            repetition: .harmless
+        ).written
     }
 
     /// - Parameter path: one of the methods about documents.
     package func askOfDocuments<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message
     ) async throws(SpineError) -> Response {
-        guard let response = try await callWhereImplemented(path, request, Response.self) else {
-            throw SpineError(
-                code: .refused,
-                message: "no reachable endpoint knows documents: upgrade the cluster"
-            )
-        }
-        return response
+        try await call(path, request, Response.self, repetition: .harmless)
     }
 
-    private static let lacksBackupService = SpineError(
-        code: .refused, message: "no reachable endpoint has the backup service: upgrade the cluster"
-    )
-
-    /// nil if the servers have no backup service.
+    /// nil if the server is etcd.
     package func sign(manifest: [UInt8]) async throws(SpineError) -> (
         signer: String, signature: [UInt8], succession: [UInt8]
     )? {

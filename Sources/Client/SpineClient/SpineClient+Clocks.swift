@@ -11,8 +11,7 @@ public struct MemberClock: Hashable, Sendable {
 }
 
 extension SpineClient {
-    /// The clocks of the reachable members; nil when the servers do not measure clocks (etcd, or
-    /// release 0.1.0).
+    /// The clocks of the reachable members; nil if the server is etcd.
     public func clocks() async throws(SpineError) -> [MemberClock]? {
         try await callWhereImplemented(
             MethodPath.Clocks.get, Spine_V1_ClocksRequest(), Spine_V1_ClocksResponse.self

@@ -12,7 +12,7 @@ public struct SpineChange: Hashable, Sendable {
     public var isExpunge = false
     /// Set if a recovery has replayed the version from the archive.
     public var original: Original?
-    /// The transaction that wrote the version; nil from servers up to release 0.4.0.
+    /// The transaction that wrote the version.
     public var transaction: WriteTransaction?
 
     /// Group changes by it to apply each transaction whole. A single put or deletion is a transaction too.

@@ -8,7 +8,7 @@ extension SpineClient {
     static let placementInterval: Duration = .seconds(10)
 
     /// - Parameter name: empty for all.
-    /// - Returns: nil if the server is etcd, or a release without created keyspaces.
+    /// - Returns: nil if the server is etcd.
     package func keyspaces(
         named name: String = "", serializable: Bool = false, withAuditGroups: Bool = false
     )
@@ -47,37 +47,20 @@ extension SpineClient {
         var request = Spine_V1_CreateSplitKeyspaceRequest()
         (request.name, request.replicas, request.sharding) = (name, replicas, sharding)
         request.splitKeys = keys.map { Data($0) }
-        return try await changeKeyspace(
-            MethodPath.Keyspaces.createSplit, request, repetition: .harmful,
-            feature: "create a keyspace with split keys")
+        return try await call(
+            MethodPath.Keyspaces.createSplit, request, Spine_V1_KeyspacesResponse.self,
+            repetition: .harmful
+        ).keyspaces
     }
 
     package func setReplicas(of name: String, to replicas: UInt32) async throws(SpineError)
         -> [Spine_V1_KeyspaceState]
     {
         let request = Spine_V1_SetReplicasRequest.with { ($0.name, $0.replicas) = (name, replicas) }
-        return try await changeKeyspace(
-            MethodPath.Keyspaces.setReplicas, request, repetition: .harmless,
-            feature: "change a replica count")
-    }
-
-    /// - Parameter feature: for the error if the server lacks the method.
-    private func changeKeyspace(
-        _ path: String, _ request: some SwiftProtobuf.Message, repetition: Repetition,
-        feature: String
-    ) async throws(SpineError) -> [Spine_V1_KeyspaceState] {
-        do throws(SpineError) {
-            return try await call(
-                path, request, Spine_V1_KeyspacesResponse.self, repetition: repetition
-            ).keyspaces
-        } catch {
-            guard error.isUnimplemented else { throw error }
-            throw SpineError(
-                code: .refused,
-                message:
-                    "the server is too old to \(feature), which needs cluster level 3; see spinectl upgrade status"
-            )
-        }
+        return try await call(
+            MethodPath.Keyspaces.setReplicas, request, Spine_V1_KeyspacesResponse.self,
+            repetition: .harmless
+        ).keyspaces
     }
 
     /// - Returns: a response with the keyspace, if some member has not erased it yet.

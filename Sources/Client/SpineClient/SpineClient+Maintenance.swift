@@ -3,7 +3,7 @@ import WireProtocol
 
 /// `spine.v1.Members`, for `spinectl`.
 extension SpineClient {
-    /// nil if no endpoint has the service: etcd, or release 0.1.0.
+    /// nil if the server is etcd.
     package func memberStates() async throws(SpineError) -> Spine_V1_MembersResponse? {
         try await callWhereImplemented(
             MethodPath.Members.get, Spine_V1_MembersRequest(), Spine_V1_MembersResponse.self)

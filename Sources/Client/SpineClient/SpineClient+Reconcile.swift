@@ -14,14 +14,7 @@ extension SpineClient {
         var pauses = Self.reconcilePauses[...]
         while true {
             do throws(SpineError) {
-                if let response = try await callWhereImplemented(path, request, type) {
-                    return response
-                }
-                throw SpineError(
-                    code: .refused,
-                    message:
-                        "this step of a recovery needs cluster level 4, which no reachable endpoint supports: upgrade the cluster"
-                )
+                return try await call(path, request, type, repetition: .harmless)
             } catch {
                 guard error.code == .unavailable, let pause = pauses.popFirst(),
                     (try? await Task.sleep(for: pause)) != nil

@@ -149,9 +149,7 @@ extension SpineWriteOutcome {
                 wire.results.map {
                     var receipt = SpineWriteReceipt(
                         existed: $0.existed, createRevision: $0.createRevision, version: $0.version)
-                    // Servers up to 0.3.0 give only the request's revision.
-                    receipt.modRevision =
-                        $0.modRevision == 0 && $0.version > 0 ? wire.revision : $0.modRevision
+                    receipt.modRevision = $0.modRevision
                     return receipt
                 })
         }

@@ -2,7 +2,7 @@ import struct Foundation.Data
 import SwiftProtobuf
 import WireProtocol
 
-/// `spine.v1.Settings`. Servers of release 0.3.0 and earlier give a response that is not `supported`.
+/// `spine.v1.Settings`.
 extension SpineClient {
     package func clusterSettings() async throws(SpineError) -> Spine_V1_SettingsResponse {
         try await callSettings(MethodPath.Settings.get, Spine_V1_GetSettingsRequest())
@@ -28,21 +28,14 @@ extension SpineClient {
     package func loadRules(base: String) async throws(SpineError) -> Spine_V1_LoadRules {
         var request = Spine_V1_GetLoadRulesRequest()
         request.base = base
-        guard
-            let rules = try await callWhereImplemented(
-                MethodPath.Settings.getLoadRules, request, Spine_V1_LoadRules.self)
-        else {
-            throw SpineError(
-                code: .refused,
-                message: "a first load needs cluster level 4; see `spinectl upgrade status`")
-        }
-        return rules
+        return try await call(
+            MethodPath.Settings.getLoadRules, request, Spine_V1_LoadRules.self,
+            repetition: .harmless)
     }
 
     private func callSettings(_ path: String, _ request: some SwiftProtobuf.Message)
         async throws(SpineError) -> Spine_V1_SettingsResponse
     {
-        try await callWhereImplemented(path, request, Spine_V1_SettingsResponse.self)
-            ?? Spine_V1_SettingsResponse()
+        try await call(path, request, Spine_V1_SettingsResponse.self, repetition: .harmless)
     }
 }

@@ -17,13 +17,6 @@ extension SpineClient {
         }
         let session = try await openSession()
         do {
-            guard await session.crossesShards else {
-                throw SpineError(
-                    code: .refused,
-                    message:
-                        "a transaction across shards needs cluster level 4; see spinectl upgrade status"
-                )
-            }
             var (result, receipts) = try await session.transactWithReceipts {
                 try await $0.run(transaction)
             }

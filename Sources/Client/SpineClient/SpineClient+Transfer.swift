@@ -15,7 +15,7 @@ extension SpineClient {
             throw SpineError(
                 code: .refused,
                 message:
-                    "the server cannot take part in a mirror: it is an earlier release, or etcd, which can only be a source with --from-etcd"
+                    "the server cannot take part in a mirror: etcd can only be a source, with --from-etcd"
             )
         }
         guard let page = try? TransferPage(decoding: Bytes(response.encoded)) else {

@@ -34,16 +34,8 @@ extension SpineClient {
     }
 
     private func upgrade(_ path: String) async throws(SpineError) -> UpgradeStatus {
-        guard
-            let wire = try await callWhereImplemented(
-                path, Spine_V1_UpgradeRequest(), Spine_V1_UpgradeResponse.self)
-        else {
-            throw SpineError(
-                code: .refused,
-                message:
-                    "no reachable endpoint supports cluster levels: upgrade one member first, and name it as an endpoint"
-            )
-        }
+        let wire = try await call(
+            path, Spine_V1_UpgradeRequest(), Spine_V1_UpgradeResponse.self, repetition: .harmless)
         return UpgradeStatus(
             level: Int(wire.level), isHeld: wire.held,
             members: wire.members.map {

@@ -418,10 +418,9 @@ public final class SpineClient: Sendable {
         }
     }
 
-    /// An idempotent call that older members, which a rolling upgrade leaves among the endpoints, do not
-    /// implement.
+    /// An idempotent call of a method that etcd lacks.
     ///
-    /// - Returns: nil when no reachable endpoint implements it.
+    /// - Returns: nil if the server does not have the method.
     @_semantics("optimize.sil.specialize.generic.never")
     func callWhereImplemented<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type
@@ -430,15 +429,8 @@ public final class SpineClient: Sendable {
             return try await call(path, request, type, repetition: .harmless)
         } catch {
             guard error.isUnimplemented else { throw error }
+            return nil
         }
-        for index in connections.indices {
-            do throws(SpineError) {
-                return try await call(endpoint: index, path, request, type)
-            } catch {
-                guard error.isUnimplemented || error.code == .unavailable else { throw error }
-            }
-        }
-        return nil
     }
 
     func connection(_ index: Int) -> Connection { connections[index] }

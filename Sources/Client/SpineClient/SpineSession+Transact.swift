@@ -177,7 +177,7 @@ extension SpineSession {
     /// effects. Unlike `SpineClient.transact`, the commit is retried when its response is lost.
     ///
     /// In a sharded keyspace, `body` can see reads that disagree with each other. It then runs again,
-    /// whether it returns or throws. Below cluster level 4, and with etcd, a `body` that writes
+    /// whether it returns or throws. With etcd, a `body` that writes
     /// must write every key that it read, and cannot use ranges or queries.
     ///
     /// - Throws: the error of `body`, and then nothing is written. `SpineError` with

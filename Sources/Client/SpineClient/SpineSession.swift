@@ -21,7 +21,7 @@ public actor SpineSession {
     private var isClosed = false
     /// A server that knows sessions has been met: what another does not know is no fallback then.
     private var wasSeated = false
-    /// The keyspace is sharded, and its cluster commits across shards. Older servers refuse a request that says so.
+    /// The keyspace is sharded.
     private(set) var crossesShards = false
 
     /// The session as the server knows it, and which of its tokens are in use.

@@ -108,7 +108,7 @@ public struct SpineSnapshot: Sendable {
 
 extension SpineClient {
     /// Holds the keyspace's current state, with every write that has been acknowledged. Close the snapshot when you are
-    /// done, because a keyspace can have only 48. It needs cluster level 5, and permission to read the whole keyspace.
+    /// done, because a keyspace can have only 48. It needs permission to read the whole keyspace.
     ///
     /// - Parameter lifetime: 1 second to an hour, in whole seconds. It cannot be extended.
     public func openSnapshot(for lifetime: Duration = .seconds(300)) async throws(SpineError)

@@ -98,7 +98,7 @@ package struct ClusterFacts: Sendable {
     /// Given endpoints that lead to no member of this cluster, each with the reason.
     package var strayEndpoints: [(endpoint: String, reason: String)] = []
     package var zones: Fact<ZoneFacts> = .failure(Unavailable("no member responded"))
-    /// Empty up to release 0.3.0.
+    /// Empty if no member reported them.
     package var reportedBuiltInGroups: [GroupFacts] = []
     package var keyspaces: Fact<[KeyspaceFacts]> = .failure(Unavailable("no member responded"))
     package var backup: Fact<BackupFacts> = .failure(Unavailable("no member responded"))

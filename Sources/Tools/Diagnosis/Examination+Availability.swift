@@ -156,8 +156,9 @@ extension Examination {
     mutating func checkVersions() {
         var names: [Double: [String]] = [:]
         for (member, metrics) in scrapedMembers() {
-            // Release 0.1.0 has no such metric, and supports level 1.
-            let level = member.supportedLevel ?? metrics.value("spine_cluster_level_supported") ?? 1
+            guard
+                let level = member.supportedLevel ?? metrics.value("spine_cluster_level_supported")
+            else { continue }
             names[level, default: []].append(member.name)
         }
         let mixed = names.sorted { $0.key < $1.key }.map {

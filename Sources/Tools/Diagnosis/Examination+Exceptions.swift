@@ -1,4 +1,4 @@
-/// The lists of prescriptions that need somebody's attention. Release 0.4.0 has none of these metrics.
+/// The lists of prescriptions that need somebody's attention.
 extension Examination {
     private static let exceptionLagSecondsMax = 300.0
 

@@ -1,5 +1,5 @@
 /// Each member's read pool and apply threads (docs/operations/overload.md, "Threads"). The shares are those of the alert
-/// `SpinePoolSaturated`. Releases up to 0.3.0 lack the metrics, and are left out.
+/// `SpinePoolSaturated`.
 extension Examination {
     /// Of the time between the two scrapes.
     static let readSaturationShareMax = 0.5

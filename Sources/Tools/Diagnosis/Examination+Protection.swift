@@ -91,12 +91,12 @@ extension Examination {
             report(
                 .warning, nil,
                 "a signing key that was readable before authentication is still in use",
-                action: "Finish the upgrade: it is rotated at cluster level 3.", .rotate)
+                action: "The leader rotates it by itself. If this stays, see the leader's log.",
+                .rotate)
         }
         checkAccess()
     }
 
-    /// Releases without the policy do not export its metric.
     private mutating func checkRecordPolicy() {
         let isCounting = facts.scrapes.contains {
             $0.value("spine_auth_enabled") == 1

@@ -1,5 +1,4 @@
 /// The stored settings, custom search parameters, the directory, and the keyspaces that a restore has left out.
-/// Earlier releases lack the metrics.
 extension Examination {
     mutating func checkSettings() {
         var (used, reported) = ([String: Set<String>](), Set<String>())

@@ -1,4 +1,4 @@
-/// The verification of prescribers' signatures. Release 0.3.0 has none of these metrics.
+/// The verification of prescribers' signatures.
 extension Examination {
     /// Lists are often issued daily, so an earlier warning would never clear.
     private static let revocationWarningSeconds = 3_600.0

@@ -9,13 +9,13 @@ struct BundleIDs {
     /// The stored versions of `Type/id`; none if it is missing or cannot be read.
     typealias Versions = (_ name: String) throws -> [JSONValue]
 
-    private let entries: [JSONValue]
+    let entries: [JSONValue]
     /// The entries that need an id.
-    private let created: [Int]
+    let created: [Int]
     /// For each entry, the entries that its links name, by the link's text.
-    private var targets: [[String: Int]] = []
+    private(set) var targets: [[String: Int]] = []
     /// The links that name an entry by the id that it was sent with.
-    private var aliased: [Set<String>] = []
+    private(set) var aliased: [Set<String>] = []
     private(set) var ids: [Int: String] = [:]
 
     init(_ entries: [JSONValue], created: [Int], versions: Versions) throws {
@@ -23,38 +23,7 @@ struct BundleIDs {
         self.created = created
         try findTargets()
         ids = numbered(try hashes())
-        // Release 0.2.0 hashed the fullUrl, or else the content. A bundle that it imported keeps those ids.
-        let earlier = numbered(
-            try Dictionary(
-                uniqueKeysWithValues: created.map {
-                    ($0, try (entries[$0]["fullUrl"] ?? resource($0)).derivedID())
-                }))
-        let changed = created.filter { earlier[$0] != ids[$0] }
-        guard let probe = changed.first(where: { type($0) == "Patient" }) ?? changed.first else {
-            return
-        }
-        let stored = try versions("\(type(probe))/\(earlier[probe] ?? "")")
-        if stored.contains(where: { isImport($0, of: probe, under: earlier) }) { ids = earlier }
-    }
-
-    /// Whether a stored resource is the entry, with its links leading where they would under these ids. An equal resource
-    /// about someone else is not.
-    private func isImport(_ stored: JSONValue, of index: Int, under ids: [Int: String]) -> Bool {
-        guard Self.content(stored) == Self.content(resource(index)) else { return false }
-        let links = Set(
-            ReferenceResolver.links(in: stored).map { ReferenceResolver.unversioned($0.text) })
-        return ReferenceResolver.links(in: resource(index)).allSatisfy { link in
-            guard let target = targets[index][link.text] else {
-                // The server has replaced a conditional reference.
-                return link.text.contains("?")
-                    || links.contains(ReferenceResolver.unversioned(link.text))
-            }
-            if let id = ids[target] { return links.contains("\(type(target))/\(id)") }
-            // Only the server knows the id of an entry that is found by criteria.
-            let id = resource(target)["id"]?.string ?? ""
-            return criteria(target) != nil && !aliased[index].contains(link.text)
-                || links.contains("\(type(target))/\(id)") && !isPost(target)
-        }
+        ids = try earlierIDs(versions: versions) ?? ids
     }
 
     /// The entry's resource with its new id, and with the links by sent ids replaced.
@@ -79,11 +48,11 @@ struct BundleIDs {
         return isAlone && isPost(index) ? json.setting("id", to: nil) : json
     }
 
-    private func resource(_ index: Int) -> JSONValue { entries[index]["resource"] ?? .null }
-    private func type(_ index: Int) -> String { resource(index)["resourceType"]?.string ?? "" }
-    private func isPost(_ index: Int) -> Bool { entries[index]["request"]?["method"] == "POST" }
+    func resource(_ index: Int) -> JSONValue { entries[index]["resource"] ?? .null }
+    func type(_ index: Int) -> String { resource(index)["resourceType"]?.string ?? "" }
+    func isPost(_ index: Int) -> Bool { entries[index]["request"]?["method"] == "POST" }
 
-    private func criteria(_ index: Int) -> Substring? {
+    func criteria(_ index: Int) -> Substring? {
         let request = entries[index]["request"]
         let url = request?["url"]?.string ?? ""
         let text = request?["ifNoneExist"]?.string ?? (url.contains("?") ? url : nil)
@@ -167,7 +136,7 @@ struct BundleIDs {
     }
 
     /// Equal POST entries without a fullUrl stay distinct resources.
-    private func numbered(_ hashes: [Int: String]) -> [Int: String] {
+    func numbered(_ hashes: [Int: String]) -> [Int: String] {
         var (ids, seen) = (hashes, [String: Int]())
         for index in created where entries[index]["fullUrl"] == nil && isPost(index) {
             guard let hash = hashes[index] else { continue }
@@ -178,7 +147,7 @@ struct BundleIDs {
     }
 
     /// A resource without the parts that the server sets or rewrites.
-    private static func content(_ json: JSONValue) -> JSONValue {
+    static func content(_ json: JSONValue) -> JSONValue {
         switch json {
         case .array(let items): return .array(items.map(content))
         case .object(let object):

@@ -85,7 +85,6 @@ extension Servers {
             "csv": .string(file.text), "replace": .bool(replaces), "dryRun": .bool(isDryRun),
         ]
         body = body.with("complete", isComplete.map(JSONValue.bool))
-        // Release 0.4.0 refuses the option even if it is false.
         if allowsOlder { body = body.with("allowOlder", JSONValue.bool(true)) }
         do {
             return try callDirectory(.POST, body: body.serialized(), DirectoryListSummary.self)

@@ -62,7 +62,7 @@ package final class Importer: Sendable {
                     notify(
                         Notice(
                             .warning, origin,
-                            "the token may not read histories, so bundles that release 0.2.0 imported are not recognised, and are stored again"
+                            "the token may not read histories, so bundles that were imported under an earlier scheme of ids are not recognised, and are stored again"
                         ))
                 }
                 hasWarned = true

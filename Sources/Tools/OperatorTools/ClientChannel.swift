@@ -49,7 +49,7 @@ struct ClientChannel: MemberChannel {
         throw Unavailable("it belongs to another cluster, \(String(found, radix: 16))")
     }
 
-    /// The one request that needs no user; nil from release 0.1.0.
+    /// The one request that needs no user; nil from etcd 3.4.
     ///
     /// A member that has not yet noticed the loss of its leader waits for it, and responds to the
     /// next attempt.

@@ -3,19 +3,15 @@ import MultiRaft
 import WireProtocol
 
 extension ReplicaHealth {
-    /// - Parameter wire: empty up to release 0.3.0. A state of a later release does not count as healthy.
-    fileprivate init(_ wire: String, isReachable: Bool = false, isQuarantined: Bool = false) {
-        let fallback: Self =
-            !wire.isEmpty || !isReachable ? .unreachable : isQuarantined ? .quarantined : .healthy
-        self = Self(rawValue: wire) ?? fallback
-    }
+    /// A state of a later release does not count as healthy.
+    fileprivate init(_ wire: String) { self = Self(rawValue: wire) ?? .unreachable }
 }
 
 extension Spine_V1_MemberState {
     package var voter: GroupFacts.Voter {
         GroupFacts.Voter(
             name.isEmpty ? String(id, radix: 16) : name, zone: zone,
-            ReplicaHealth(health, isReachable: reachable))
+            ReplicaHealth(health))
     }
 
     /// nil if it is healthy or unreachable.
@@ -28,12 +24,12 @@ extension Spine_V1_KeyspaceReplica {
     package var voter: GroupFacts.Voter {
         GroupFacts.Voter(
             memberName.isEmpty ? String(memberID, radix: 16) : memberName, zone: zone,
-            ReplicaHealth(health, isReachable: reachable, isQuarantined: quarantined))
+            ReplicaHealth(health))
     }
 }
 
 extension Spine_V1_MembersResponse {
-    /// The server's own answer. Empty up to release 0.3.0.
+    /// The server's own answer.
     package var groupFacts: [GroupFacts] {
         func voter(_ id: UInt64, _ health: String = "") -> GroupFacts.Voter {
             let member = members.first { $0.id == id }?.voter
@@ -52,7 +48,6 @@ extension Spine_V1_MembersResponse {
         }
     }
 
-    /// nil up to release 0.3.0.
     package var healingFacts: HealingFacts? {
         guard hasHealing else { return nil }
         var facts = HealingFacts()
@@ -77,7 +72,7 @@ extension [Spine_V1_KeyspaceState] {
 }
 
 extension GroupFacts {
-    /// From the list of keyspaces, which servers up to release 0.3.0 have too.
+    /// From the list of keyspaces.
     package init(_ wire: Spine_V1_KeyspaceState, zonesMin: Int?) {
         self.init(
             wire.name, voters: wire.replicas.filter { $0.state == .serving }.map(\.voter),

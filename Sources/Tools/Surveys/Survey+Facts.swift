@@ -8,7 +8,7 @@ extension Survey {
         var facts = ClusterFacts(now: time.timeIntervalSince1970)
         let upgrade: Fact<Spine_V1_UpgradeResponse> = first { $0.upgrade }
         let levels: [Spine_V1_UpgradeMember] = upgrade.value?.members ?? []
-        let states = memberStates
+        let states = first(\.states).value
         facts.members = members.map { member in
             var facts = member.facts
             facts.health = states?.members.first { $0.id == member.listed.id }?.voter.health
@@ -36,13 +36,6 @@ extension Survey {
                 KeyspaceFacts($0, reported[$0.name] ?? GroupFacts($0, zonesMin: zonesMin))
             }
         }
-        // Release 0.1.0 has neither the list, nor created keyspaces, nor this metric.
-        let scrapes = facts.members.compactMap(\.metrics.value)
-        if facts.keyspaces.value == nil, !scrapes.isEmpty,
-            scrapes.allSatisfy({ $0.value("spine_cluster_level") ?? 1 < 2 })
-        {
-            facts.keyspaces = .success([])
-        }
         facts.zones = first(\.zones).map { wire in
             var zones = ZoneFacts()
             for member in wire.members { zones.zones[member.id] = member.zone }
@@ -62,12 +55,6 @@ extension Survey {
     private var responders: [MemberDetails] {
         let all = members.compactMap(\.details.value)
         return all.filter(\.reachesQuorum) + all.filter { !$0.reachesQuorum }
-    }
-
-    /// During an upgrade, from a member that reports health, unless only older ones reach a quorum.
-    private var memberStates: Spine_V1_MembersResponse? {
-        responders.filter(\.reachesQuorum).compactMap(\.states.value).first { !$0.groups.isEmpty }
-            ?? first(\.states).value
     }
 
     private func first<Value>(_ fact: (MemberDetails) -> Fact<Value>) -> Fact<Value> {

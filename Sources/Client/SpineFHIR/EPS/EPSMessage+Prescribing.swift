@@ -23,7 +23,7 @@ extension EPSMessage where Reply == EPSReceipt {
 
 extension EPSMessage where Reply == EPSCancellation {
     /// Cancels one item. Look at the reply: an item that a pharmacy holds is only marked for cancellation. If the order has
-    /// not arrived, sending it throws with the service code `R-0008`, and from cluster level 5 it applies when the order does.
+    /// not arrived, sending it throws with the service code `R-0008`, and it applies when the order does.
     ///
     /// - Parameter reason: a code of `medicationrequest-status-reason`, such as `0001` for a prescribing error.
     public static func cancel(

@@ -271,20 +271,13 @@ extension AuditCommand {
                 if isNumber { $0.nhsNumber = number } else { $0.id = given }
                 ($0.base, $0.withRecords) = (base?.name ?? "", withKeys)
             }
-            let found: Spine_V1_FindPatientsResponse? = try await source.access.connection.run(
+            let found: Spine_V1_FindPatientsResponse = try await source.access.connection.run(
                 keyspace: "default"
             ) {
                 try await $0.findPatients(request)
             }
-            if found?.followsMerges != true {
-                subject.warnings = [
-                    "this release of the server cannot find all of a patient's records; \(advice)"
-                ]
-            }
-            if let found, isNumber || found.followsMerges {
-                subject.add(found)
-                subject.everywhere.formUnion(found.nhsNumbers)
-            }
+            subject.add(found)
+            subject.everywhere.formUnion(found.nhsNumbers)
             return subject
         }
 

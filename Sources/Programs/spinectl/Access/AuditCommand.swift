@@ -158,16 +158,6 @@ struct AuditCommand: AsyncParsableCommand {
             request.keepBytes = keepBytes ?? 0
             if let groups { request.groups = groups }
             if let durable { request.durable = durable }
-            if groups ?? 0 > 0 || durable == true {
-                // Release 0.2.0 would ignore these fields.
-                let isKnown: Bool = try await access.connection.run(keyspace: "default") {
-                    try await $0.knowsAuditGroups()
-                }
-                guard isKnown else {
-                    throw refusal(
-                        "--groups and --durable need cluster level 3; see spinectl upgrade status")
-                }
-            }
             if let level {
                 request.keyspace = access.connection.keyspace
                 (request.reads, request.writes) = (

@@ -34,13 +34,13 @@ struct OrganisationNameOptions: ParsableArguments {
         { ServiceGrant.isOrganisation($0) }
         var names = given ?? [:]
         if given == nil, source.repository == nil, !codes.isEmpty {
-            // An earlier release ignores the codes, and finds no base of this name to search.
             let request = Spine_V1_FindPatientsRequest.with {
+                // No base has this name, so no patient is looked up.
                 ($0.organisations, $0.base) = (codes.sorted(), "-")
             }
             do {
                 names = try await source.access.connection.run(keyspace: "default") {
-                    try await $0.findPatients(request)?.organisationNames ?? [:]
+                    try await $0.findPatients(request).organisationNames
                 }
             } catch {
                 complain("warning: the names of organisations could not be looked up")

@@ -31,11 +31,7 @@ struct CapacityCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.run(keyspace: "default") { client in
-            guard let response = try await client.capacity(targetPercent: UInt32(target ?? 0))
-            else {
-                throw refusal(
-                    "the server does not measure its capacity; see spinectl upgrade status")
-            }
+            let response = try await client.capacity(targetPercent: UInt32(target ?? 0))
             let report = CapacityReport(response, try tariff.tariff(for: response.members))
             guard output.output == .table else {
                 return try output.print(columns: [], rows: [], json: report, inSnakeCase: true)

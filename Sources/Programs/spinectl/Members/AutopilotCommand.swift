@@ -81,7 +81,7 @@ struct AutopilotCommand: AsyncParsableCommand {
         var voters: [Voter]
         /// The health of each member, voter or not, that is sick or unreachable.
         var unhealthy: [String: String]
-        /// Only from `status`, and absent up to release 0.3.0.
+        /// Only from `status`.
         var healing: HealingFacts?
     }
 
@@ -119,7 +119,7 @@ struct AutopilotCommand: AsyncParsableCommand {
         let summary =
             seconds == 0
             ? "autopilot is off"
-            : "autopilot replaces a voter that is unreachable\(states.groups.isEmpty ? "" : " or sick") for \(TimeSpan(duration: .seconds(seconds)))"
+            : "autopilot replaces a voter that is unreachable or sick for \(TimeSpan(duration: .seconds(seconds)))"
         let rows = voters.map { voter in
             [
                 voter.id, voter.name, voter.zone,

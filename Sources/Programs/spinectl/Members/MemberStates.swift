@@ -6,7 +6,7 @@ import WireProtocol
 extension SpineClient {
     func requireMemberStates() async throws -> Spine_V1_MembersResponse {
         guard let states = try await memberStates() else {
-            throw refusal("no reachable endpoint supports this command: upgrade the cluster first")
+            throw refusal("the endpoint is not a Spine member; check --endpoints")
         }
         return states
     }

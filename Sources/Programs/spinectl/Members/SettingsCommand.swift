@@ -28,14 +28,6 @@ struct SettingsCommand: AsyncParsableCommand {
     }
 
     static func print(_ response: Spine_V1_SettingsResponse, _ output: OutputOptions) throws {
-        guard !response.settings.isEmpty else {
-            throw SpineError(
-                code: .refused,
-                message: "no reachable endpoint has stored settings: upgrade the cluster")
-        }
-        if !response.supported {
-            complain("these are one member's values; they are stored from cluster level 4")
-        }
         let settings: [Report.Setting] = response.settings.map {
             Report.Setting(
                 name: $0.name, value: $0.value, stored: $0.stored,

@@ -34,18 +34,9 @@ struct ZoneTable {
     static func read(_ zones: ClusterZones, _ client: SpineClient) async -> ZoneTable {
         do {
             let states = try await client.memberStates()
-            var groups = states?.groupFacts ?? []
-            if groups.isEmpty,
-                let keyspaces = try await client.keyspaces(
-                    serializable: true, withAuditGroups: true)
-            {
-                groups = keyspaces.liveGroups.map {
-                    GroupFacts($0, zonesMin: zones.isOverridden ? 1 : zones.wanted)
-                }
-            }
             return ZoneTable(
                 zones, reachable: states?.members.filter(\.reachable).map(\.id) ?? [],
-                groups: groups)
+                groups: states?.groupFacts ?? [])
         } catch {
             complain("warning: only the voters were checked: \(error.message)")
             return ZoneTable(zones, reachable: [], groups: [])
