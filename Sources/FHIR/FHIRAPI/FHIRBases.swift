@@ -313,7 +313,7 @@ package final class FHIRBases: FHIRBaseDirectory {
                 isServed: isServed),
             gatekeeper: AccessGatekeeper(
                 access: access, verifier: verifier, keyspace: keyspace.whole),
-            caches: FHIRCaches())
+            caches: FHIRCaches(hasIndexer: true))
         if keyspace.isShard {
             guard let whole = partitionedBase(keyspace.whole)?.partitioned else { return nil }
             (base.partitioned, base.partition) = (

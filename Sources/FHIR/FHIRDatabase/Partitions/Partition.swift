@@ -6,6 +6,7 @@ import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
+import Synchronization
 
 /// This member's replica of one partition, for one caller. A plain base is its own only partition.
 package struct Partition: Sendable {
@@ -131,6 +132,7 @@ package struct Partition: Sendable {
         _ txn: TxnRequest, guards given: [DerivedGuard], filings: [Bytes: Filing],
         _ submit: (TransactionPart) async throws(FHIRFailure) -> Result
     ) async throws(FHIRFailure) -> Result {
+        if caches.awaitsIndex.load(ordering: .relaxed) { try await awaitFirstIndex() }
         var guards = given
         if !guards.isEmpty, !db.router.hasWholeViews {
             guards = try await withReader(linearizable: false) {
@@ -166,6 +168,30 @@ package struct Partition: Sendable {
         } catch  where error.status == 413 {
             // The resources may fit into a log entry without their terms. The indexer then adds those.
             return try await send([])
+        }
+    }
+
+    /// A new group takes its first write with a complete, empty index. Writers would otherwise outrun the leader's first
+    /// pass, and searches would be refused until they paused. A pass of more than one step is not awaited.
+    private func awaitFirstIndex() async throws(FHIRFailure) {
+        let deadline: ContinuousClock.Instant = .now + .seconds(10)
+        while true {
+            let status: RecordServiceStatus = records.status
+            let waits: Bool = try await withReader(linearizable: false) { reader in
+                let view = try caches.makeView(
+                    reader, at: nil, limits: db.limits.search, zone: db.settings.zone)
+                let limit: Int = Reindexing.recordsMax
+                return (
+                    try !view.isIndexed && reader.keys(in: .everything, limit: limit).count < limit,
+                    0
+                )
+            }
+            guard waits else { return caches.awaitsIndex.store(false, ordering: .relaxed) }
+            guard .now < deadline, !Task.isCancelled else {
+                throw FHIRFailure(
+                    .unavailable(reason: "the leader has not created the search index yet"))
+            }
+            await records.wait(whileStatusIs: status, until: deadline)
         }
     }
 

@@ -25,7 +25,11 @@ package final class FHIRCaches: Sendable {
     private let held = Atomic(false)
     private let settled = Atomic<Int64>(0)
 
-    package init() {}
+    /// Until a write has found that the group needs no more waiting for its first index.
+    let awaitsIndex: Atomic<Bool>
+
+    /// - Parameter hasIndexer: a `FHIRIndexer` runs for the group, so the first writes wait for it.
+    package init(hasIndexer: Bool = false) { awaitsIndex = Atomic(hasIndexer) }
 
     /// Whether the group had recovery holds when that was last checked.
     var hasHolds: Bool { held.load(ordering: .relaxed) }
