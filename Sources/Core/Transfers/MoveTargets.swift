@@ -52,7 +52,7 @@ struct MoveTargets {
     func checkOrigin(sourceIsFenced: Bool) throws {
         for (target, cursor) in zip(all, cursors)
         where target.state.sequence > 0 || target.point.revision != .initial {
-            // It is open, or release 0.3.0 has filled it.
+            // It is open, or its cursor names no run (docs/formats/transfer.md).
             let isOffline: Bool =
                 (cursor?.origin ?? origin) == origin
                 && (sourceIsFenced || target.state.phase == .loading && target.versions == 0)
@@ -73,7 +73,7 @@ struct MoveTargets {
         } else {
             (copy.revision, copy.floor) = (source.revision, source.floor)
             verified.revision = source.revision
-            // Release 0.3.0 keeps the key of each partition's last row.
+            // A cursor with one leg has the key of its partition's last row.
             let reached: [Bytes] = all.indices.filter { all[$0].state.phase != .following }.map {
                 cursors[$0]?.legs[0].nextKey ?? []
             }

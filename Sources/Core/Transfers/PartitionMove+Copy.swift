@@ -70,7 +70,7 @@ extension PartitionMove {
         _ keys: [[RecordVersion]], held: [Bytes: [Int: VersionPosition]], unfinished: Bytes?
     ) throws -> [[RecordVersion]] {
         var batches: [[RecordVersion]] = targets.all.map { _ in [] }
-        // Release 0.3.0 may have completed some.
+        // An earlier run may have completed some.
         let loading = targets.all.indices.filter { targets.all[$0].state.phase == .loading }
         for versions in keys where MovedKey(versions[0].key) != .export {
             let key = versions[0].key

@@ -30,19 +30,16 @@ package struct PartitionMove {
     let source: any TransferParty
     var targets: MoveTargets
     let place: Place
-    private let isOnline: Bool
     private let observe: (Event) throws -> Void
     private var events = 0
 
-    /// - Parameters:
-    ///   - run: random; it tells this run's commands from another's.
-    ///   - isOnline: needs cluster level 4. Otherwise the source is fenced first.
+    /// - Parameter run: random; it tells this run's commands from another's.
     package init(
         _ source: any TransferParty, named name: String, into base: String,
-        _ parties: [any TransferParty], run: UInt64, isOnline: Bool, batchBytes: Int = 1 << 20,
+        _ parties: [any TransferParty], run: UInt64, batchBytes: Int = 1 << 20,
         place: @escaping Place, observe: @escaping (Event) throws -> Void
     ) throws {
-        (self.source, self.place, self.isOnline, self.observe) = (source, place, isOnline, observe)
+        (self.source, self.place, self.observe) = (source, place, observe)
         targets = try MoveTargets(
             parties, id: Self.id(base), origin: "keyspace \(name)", run: run, batchBytes: batchBytes
         )
@@ -78,7 +75,6 @@ package struct PartitionMove {
         try targets.checkOrigin(sourceIsFenced: wasFenced)
         try accepted()
         if !targets.hasOpened {
-            if !isOnline { try fence() }
             let status = try source.read(.status)
             try targets.takeOver(from: status)
             guard status.floor <= max(targets.copy.floor, .initial) else {
@@ -87,7 +83,7 @@ package struct PartitionMove {
             try hold()
             try copyVersions()
             try verifyVersions()
-            if isOnline, !wasFenced { try approach() }
+            if !wasFenced { try approach() }
             try fence()
             try verifyChanges()
         }
@@ -95,7 +91,7 @@ package struct PartitionMove {
         try open(after: last)
         source.releaseHold(Transfer.holdName(targets.id))
         guard wasFenced else { return targets.versions }
-        // An open partition has no cursor, and release 0.3.0 counted other rows too.
+        // An open partition has no cursor, so the source is counted.
         return try MovedKey.counted.reduce(0) {
             try $0 + source.digest(of: $1, .init(revision: last.revision, floor: last.floor)).count
         }
@@ -140,8 +136,8 @@ package struct PartitionMove {
         guard last.state.phase == .fenced,
             targets.hasOpened || last.revision == targets.verified.revision
         else { throw TransferFailure("the old base serves again; run this command again") }
-        var isIndexed = try isOnline && targets.areIndexed()
-        for _ in 0..<Self.fencedWaitsMax where isOnline && !isIndexed && !targets.hasOpened {
+        var isIndexed = try targets.areIndexed()
+        for _ in 0..<Self.fencedWaitsMax where !isIndexed && !targets.hasOpened {
             try observe(.awaitingIndex)
             isIndexed = try targets.areIndexed()
         }

@@ -66,10 +66,9 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                 }
                 // Before anything is created.
                 let state = try await offload { try PartitionMove.check(source, into: into) }
-                let isOnline = try await hasLevelFour(client)
                 var map = try ShardMap(
                     newBase: into, partitions: partitions, replicas: replicas ?? 3)
-                map.movedFrom = isOnline ? KeyspaceID(name: name) : nil
+                map.movedFrom = KeyspaceID(name: name)
                 if let existing {
                     guard existing.shards.count == partitions,
                         existing.replicasWanted == replicas ?? existing.replicasWanted
@@ -84,36 +83,18 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                         into, replicas: replicas ?? 3, shardMap: map.encoded)
                 }
                 try await copyAuditing(client)
-                if state.phase == .serving || !isOnline { warn(isOnline: isOnline) }
+                if state.phase == .serving { warn() }
                 try await move(
-                    client, to: map.groups, isOnline: isOnline,
-                    lacksName: isOnline && existing?.movedFrom ?? name != name)
+                    client, to: map.groups, lacksName: existing?.movedFrom ?? name != name)
             } catch let failure as TransferFailure {
                 throw OperatorError(failure.description)
             }
         }
     }
 
-    /// A new cluster reaches its level moments after its first election.
-    private func hasLevelFour(_ client: SpineClient) async throws -> Bool {
-        for _ in 0..<100 {
-            let status = try await client.upgradeStatus()
-            if status.level >= 4 { return true }
-            if status.isHeld || status.members.contains(where: { $0.supportedLevel ?? 4 < 4 }) {
-                break
-            }
-            try await Task.sleep(for: .milliseconds(100))
-        }
-        return false
-    }
-
-    private func warn(isOnline: Bool) {
+    private func warn() {
         complain(
             "once \(name) closes, its open exports end, and requests to its URL fail, also for an attachment's URL in a stored resource or NRL pointer. Point clients, proxies and the NHS's APIs (spinectl settings set) at \(into) then"
-        )
-        guard !isOnline else { return }
-        complain(
-            "warning: below cluster level 4 (spinectl upgrade status), neither base serves during the move, and resources that are linked by the absolute URL of \(name) LEAVE THEIR PATIENTS' RECORDS. To bring them back, keep \(name), and run this command again at level 4"
         )
     }
 
@@ -161,7 +142,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
 
     /// - Parameter lacksName: the new base was created without `ShardMap.movedFrom`.
     private func move(
-        _ client: SpineClient, to groups: [KeyspaceID], isOnline: Bool, lacksName: Bool
+        _ client: SpineClient, to groups: [KeyspaceID], lacksName: Bool
     ) async throws {
         let source = SpineParty(client, isSource: true)
         try await connection.run(keyspaces: groups[...]) { clients in
@@ -172,7 +153,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
             let versions = try await offload {
                 var move = try PartitionMove(
                     source, named: name, into: into, targets, run: .random(in: 0 ... .max),
-                    isOnline: isOnline, place: layout.destination, observe: observer(client))
+                    place: layout.destination, observe: observer(client))
                 return try move.run {
                     guard lacksName else { return }
                     _ = try waitFor { try await client.reshard(into, .movedFrom(name)) }

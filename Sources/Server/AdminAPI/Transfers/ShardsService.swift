@@ -54,11 +54,6 @@ package struct ShardsService: StoreService {
 
     private func doubts(of name: String, _ call: ServiceCall) async throws -> KeyspaceDoubts {
         let map = try await map(named: name, call.context(.system))
-        guard await store.awaitLevel(.five, call.context(.system)) else {
-            throw EtcdError.precondition(
-                "listing and settling transactions in doubt needs cluster level 5; see spinectl upgrade status"
-            )
-        }
         return KeyspaceDoubts(map: map, groups: groups(map), now: store.clockMicroseconds) {
             [store] in
             store.availability(of: map.keyspace.shard($0))?.hasMajority != false
@@ -153,7 +148,6 @@ package struct ShardsService: StoreService {
         guard map.isPartitionedBase, next.movedFrom?.isFHIR == true else {
             throw EtcdError.malformed("only a FHIR base is moved, and into a partitioned one")
         }
-        guard store.clusterLevel >= .four else { throw EtcdError.movedBaseNeedsLevel }
         if let known = map.movedFrom, known.name != name {
             throw EtcdError.precondition("\(map.keyspace) was made for the records of \(known)")
         }

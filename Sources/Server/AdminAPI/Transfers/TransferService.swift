@@ -55,8 +55,6 @@ package struct TransferService: StoreService {
                     context, call)
             case .apply(let command):
                 Task { [context] in
-                    // A new cluster reaches the level moments after its first election.
-                    _ = await store.awaitLevel(.two, context)
                     var command: TransferCommand = command
                     // Release 0.5.0 cannot apply `discard`, and opens the emptied target instead.
                     if command.step == .abandon || command.step == .discard {

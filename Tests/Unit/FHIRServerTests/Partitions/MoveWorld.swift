@@ -50,14 +50,14 @@ final class MoveWorld {
 
     /// Runs the move until a run meets no fault.
     @discardableResult func move(
-        isOnline: Bool = true, observe: @escaping (PartitionMove.Event) throws -> Void
+        observe: @escaping (PartitionMove.Event) throws -> Void
     ) throws -> UInt64 {
         for run: UInt64 in 0..<1_000 {
             rowsReadWhileFenced = 0
             do {
                 var move = try PartitionMove(
                     party(source), named: "fhir-old", into: "fhir", targets.map(party), run: run,
-                    isOnline: isOnline, batchBytes: 300,
+                    batchBytes: 300,
                     place: PartitionLayout(count: targets.count).destination, observe: observe)
                 return try move.run()
             } catch is Lost {

@@ -29,7 +29,7 @@ import Transfers
             writes += 1
             try world.write()
         }
-        try world.expectMoved(world.move(isOnline: seed != 0, observe: world.index))
+        try world.expectMoved(world.move(observe: world.index))
     }
 
     /// The first run stands for one whose fence awaits an approval.
@@ -134,7 +134,7 @@ import Transfers
             try world.targets[index].apply(.transfer(command), nil)
         }
         world.faultOneIn = 60
-        try world.expectMoved(world.move(isOnline: commands % 2 == 0, observe: world.index))
+        try world.expectMoved(world.move(observe: world.index))
     }
 
     @Test func referencesByTheOldURLStayLocal() async throws {
