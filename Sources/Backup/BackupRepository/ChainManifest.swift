@@ -70,7 +70,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         package var documents: ArchivedDocuments?
         /// nil for a built-in keyspace.
         package var created: KeyspaceCreation?
-        /// A shard's `ShardMap.identity`. Release 0.2.0 does not write it.
+        /// A shard's `ShardMap.identity`. A manifest need not state it.
         package var shardOf: String?
         /// Only in the first segment with a shard: the shards that had its keys. Empty if its keyspace is new.
         package var ancestors: [Ancestor]?
@@ -104,7 +104,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     }
 
     package var format = Manifest.format
-    package var formatVersion = 2
+    package var formatVersion = 5
     package var kind: Kind
     package var origin: Origin
     package var sequence: UInt64 = 0
@@ -134,7 +134,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     /// Of a segment: each sharded keyspace's split size, by `ShardMap.identity`. It changes without new shards.
     package var splitBytes: [String: UInt64]?
     /// By `ShardMap.identity`: the backups up to here have every version of the keyspace up to this time, and that includes
-    /// each write acknowledged before `covered`. nil below cluster level 4, and without shards.
+    /// each write acknowledged before `covered`. nil without shards, or if the manifest states none.
     package var moments: [String: UTCTime]?
     /// Of a segment: the backups up to here have every version with a timestamp up to this one, however late it commits,
     /// except in the groups that state their own `covered`. Release 0.5.0 does not write it.

@@ -49,10 +49,8 @@ package struct ManifestBuilder: Sendable {
     package var splitBytes: [String: UInt64] = [:]
     /// Of each group of a segment that is not behind.
     private var settledParts: [UTCTime?] = []
-    /// From level 4, a segment stores its unchanged groups compactly.
-    package var clusterLevel = ClusterLevel.three
-    /// Fewer unchanged groups stay readable, since they take only about 3 KB.
-    package var unchangedMin = 8
+    /// False for a point whose source has not tried to bring its shards to one moment.
+    private var statesMoments: Bool
     private var users: (summary: ArchivedPolicy.Summary, encoded: Bytes?)?
 
     package init(
@@ -62,6 +60,7 @@ package struct ManifestBuilder: Sendable {
         self.policy = policy
         self.kind = kind
         self.origin = origin
+        statesMoments = origin == .scheduled
         keepUntil = policy.keepUntil(kind, from: now)
         writer = PartWriter(
             kind, origin: origin, store: store, policy: policy, now: now, packBytes: packBytes)
@@ -144,7 +143,7 @@ package struct ManifestBuilder: Sendable {
 
     /// For the parts that `begin` has added.
     package mutating func state(_ moments: [String: UTCTime?]) {
-        if !moments.isEmpty { clusterLevel = .four }
+        if !moments.isEmpty { statesMoments = true }
         for index in parts.indices {
             parts[index].moment = parts[index].keyspace.shardOf.flatMap { moments[$0] ?? nil }
         }
@@ -153,7 +152,7 @@ package struct ManifestBuilder: Sendable {
     /// Of the keyspaces whose shards have all reached the same one.
     private var moments: [String: UTCTime]? {
         let shards = parts.compactMap { part in part.keyspace.shardOf.map { ($0, part.moment) } }
-        guard clusterLevel >= .four, !shards.isEmpty else { return nil }
+        guard statesMoments, !shards.isEmpty else { return nil }
         return Dictionary(shards) { $0 == $1 ? $0 : nil }.compactMapValues(\.self)
     }
 
@@ -175,26 +174,21 @@ package struct ManifestBuilder: Sendable {
             keyspaces[index].stateDigest = try sealed.commitment(
                 index, rowCount: keyspaces[index].rowCount)
         }
-        var version = base != nil || keyspaces.contains(where: \.needsVersion3) ? 3 : 2
         let unchanged = keyspaces.indices.filter { keyspaces[$0].isUnchanged }
-        if kind == .segment, clusterLevel >= .four, unchanged.count >= unchangedMin,
+        if kind == .segment, unchanged.count >= UnchangedGroups.countMin,
             let latest = unchanged.map({ keyspaces[$0].lastWrite }).max()
         {
-            version = 4
             // It is only an upper bound, and each distinct time would need a template.
             for index in unchanged { keyspaces[index].lastWrite = latest }
         }
-        // An older `prune` would take the packs of documents for orphans.
-        if keyspaces.contains(where: { $0.documents != nil }) { version = 5 }
         return ChainManifest(
-            formatVersion: version,
             kind: kind, origin: origin, base: base, clusterId: "\(cluster)", created: now,
             covered: covered ?? keyspaces.map(\.lastWrite).max() ?? now, keepUntil: keepUntil,
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,
             policy: users?.summary, settings: settings.isEmpty ? nil : settings,
             splitBytes: splitBytes.isEmpty ? nil : splitBytes, moments: moments,
             settled: settled(cut: covered),
-            sealed: try sealed.sealed(to: policy.recipients, inRuns: version >= 4))
+            sealed: try sealed.sealed(to: policy.recipients))
     }
 
     /// Packs that were uploaded stay until pruning removes them.

@@ -41,14 +41,14 @@ package struct SealedDetails: Sendable {
         return Hex.encode(try Crypto.sha256(writer.bytes))
     }
 
-    func sealed(to recipients: [AgeRecipient], inRuns: Bool) throws(CryptoError) -> String {
+    func sealed(to recipients: [AgeRecipient]) throws(CryptoError) -> String {
         var writer = ByteWriter()
-        writer.write(inRuns ? Self.versionWithRuns : Self.version)
+        writer.write(Self.versionWithRuns)
         writer.writeRaw(salt)
         var rest = keyspaces[...]
         while let keyspace = rest.first {
-            let length = inRuns ? rest.prefix { $0 == keyspace }.count : 1
-            if inRuns { writer.writeVarint(UInt64(length)) }
+            let length = rest.prefix { $0 == keyspace }.count
+            writer.writeVarint(UInt64(length))
             keyspace.encode(into: &writer)
             rest.removeFirst(length)
         }

@@ -6,6 +6,9 @@ import SnapshotArchive
 ///
 /// It refers to no other manifest, so each manifest can still be read, checked, copied or pruned by itself.
 struct UnchangedGroups: Codable, Hashable, Sendable {
+    /// Fewer stay readable, since they take only about 3 KB.
+    static let countMin = 8
+
     private static let bytesMax = ArchiveLimits.keyspacesMax << 10
 
     private struct Columns: Codable {
@@ -89,7 +92,8 @@ extension ChainManifest.Keyspace {
 extension ChainManifest {
     /// As it is signed and stored. `init(decoding:named:)` reverses this.
     func storedForm() throws -> ChainManifest {
-        guard formatVersion >= 4, kind == .segment else { return self }
+        guard kind == .segment, keyspaces.count(where: \.isUnchanged) >= UnchangedGroups.countMin
+        else { return self }
         var stored = self
         stored.unchanged = try UnchangedGroups(among: keyspaces)
         stored.keyspaces.removeAll(where: \.isUnchanged)

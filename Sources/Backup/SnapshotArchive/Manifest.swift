@@ -36,7 +36,7 @@ package struct Manifest: Hashable, Sendable {
         package var digest: LogicalDigest
         /// In row order. Empty for a keyspace without rows.
         package var packs: [Pack]
-        /// Empty in the points of release 0.1.0, which did not record it.
+        /// Empty if the point does not state it.
         package var metadata = KeyspaceMetadata()
         /// Of a created keyspace: how many it is to have.
         package var replicas: Int?

@@ -20,7 +20,8 @@ extension SpineClient {
             } catch {
                 let failure = SpineError(error, endpoint: endpoints[index], .harmless)
                 let end = deadline ?? .now + timeout
-                guard failure.code == .unavailable, untried > 0 || .now < end,
+                guard failure.code == .unavailable || failure.isOverLimit,
+                    untried > 0 || .now < end,
                     (try? await Task.sleep(for: .milliseconds(100))) != nil
                 else { throw failure }
                 (deadline, untried) = (end, untried - 1)
@@ -30,4 +31,9 @@ extension SpineClient {
             return try decode(response)
         }
     }
+}
+
+extension SpineError {
+    /// The user's rate limit has refused the request. A restore brings the backup's default limits with it.
+    var isOverLimit: Bool { grpcStatus == 8 && message.hasPrefix(EtcdError.notAppliedText) }
 }

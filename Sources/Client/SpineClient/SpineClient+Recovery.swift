@@ -44,16 +44,9 @@ package struct RestoreState: Hashable, Sendable {
     package var digest: [UInt8]
     /// The keyspace's revision right after the restore; 0 until it is active.
     package var resumedRevision: UInt64
-    /// False while the cluster level, or the server's release, does not allow a safe restore.
-    package var supportsRevisionJump: Bool
-    /// Set while the search index of a verified FHIR base is being built.
-    package var recordsIndexed: UInt64?
-    /// Set while the search index of a base that serves early is incomplete.
-    package var index: Spine_V1_RestoredIndexStatus?
 
     package static let none = RestoreState(
-        phase: "none", restoreID: "", nextSequence: 0, rowCount: 0, digest: [], resumedRevision: 0,
-        supportsRevisionJump: true)
+        phase: "none", restoreID: "", nextSequence: 0, rowCount: 0, digest: [], resumedRevision: 0)
 
     package var isUnfinished: Bool { phase == "loading" || phase == "verified" }
 }
@@ -218,8 +211,8 @@ extension SpineClient {
     }
 
     /// Starts over when a restore is under way, so it is not sent twice by the client itself. The
-    /// other steps may be: the state machine takes each once (by its sequence, or because the
-    /// keyspace already stands where the step would lead).
+    /// other steps may be: the state machine takes each once, because the keyspace then
+    /// stands where the step would lead.
     package func beginRestore(
         keyspace: String, restoreID: String, revision: UInt64, compactRevision: UInt64,
         historyFloor: UInt64? = nil, skippedRevisions: SkippedRevisions = .none,
@@ -235,19 +228,6 @@ extension SpineClient {
         request.keepOtherRestore = keepsOtherRestore
         return try await restoreStep(
             MethodPath.Recovery.beginRestore, request, repetition: .harmful)
-    }
-
-    package func applyRestoreRows(
-        keyspace: String, restoreID: String, sequence: UInt64, rows: [UInt8],
-        index: Spine_V1_RestoredIndexPart? = nil
-    ) async throws(SpineError) -> RestoreState {
-        var request = Spine_V1_ApplyRestoreRowsRequest()
-        request.keyspace = keyspace
-        request.restoreID = restoreID
-        request.sequence = sequence
-        request.encodedRows = Data(rows)
-        if let index { request.index = index }
-        return try await restoreStep(MethodPath.Recovery.applyRestoreRows, request)
     }
 
     package func finishRestore(
@@ -299,7 +279,7 @@ extension SpineClient {
         return try await restoreStep(MethodPath.Recovery.status, request)
     }
 
-    /// Waits out the user's rate limit, for up to the timeout. A restore brings the backup's default limits with it.
+    /// Waits out the user's rate limit, for up to the timeout.
     private func callWithinLimits<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type,
         repetition: Repetition
@@ -309,7 +289,7 @@ extension SpineClient {
             do throws(SpineError) {
                 return try await call(path, request, type, repetition: repetition)
             } catch {
-                guard error.grpcStatus == 8, error.message.hasPrefix(EtcdError.notAppliedText),
+                guard error.isOverLimit,
                     .now < deadline, (try? await Task.sleep(for: .milliseconds(100))) != nil
                 else { throw error }
             }
@@ -325,8 +305,6 @@ extension SpineClient {
         return RestoreState(
             phase: wire.state, restoreID: wire.restoreID, nextSequence: wire.nextSequence,
             rowCount: wire.rowCount, digest: [UInt8](wire.digest),
-            resumedRevision: wire.resumedRevision, supportsRevisionJump: wire.supportsRevisionJump,
-            recordsIndexed: wire.hasRecordsIndexed ? wire.recordsIndexed : nil,
-            index: wire.hasIndex ? wire.index : nil)
+            resumedRevision: wire.resumedRevision)
     }
 }

@@ -1,7 +1,6 @@
 import Primitives
 
-/// The restore steps of cluster level 2. Rows and the final check use `Command.Body.restoreRows` and
-/// `restoreFinish`. The level 1 `restoreBegin` and `restoreActivate` are only replayed from old logs.
+/// The steps of a restore (docs/formats/ingestion.md). The final check is `Command.Body.restoreFinish`.
 package enum RestoreCommand: Hashable, Sendable {
     /// What a recovery point states about one keyspace.
     package struct Point: Hashable, Sendable {
@@ -35,13 +34,13 @@ package enum RestoreCommand: Hashable, Sendable {
         metadata: KeyspaceMetadata = KeyspaceMetadata())
     /// Returns the keyspace to its state before `begin`.
     case abort(restoreID: String)
-    /// A `begin` or `step` of the derived index, between the finish and the activation. Needs cluster level 3.
+    /// A `begin` or `step` of the derived index, between the finish and the activation. Only 0.5.0 proposes it.
     case index(restoreID: String, DerivedCommand)
-    /// Drops the rows so far, and lets the replicas ingest them all. Needs cluster level 4, like `adopt`.
+    /// Drops the rows so far, and lets the replicas ingest them all.
     case stage(restoreID: String)
     /// Finishes the restore with the rows that the replicas have ingested.
     case adopt(restoreID: String, IngestionReceipt)
-    /// Adds to the derived index of a restore that is verified or active. Needs cluster level 5.
+    /// Adds to the derived index of a restore that is verified or active. Only 0.5.0 proposes it.
     case indexRows(restoreID: String, RestoredIndex.Part)
 }
 

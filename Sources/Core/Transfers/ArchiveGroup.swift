@@ -49,7 +49,7 @@ package struct ArchiveGroup: Hashable, Sendable {
 package struct ArchivePosition: Hashable, Sendable {
     package var id: KeyspaceID
     package var created: KeyspaceCreation?
-    /// A shard's `ShardMap.identity`. Manifests of release 0.2.0 do not state it.
+    /// A shard's `ShardMap.identity`. A manifest need not state it.
     package var shardOf: String?
     package var revision: Revision
     /// Every write to the group that was acknowledged before this time is archived.

@@ -11,8 +11,8 @@ package struct OnlineRestorePlan: Sendable {
     package enum Step: Hashable, Sendable {
         case begin(Int)
         case restorePolicy
-        /// If the rows of a resumed keyspace are not the source's first, begin it again and send all.
-        case send(Int, resumes: Bool)
+        /// All rows, whatever an earlier run has sent.
+        case send(Int)
         case finish(Int)
         case activate(Int)
     }
@@ -37,7 +37,7 @@ package struct OnlineRestorePlan: Sendable {
         var steps = pending.filter { own[$0] == .none }.map(Step.begin) + [.restorePolicy]
         for stage in first + [own.indices.filter { !first.joined().contains($0) }] {
             let loaded = stage.filter(pending.contains)
-            steps += loaded.map { .send($0, resumes: own[$0] == .loading) }
+            steps += loaded.map(Step.send)
             steps += loaded.map(Step.finish) + stage.map(Step.activate)
         }
         self.steps = steps

@@ -67,8 +67,8 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
 
     package enum Step: Sendable {
         case upload([Upload])
-        /// The archive cannot continue, and needs a new recovery point. Below cluster level 3, that is no damage.
-        case restart(damage: String?)
+        /// The archive cannot continue, and needs a new recovery point.
+        case restart(damage: String)
     }
 
     /// The first timeout of an upload of all rows.
@@ -115,10 +115,9 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
     ///
     /// - Parameters:
     ///   - groups: from a linearizable read that began at `covered` or later.
-    ///   - replaced: the key ranges of `replacedShards`, by identity. nil below cluster level 3, where a manifest
-    ///     cannot name a new shard.
+    ///   - replaced: the key ranges of `replacedShards`, by identity.
     package mutating func begin(
-        _ groups: [ArchiveGroup], covered: UTCTime, replaced: [String: KeyInterval]?
+        _ groups: [ArchiveGroup], covered: UTCTime, replaced: [String: KeyInterval]
     ) -> Step {
         let live = Dictionary(groups.map { ($0.identity, $0) }) { first, _ in first }
         attempts = attempts.filter { live[$0.key] != nil }
@@ -138,7 +137,6 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
         for group in groups where attempts[group.identity] == nil {
             var ancestors: [Ancestor]?
             if archived[group.identity] == nil, let shard = group.shard {
-                guard let replaced else { return .restart(damage: nil) }
                 guard let found = self.ancestors(of: group, shard, live, replaced) else {
                     return .restart(damage: "the keys of a replaced shard are no longer known")
                 }

@@ -87,8 +87,12 @@ package struct FHIRFailure: Error, Sendable {
                 503, .transient,
                 "The base is unavailable while a recovery point is being restored. Try again later",
                 retryAfterSeconds: 10)
-        case .refused(.indexRestoring(let seconds)):
-            self.init(wrapping: SearchError.restoring(secondsLeft: seconds))
+        case .refused(.indexRestoring):
+            self.init(
+                wrapping: SearchError(
+                    .indexing,
+                    "This request needs the search index, which is being built. GET $reindex shows the progress"
+                ))
         case .refused(.closed):
             self.init(
                 503, .transient,
@@ -146,7 +150,7 @@ package struct FHIRFailure: Error, Sendable {
             case .tooCostly: self.init(400, .tooCostly, error.message)
             case .indexing:
                 self.init(
-                    503, .transient, error.message, retryAfterSeconds: error.retryAfterSeconds ?? 5)
+                    503, .transient, error.message, retryAfterSeconds: 5)
             case .expired: self.init(410, .tooCostly, error.message)
             case .damaged: self.init(500, .exception, error.message)
             case .forbidden: self = .insufficientScope(error.message)

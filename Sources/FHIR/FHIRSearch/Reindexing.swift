@@ -85,11 +85,9 @@ package enum Reindexing {
         _ view: SearchView, level: ClusterLevel, zone: LocalZone = .utc, restart: Bool = false,
         recordsMax: Int = recordsMax
     ) throws -> DerivedCommand? {
-        // While a restore sends the index, the leader adds only the pending records.
-        let awaitsRestore: Bool = !restart && view.indexState?.restoring?.isAbandoned == false
-        if !awaitsRestore,
-            let wanted = try newDefinition(view, level: level, zone: zone, restart: restart)
-        {
+        // The rest of such an index may never arrive (docs/formats/ingestion.md, "Earlier restores").
+        let restart: Bool = restart || view.indexState?.restoring?.isAbandoned == false
+        if let wanted = try newDefinition(view, level: level, zone: zone, restart: restart) {
             return .begin(
                 generation: wanted.generation, definition: wanted.encoded,
                 replacing: view.indexState?.pass ?? 0)
@@ -113,7 +111,7 @@ package enum Reindexing {
             if let record = try view.reader.record(key) { add(record) }
         }
         // A pass would replace forged entries before the verification has seen them.
-        guard let from = state.cursor, !isFull, !awaitsRestore, state.verification?.cursor == nil
+        guard let from = state.cursor, !isFull, state.verification?.cursor == nil
         else {
             return entries.isEmpty ? nil : .step(pass: state.pass, entries: entries, advance: nil)
         }

@@ -1,5 +1,3 @@
-import RecordModel
-
 /// Why a search is not run. Messages name parameters, never the values that were searched for.
 package struct SearchError: Error, Equatable, Sendable {
     package enum Kind: Sendable {
@@ -20,23 +18,10 @@ package struct SearchError: Error, Equatable, Sendable {
 
     package var kind: Kind
     package var message: String
-    /// Set by `restoring`.
-    package private(set) var retryAfterSeconds: Int?
-    var awaitsRestore: Bool { retryAfterSeconds != nil }
 
     package init(_ kind: Kind, _ message: String) {
         self.kind = kind
         self.message = message
-    }
-
-    package static func restoring(secondsLeft: UInt64) -> SearchError {
-        var error = SearchError(
-            .indexing,
-            "This request needs the search index, which is being restored. That will take "
-                + "\(RestoredIndex.spoken(secondsLeft: secondsLeft)). Reads and writes by id and NHS number work meanwhile"
-        )
-        error.retryAfterSeconds = RestoredIndex.retrySeconds(secondsLeft: secondsLeft)
-        return error
     }
 
     static func invalid(_ name: String, _ reason: String) -> SearchError {

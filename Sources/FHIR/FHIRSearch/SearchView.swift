@@ -174,15 +174,6 @@ package final class SearchView {
     /// Makes every search examine all resources of its type, to check the index against.
     package func ignoreIndex() { indexed = nil }
 
-    /// Runs searches that can match only Patients with a `link`. A restore indexes those before its base opens.
-    func amongLinkedPatients<Value>(_ body: () throws -> Value) rethrows -> Value {
-        guard indexed == nil, indexState?.restoring != nil else { return try body() }
-        let known = unindexedByPrefix
-        (indexed, unindexedByPrefix) = ([], [:])
-        defer { (indexed, unindexedByPrefix) = (nil, known) }
-        return try body()
-    }
-
     /// Makes a sort walk an index whatever it costs, to check that plan on a small base.
     package func preferIndexOrder() { prefersIndexOrder = true }
 
@@ -320,9 +311,6 @@ package final class SearchView {
                 .indexing,
                 "This search needs the search index, which is built once every member runs this release and the "
                     + "cluster level has risen (spinectl upgrade status)")
-        }
-        if let restoring = indexState.restoring {
-            return .restoring(secondsLeft: restoring.secondsLeft)
         }
         return SearchError(
             .indexing,

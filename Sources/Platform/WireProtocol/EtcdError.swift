@@ -212,10 +212,10 @@ package struct EtcdError: Error, Hashable, Sendable {
             self = .precondition(
                 "keyspace is being restored (\(restoreID)) and does not serve until that is done; "
                     + "run spinectl backup restore again to finish it")
-        case .indexRestoring(let seconds):
+        case .indexRestoring:
             self = .precondition(
-                "not done: this request needs the keyspace's index, which is being restored; that "
-                    + "will take \(RestoredIndex.spoken(secondsLeft: seconds))")
+                "not done: this request needs the keyspace's index, which is being built; try again later"
+            )
         case .notEmpty(let revision):
             self = .precondition(
                 "keyspace is not empty (revision \(revision)): restore into a new cluster")

@@ -152,7 +152,6 @@ package enum MethodPath {
         package static let position = "/spine.v1.Archive/Position"
         package static let hold = "/spine.v1.Archive/Hold"
         package static let point = "/spine.v1.Archive/Point"
-        package static let changes = "/spine.v1.Archive/Changes"
         package static let upload = "/spine.v1.Archive/Upload"
         package static let wake = "/spine.v1.Archive/Wake"
         package static let stage = "/spine.v1.Archive/Stage"
@@ -220,7 +219,6 @@ package enum MethodPath {
     package enum Recovery {
         package static let createSnapshot = "/spine.v1.Recovery/CreateSnapshot"
         package static let beginRestore = "/spine.v1.Recovery/BeginRestore"
-        package static let applyRestoreRows = "/spine.v1.Recovery/ApplyRestoreRows"
         package static let ingestRestoreRows = "/spine.v1.Recovery/IngestRestoreRows"
         package static let finishRestore = "/spine.v1.Recovery/FinishRestore"
         package static let activateRestore = "/spine.v1.Recovery/ActivateRestore"

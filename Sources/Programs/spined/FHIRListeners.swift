@@ -164,14 +164,10 @@ struct FHIRListeners {
             }
             let monitor = DirectoryMonitor(records: records, settings: settings.database)
             async let monitoring: Void = monitor.run()
-            let restored = KeyspaceID(nameOrShard: name).map {
-                RestoreIndexer(store: store, keyspace: $0, zone: settings.zone)
-            }
-            async let restoring: Void? = { [logger] in await restored?.run(logger: logger) }()
             await SubscriptionDispatcher(
                 records: records, settings: settings, client: client, logger: logger
             ).run()
-            _ = await (indexing, publishing, sweeping, keeping, monitoring, restoring)
+            _ = await (indexing, publishing, sweeping, keeping, monitoring)
         }
     }
 

@@ -13,7 +13,7 @@ extension Drill {
             workspace)
         var (entries, faults) = (0, [String]())
         for keyspace in indexed {
-            let build = try await builder.begin(keyspace, defersTerms: true, sample: .max)
+            let build = try await builder.begin(keyspace, sample: .max)
             guard let archive = build.archive else { continue }
             try await OrderedJobs.run { jobs in
                 let batches = try build.batches()

@@ -265,7 +265,6 @@ extension EntryPoint {
         ),
         (MethodPath.Recovery.beginRestore, EntryPoint(recover, Spine_V1_BeginRestoreRequest.self)),
         // Only between a begin and a finish, which are audited.
-        (MethodPath.Recovery.applyRestoreRows, EntryPoint(recover)),
         (MethodPath.Recovery.ingestRestoreRows, EntryPoint(recover)),
         (
             MethodPath.Recovery.finishRestore,

@@ -44,7 +44,6 @@ extension RecoveryService {
                 }
             },
             MethodPath.Archive.point: streaming(exportPoint),
-            MethodPath.Archive.changes: streaming(exportChanges),
             MethodPath.Archive.upload: streaming { upload($0, $1, $2, with: scheduler.uploader) },
             MethodPath.Archive.stage: unary(
                 Spine_V1_IngestRestoreRowsRequest.self, limits: .command(), stage),
@@ -170,67 +169,6 @@ extension RecoveryService {
                 return .failure(error)
             }
         }
-    }
-
-    private func exportChanges(
-        _ request: Spine_V1_ArchiveChangesRequest, _ context: RequestContext,
-        _ writer: RPCStreamWriter
-    ) {
-        begin(writer) {
-            do throws(NodeError) {
-                let (reader, _) = try await store.reader(
-                    of: request.incarnation, linearizable: true, context)
-                return .success {
-                    do {
-                        try streamChanges(
-                            of: reader, after: Revision(request.afterRevision), context, to: writer)
-                    } catch {
-                        finish(writer, after: error, of: reader)
-                    }
-                }
-            } catch {
-                return .failure(error)
-            }
-        }
-    }
-
-    private func streamChanges(
-        of reader: RecordReader, after: Revision, _ context: RequestContext,
-        to writer: RPCStreamWriter
-    )
-        throws
-    {
-        guard let export = SegmentExport(reader, after: after) else {
-            return writer.finish(RPCStatus(.outOfRange, SegmentPlanner<Never>.compacted))
-        }
-        var (changes, chunks) = (ConfirmedChanges(export, store, context), [Bytes]())
-        while try changes.advance() { chunks += changes.chunks }
-        let (metadata, hasAllLeases) = try changes.export.metadata()
-        var summary = Spine_V1_ArchiveChangesChunk.Summary()
-        (summary.hasAllLeases_p, summary.nextTimestampUs) = (
-            hasAllLeases, changes.export.nextTimestamp?.microseconds ?? 0
-        )
-        var start = start(of: reader)
-        start.revision = UInt64(changes.export.through.rawValue)
-        start.skippedRevisions = changes.export.point.skippedRevisions.wire
-        start.metadata = Data(metadata.encoded)
-        var end = Spine_V1_SnapshotChunk.KeyspaceEnd()
-        (end.rowCount, end.digest) = (changes.export.count, Data(changes.export.digest.bytes))
-        (end.agreeing, end.voters) = (
-            UInt32(changes.agreement?.agreeing ?? 0), UInt32(changes.agreement?.voters ?? 0)
-        )
-
-        func send(_ part: Spine_V1_SnapshotChunk.OneOf_Part) -> Bool {
-            self.send(Spine_V1_ArchiveChangesChunk.with { $0.chunk.part = part }, to: writer)
-        }
-        guard self.send(Spine_V1_ArchiveChangesChunk.with { $0.summary = summary }, to: writer),
-            send(.keyspaceStart(start)),
-            chunks.allSatisfy({ rows in
-                send(.rows(.with { $0.encodedRows = Data(rows) }))
-            }),
-            send(.keyspaceEnd(end))
-        else { return }
-        writer.finish()
     }
 
     /// Passes a created keyspace's part of a recovery point on. Blocks.

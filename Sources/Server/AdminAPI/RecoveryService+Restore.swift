@@ -15,15 +15,6 @@ extension RecoveryService {
         return [
             MethodPath.Recovery.beginRestore: unary(
                 Spine_V1_BeginRestoreRequest.self, beginRestore),
-            MethodPath.Recovery.applyRestoreRows: unary(
-                Spine_V1_ApplyRestoreRowsRequest.self, limits: .command()
-            ) { request, call throws(EtcdError) in
-                guard !request.hasIndex else { return try applyIndexRows(request, call) }
-                let body = Command.Body.restoreRows(
-                    restoreID: request.restoreID, sequence: request.sequence,
-                    rows: Bytes(request.encodedRows))
-                submit(body, named: "restore rows", to: try keyspace(request.keyspace), call)
-            },
             MethodPath.Recovery.ingestRestoreRows: unary(
                 Spine_V1_IngestRestoreRowsRequest.self, limits: .command(), ingest),
             MethodPath.Recovery.finishRestore: unary(Spine_V1_FinishRestoreRequest.self) {
@@ -56,27 +47,6 @@ extension RecoveryService {
             MethodPath.Recovery.status: unary(
                 Spine_V1_RestoreStatusRequest.self, restoreStatus),
         ]
-    }
-
-    private func applyIndexRows(_ request: Spine_V1_ApplyRestoreRowsRequest, _ call: ServiceCall)
-        throws(EtcdError)
-    {
-        let keyspace = try keyspace(request.keyspace)
-        let part = RestoredIndex.Part(
-            sequence: request.sequence, follows: request.index.follows,
-            rows: Bytes(request.encodedRows), isLast: request.index.last,
-            secondsLeft: request.index.secondsLeft)
-        Task {
-            guard await store.awaitLevel(.five, call.context(keyspace)) else {
-                return call.fail(
-                    EtcdError.precondition(
-                        "rows of the search index need cluster level 5; see `spinectl upgrade status`"
-                    ))
-            }
-            submit(
-                .restore(.indexRows(restoreID: request.restoreID, part)), named: "restore rows",
-                to: keyspace, call)
-        }
     }
 
     private func ingest(_ request: Spine_V1_IngestRestoreRowsRequest, _ call: ServiceCall)
@@ -133,12 +103,6 @@ extension RecoveryService {
                     guard try await live?.abort(id) == true else { break }
                     return call.succeed(Spine_V1_RestoreStatus.with { $0.state = "none" })
                 case .begin, .index, .indexRows, .stage, .adopt: break
-                }
-                guard await store.awaitLevel(.two, call.context(keyspace)) else {
-                    throw EtcdError.precondition(
-                        "a restore needs cluster level 2: every member must be upgraded and "
-                            + "started (or removed), and the level not held (spinectl upgrade status)"
-                    )
                 }
                 submit(.restore(command), named: operation, to: keyspace, call)
             } catch {
@@ -229,21 +193,7 @@ extension RecoveryService {
         context.readsWhileClosed = true
         store.read(.linearizable, context) { result in
             switch result {
-            case .success(let reader):
-                do throws(RecordReadFailure) {
-                    var status = message(reader.restoreProgress)
-                    if store.clusterLevel >= .three, let count = try reader.restoredRecordsIndexed()
-                    {
-                        status.recordsIndexed = count
-                    }
-                    if let (index, records) = try reader.restoredIndex() {
-                        (status.index.records, status.index.updated) = (records, index.microseconds)
-                        status.index.nextSequence = index.nextSequence
-                        status.index.secondsLeft = index.secondsLeft
-                        status.index.abandoned = index.isAbandoned
-                    }
-                    call.succeed(status)
-                } catch { call.fail(store.failed(error, of: reader)) }
+            case .success(let reader): call.succeed(message(reader.restoreProgress))
             case .failure(let error): call.fail(error)
             }
         }
@@ -271,7 +221,6 @@ extension RecoveryService {
         status.digest = Data(progress.digest.bytes)
         status.restoreID = progress.restoreID
         status.resumedRevision = UInt64(progress.resumedRevision.rawValue)
-        status.supportsRevisionJump = store.clusterLevel >= .two
         return status
     }
 }

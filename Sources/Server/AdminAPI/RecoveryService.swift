@@ -171,11 +171,9 @@ package struct RecoveryService: StoreService {
                 var moment: PointMoment?
                 if !request.stale, let map = archive.mapForMoment(of: keyspace) {
                     moment = try waitFor { try await moments.moment(of: keyspace) }
-                    // The cluster level may have risen since the keyspace's first shard was sent.
-                    if cut.created.first(where: { $0.map?.identity == map.identity }) == keyspace {
+                    // The first shard decides, so that the point states one moment for all.
+                    if end.end.momentsUs[map.identity] == nil {
                         end.end.momentsUs[map.identity] = moment?.time.microseconds ?? 0
-                    } else if end.end.momentsUs[map.identity] == nil {
-                        end.end.momentsUs[map.identity] = 0
                     }
                 }
                 guard try relay(keyspace, request, at: moment, to: writer, hasBegun: &hasBegun)
@@ -214,11 +212,9 @@ package struct RecoveryService: StoreService {
                 UInt32(created?.replicas ?? 0), created?.incarnation ?? 0
             )
             if isClosed { return streamClosed(start, to: writer) }
-            let withPostings: Bool = request.withPostings && store.clusterLevel >= .five
             return try stream(
-                try ConfirmedExport(
-                    reader, holds: holds, withPostings: withPostings, store, context), from: start,
-                withIndex: request.withIndex || withPostings, to: writer)
+                try ConfirmedExport(reader, holds: holds, store, context), from: start,
+                withIndex: request.withPostings, to: writer)
         } catch {
             finish(writer, after: error, of: reader)
             return false

@@ -1,8 +1,11 @@
+import struct Foundation.Data
 import Primitives
 import RecordModel
+import RecordStore
 import SpineClient
 import Synchronization
 import Testing
+import WireProtocol
 
 @testable import NodeRuntime
 
@@ -44,6 +47,41 @@ import Testing
             }
         }
         return received.withLock { $0 }
+    }
+
+    /// The engine rows of these versions of keyspace `default`.
+    private static func engineRows(_ chunks: [Bytes], at revision: UInt64, withChanges: Bool = true)
+        throws -> Bytes
+    {
+        let loader = try ShardLoader(
+            keyspace: .default,
+            point: .init(revision: Revision(Int64(revision)), compactRevision: .none),
+            metadata: KeyspaceMetadata())
+        let batch = ShardLoader.Batch(pieces: chunks.map { $0[...] }, lower: nil, upper: [0xFF])
+        var (rows, packed) = ([(Bytes, Bytes)](), PackedRows())
+        try loader.versionRows(of: batch) { key, value, _ in rows.append((key, value)) }
+        if withChanges {
+            _ = try loader.derive(
+                batch, emit: { try $0.tables.forEach { rows.append((Bytes($0), Bytes($1))) } })
+        }
+        for (key, value) in rows.sorted(by: { $0.0.lexicographicallyPrecedes($1.0) }) {
+            packed.append(key, value)
+        }
+        return packed.bytes
+    }
+
+    /// Begins an attempt of the restore "r", and sends one part. With a `whole`, that is the last.
+    private static func ingest(_ rows: Bytes, of whole: Received? = nil, _ client: SpineClient)
+        async throws
+    {
+        var request = Spine_V1_IngestRestoreRowsRequest()
+        (request.keyspace, request.restoreID) = ("default", "r")
+        let begun = try await client.ingestRestoreRows(request)
+        (request.attempt, request.members) = (begun.attempt, begun.members)
+        (request.rows, request.checksum) = (Data(rows), CRC32C.checksum(rows))
+        (request.rowCount, request.digest) = (whole?.count ?? 0, Data(whole?.digest ?? []))
+        let response = try await client.ingestRestoreRows(request)
+        #expect(response.verified == (whole != nil) && response.problems.isEmpty)
     }
 
     /// Writes two keys in one transaction, each time other ones.
@@ -125,28 +163,21 @@ import Testing
                 }
                 try await begin()
                 await expectNotServing()
-                for (sequence, chunk) in rows.chunks.enumerated() {
-                    _ = try await to.applyRestoreRows(
-                        keyspace: "default", restoreID: "r", sequence: UInt64(sequence),
-                        rows: chunk)
-                }
+                let packed = try Self.engineRows(rows.chunks, at: rows.revision)
+                try await Self.ingest(packed, to)
                 await expectNotServing()
                 // A wrong count is refused, and leaves it not serving.
+                var wrong = rows
+                wrong.count += 1
                 await #expect(throws: SpineError.self) {
-                    try await to.finishRestore(
-                        keyspace: "default", restoreID: "r", rowCount: rows.count + 1,
-                        digest: rows.digest)
+                    try await Self.ingest(packed, of: wrong, to)
                 }
                 await target.stop("n1")
                 try await target.start("n1")
                 await expectNotServing()
 
                 try await begin()
-                for (sequence, chunk) in rows.chunks.enumerated() {
-                    _ = try await to.applyRestoreRows(
-                        keyspace: "default", restoreID: "r", sequence: UInt64(sequence),
-                        rows: chunk)
-                }
+                try await Self.ingest(packed, of: rows, to)
                 _ = try await to.finishRestore(
                     keyspace: "default", restoreID: "r", rowCount: rows.count,
                     digest: rows.digest)
@@ -204,28 +235,29 @@ import Testing
             }
             _ = try await client.beginRestore(
                 keyspace: "default", restoreID: "r", revision: 10, compactRevision: 10)
-            func refused(_ record: Record) async {
+            func refused(_ record: Record) async throws {
                 let row = RecordVersion(
                     key: record.key, modRevision: record.modRevision, subRevision: 0,
                     timestamp: record.timestamp, kind: .put(record))
                 var writer = ByteWriter()
                 VersionRow.encode(row, into: &writer)
-                let bytes = writer.bytes
+                let bytes = try Self.engineRows([writer.bytes], at: 10, withChanges: false)
                 await #expect(throws: SpineError.self, "\(record)") {
-                    try await client.applyRestoreRows(
-                        keyspace: "default", restoreID: "r", sequence: 0, rows: bytes)
+                    try await Self.ingest(bytes, client)
                 }
             }
             let now = HybridTimestamp(microseconds: 1)
-            await refused(
+            try await refused(
                 Record(
                     key: [1], value: [], createRevision: Revision(2), modRevision: Revision(5),
                     version: .max, timestamp: now))
-            await refused(
+            try await refused(
                 Record(
                     key: [1], value: [], createRevision: Revision(5), modRevision: Revision(5),
                     version: 1, timestamp: HybridTimestamp(microseconds: .max)))
             // The node is alive, and the keyspace can still be brought to serve.
+            _ = try await client.beginRestore(
+                keyspace: "default", restoreID: "r", revision: 10, compactRevision: 10)
             _ = try await client.finishRestore(
                 keyspace: "default", restoreID: "r", rowCount: 0,
                 digest: LogicalDigest().bytes)

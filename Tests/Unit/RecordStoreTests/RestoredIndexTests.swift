@@ -222,14 +222,4 @@ import Testing
         }
         try fuzzed.early.scrub()
     }
-
-    @Test func onlyPatientsThatMayHaveALinkAreNeededEarly() {
-        for (key, value, isNeeded) in [
-            ("Patient/1", #"{"link":[]}"#, true), ("Patient/1", #"{"l\u0069nk":[]}"#, true),
-            ("Patient/1", #"{"name":[{"family":"Blink"}]}"#, false),
-            ("Person/1", #"{"link":[]}"#, false),
-        ] {
-            #expect(RestoredIndex.isNeededEarly(key: bytes(key), value: bytes(value)) == isNeeded)
-        }
-    }
 }

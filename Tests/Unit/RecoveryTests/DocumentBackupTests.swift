@@ -82,7 +82,6 @@ extension Archive {
             if export.count % 3 == 0 { try await packer.copy(from: bucket) }
         }
         draft.keyspaces[0].documents = try await packer.finish(from: bucket)
-        draft.formatVersion = 5
         try await append(draft)
         return packer.lost
     }

@@ -178,10 +178,9 @@ private func restoreIndexPack(_ bytes: Bytes) throws {
     try PackedRows(bytes).forEach { _, _ in count += 1 }
     let (pack, hash) = (try IndexPack(bytes, rowCount: count, isFirst: false), KeyedHash(1, 2))
     _ = try pack.audit(hash)
-    var loader = try ShardLoader(
+    let loader = try ShardLoader(
         keyspace: .fhir, point: .init(revision: Revision(9), compactRevision: .none),
         metadata: KeyspaceMetadata())
-    loader.isPacked = true
     let slice = IndexSlice(pack, rows: PackedRows())
     _ = try loader.join(slice)
     var run = try loader.entryRows(

@@ -25,6 +25,7 @@ import Testing
         let pass = source.store.appliedIndex.rawValue
         try source.run(
             .derived(.step(pass: pass, entries: entries, advance: .init(from: [], to: nil))))
+        for _ in 0..<3 { try source.run(.derived(.pack(epoch: 1, rows: 1_000))) }
         var export = try source.store.makeReader().exportRows()
         while !export.isAtEnd { _ = try export.nextRows(maxBytes: 1 << 20) }
         (self.source, rows, tally) = (

@@ -123,24 +123,18 @@ import Testing
 
     /// The engine rows without the index's state, and the restore's messages.
     private func restore(
-        with index: ArchivedIndex?, level: ClusterLevel = .five, sample: UInt64? = nil,
-        inTwoPhases: Bool = false
+        with index: ArchivedIndex?, sample: UInt64? = nil
     ) async throws -> (rows: [[Bytes]], said: Messages) {
         base.index = index
         let said = Messages()
         let workspace = Workspace { line in said.lines.withLock { $0.append(line) } }
         let build = try await GroupBuilder(
-            base, settings: nil, level: level, meter: RestoreMeter([], workspace: quiet), workspace
-        ).begin(base.keyspaces[0], defersTerms: inTwoPhases, sample: sample)
+            base, settings: nil, level: .latest, meter: RestoreMeter([], workspace: quiet),
+            workspace
+        ).begin(base.keyspaces[0], sample: sample)
         var rows: [[Bytes]] = []
-        let take: GroupBuild.Emit = { try $0.forEach { rows.append([Bytes($0), Bytes($1)]) } }
-        guard inTwoPhases else {
-            try await build.stream(adding: { _, _ in [] }, to: take)
-            return (rows, said)
-        }
-        try await build.streamRecords(adding: { _, _ in [] }, to: take)
-        try await build.streamIndex(to: take)
-        return (rows.sorted { $0[0].lexicographicallyPrecedes($1[0]) }, said)
+        try await build.stream { try $0.forEach { rows.append([Bytes($0), Bytes($1)]) } }
+        return (rows.filter { $0[0][0] != Table.derived.rawValue || $0[0][5] != 1 }, said)
     }
 
     @Test(arguments: 1...6 as ClosedRange<UInt64>)
@@ -150,12 +144,9 @@ import Testing
         let index = try archive(packs, at: base.revision)
         for _ in 0..<2 * (seed - 1) { base.change(&random) }
         let expected = try await restore(with: nil).rows
-        for inTwoPhases in [false, true] {
-            let (rows, said) = try await restore(with: index, inTwoPhases: inTwoPhases)
-            #expect(rows == expected)
-            #expect(
-                said.has("search index covers") && !said.has("covers 0") && !said.has("warning"))
-        }
+        let (rows, said) = try await restore(with: index)
+        #expect(rows == expected)
+        #expect(said.has("search index covers") && !said.has("covers 0") && !said.has("warning"))
     }
 
     @Test func theRestoredPostingsAreTheTermsOfTheLiveRecords() async throws {
@@ -258,7 +249,12 @@ import Testing
             let build = try await GroupBuilder(
                 base, settings: nil, level: .five, meter: RestoreMeter([], workspace: quiet), quiet
             ).begin(base.keyspaces[0])
-            try await build.streamRecords(adding: { _, _ in [] }, to: { _ in })
+            try await OrderedJobs.run { jobs in
+                let batches = try build.batches()
+                while let batch = try await batches.next() {
+                    try await build.start(batch, in: jobs, store: { _ in }, then: {})
+                }
+            }
             return build
         }
         var (copied, streamed) = (Bytes(), Bytes())
@@ -270,22 +266,14 @@ import Testing
         #expect(plan.copiedDigest == digest && copied == streamed && !copied.isEmpty)
     }
 
-    @Test(arguments: [ClusterLevel.four, .five]) func aReplicaAcceptsTheRowsAndMissesNone(
-        level: ClusterLevel
-    )
-        async throws
-    {
+    @Test func aReplicaAcceptsTheRowsAndMissesNone() async throws {
         var random = SeededGenerator(seed: 5)
         base.index = try archive(try await point(&random), at: base.revision)
         let keyspace = base.keyspaces[0]
         var rows: [(key: Bytes, value: Bytes)] = []
         try await GroupBuilder(
-            base, settings: nil, level: level, meter: RestoreMeter([], workspace: quiet), quiet
-        ).begin(keyspace).stream(
-            adding: {
-                $0.stateRows(restoreID: "", $1).filter { $0.0[0] == Table.derived.rawValue }
-            },
-            to: { try $0.forEach { rows.append((Bytes($0), Bytes($1))) } })
+            base, settings: nil, level: .latest, meter: RestoreMeter([], workspace: quiet), quiet
+        ).begin(keyspace).stream { try $0.forEach { rows.append((Bytes($0), Bytes($1))) } }
         let shard = try Shard(keyspace: .fhir)
         try shard.run(.restore(.begin(restoreID: "r", keyspace.point, keepsOtherRestore: false)))
         try shard.run(.restore(.stage(restoreID: "r")))
@@ -300,13 +288,11 @@ import Testing
         }
         try stage(without: nil)
         let derived = rows.indices.filter { rows[$0].key[0] == Table.derived.rawValue }
-        #expect(Set(derived.map { rows[$0].key[5] }) == [1, 2, 3, level == .five ? 7 : 4])
+        #expect(Set(derived.map { rows[$0].key[5] }) == [1, 2, 3, 7])
         let terms = rows.indices.filter { rows[$0].key[0] == Table.index.rawValue }
         let live: Int = base.versions.values.count { $0.last?.content != nil }
-        #expect(terms.count == (level == .five ? live : 2 * live))
-        for number in derived.prefix(4) + derived.suffix(2)
-            + (level == .five ? [] : terms.prefix(1))
-        {
+        #expect(terms.count == live)
+        for number in derived.prefix(4) + derived.suffix(2) {
             #expect(throws: RecordStoreError.self) { try stage(without: number) }
         }
     }
@@ -332,13 +318,5 @@ import Testing
                 of: try shard.store.makeReader())
         }
         #expect(said.has("warning: the search index of fhir cannot be read"))
-    }
-
-    @Test func aPartHasFewRowsForWhichApplyReadsARecord() throws {
-        var rows = PackedRows()
-        for _ in 0..<1_000 { rows.append([Table.index.rawValue, 0], [1]) }
-        let parts = try IndexSender.parts(of: rows)
-        #expect(parts.map(\.count) == [2_000, 2_000, 1_000])
-        #expect(Bytes(parts.joined()) == rows.bytes)
     }
 }

@@ -1,9 +1,10 @@
-import BackupRepository
 import Cryptography
 import Foundation
 import Primitives
 import RecordModel
 import Testing
+
+@testable import BackupRepository
 
 struct UnchangedGroupsTests {
     private struct Group {
@@ -15,16 +16,13 @@ struct UnchangedGroupsTests {
     }
 
     /// Stores a segment, and checks that it reads back with all that was said of each group.
-    private func store(_ groups: [Group], at level: ClusterLevel) async throws -> (
-        version: Int, bytes: Int
-    ) {
+    private func store(_ groups: [Group]) async throws -> (isCompact: Bool, bytes: Int) {
         let archive = try Archive()
         var builder = ManifestBuilder(
             .segment, origin: .scheduled, store: archive.bucket,
             policy: SealingPolicy(
                 recipients: [archive.identity.recipient], keepSeconds: 1, lockMode: nil),
             now: epoch)
-        builder.clusterLevel = level
         let times = groups.indices.map { epoch.adding(seconds: Int64($0)) }
         for (group, time) in zip(groups, times) {
             builder.begin(
@@ -47,7 +45,10 @@ struct UnchangedGroupsTests {
         #expect(kept)
         let details = try SealedDetails(opening: read, with: [archive.identity])
         #expect(details.keyspaces.map(\.metadata) == groups.map(\.metadata))
-        return (read.formatVersion, try #require(archive.bucket.size(of: ChainManifest.key(1))))
+        return (
+            try written.storedForm().unchanged != nil,
+            try #require(archive.bucket.size(of: ChainManifest.key(1)))
+        )
     }
 
     /// A new, a large and a restored base.
@@ -59,13 +60,13 @@ struct UnchangedGroupsTests {
         let groups = (1...256).map { "fhir-many.\($0)" }.sorted().map {
             Group(name: $0, revision: .random(in: revisions, using: &random))
         }
-        let bytes = try await store(groups, at: .four).bytes
+        let bytes = try await store(groups).bytes
         // A cluster's manifest also has links and settings.
         #expect(bytes <= 3_400)
     }
 
     @Test(arguments: 0..<20 as Range<UInt64>)
-    func anyGroupsReadBackAndOnlyLevel4WritesVersion4(seed: UInt64) async throws {
+    func anyGroupsReadBack(seed: UInt64) async throws {
         var random = SeededGenerator(seed: seed)
         let groups = (0...seed * 2).map { number in
             var group = Group(
@@ -79,9 +80,7 @@ struct UnchangedGroupsTests {
             }
             return group
         }
-        let version = groups.count { !$0.isChanged } >= 8 ? 4 : 2
-        #expect(try await store(groups, at: .four).version == version)
-        #expect(try await store(groups, at: .three).version == 2)
+        #expect(try await store(groups).isCompact == (groups.count { !$0.isChanged } >= 8))
     }
 
     /// Each replacement applies to the columns, and to the manifest around them.

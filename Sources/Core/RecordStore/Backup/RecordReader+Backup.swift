@@ -36,30 +36,6 @@ extension RecordReader {
         restoreProgress.phase == .none ? .none : skippedRevisions.end
     }
 
-    /// The records that the derived index of a verified restore has so far; nil if it needs none, or is complete.
-    package func restoredRecordsIndexed() throws(RecordReadFailure) -> UInt64? {
-        guard keyspace.isFHIR, restoreProgress.rowCount > 0, let open = verifiedRestore else {
-            return nil
-        }
-        guard let index = try open.derivedState() else { return 0 }
-        if let restoring = index.restoring, !restoring.isAbandoned {
-            let waiting = try open.unindexedKeys(prefix: [], oversized: false, limit: 1)
-            return waiting.isEmpty ? nil : restoring.earlyRecords
-        }
-        return index.cursor == nil ? nil : index.visited
-    }
-
-    /// nil unless a restore has left the derived index incomplete. It also reads a keyspace that is closed.
-    package func restoredIndex() throws(RecordReadFailure) -> (RestoredIndex, records: UInt64)? {
-        guard restoreProgress.phase != .loading,
-            let index = try reading({ () throws(RecordStoreError) in
-                try uncheckedShard.derivedState()
-            }),
-            let restoring = index.restoring
-        else { return nil }
-        return (restoring, index.visited)
-    }
-
     /// Whether the records have come through a restore, here or at a mirror's source. The gap before the first write of
     /// a re-created keyspace is no sign of one.
     package var hasRestoredRecords: Bool {

@@ -140,10 +140,6 @@ package struct ShardLoader: Sendable {
     let metadata: KeyspaceMetadata
     private let leases: Set<LeaseID>
     package var index: Index?
-    /// Postings go into blocks, and record terms that the index covers get no rows. It needs cluster level 5.
-    package var isPacked = false
-    /// The index follows the records, so the leader must index those that are needed early.
-    package var isIndexDeferred = false
 
     package init(
         keyspace: KeyspaceID, point: RestoreCommand.Point,
@@ -203,10 +199,8 @@ package struct ShardLoader: Sendable {
 
     /// - Parameter tally: of all keys.
     /// - Parameter entriesDigest: the sum of those of `entryRows`.
-    /// - Parameter seconds: an estimate, if the index is deferred.
     package func stateRows(
-        restoreID: String, _ tally: Tally, entriesDigest: UInt64 = 0,
-        indexFollowsInSeconds seconds: UInt64? = nil
+        restoreID: String, _ tally: Tally, entriesDigest: UInt64 = 0
     ) -> [(Bytes, Bytes)] {
         var restore = RestoreState(restoreID, to: point)
         (restore.progress.rowCount, restore.progress.digest) = (tally.rowCount, tally.digest)
@@ -222,14 +216,8 @@ package struct ShardLoader: Sendable {
             let pass = state.appliedIndex.rawValue
             var complete = DerivedIndexState(
                 generation: index.generation, pass: pass, cursor: nil, visited: tally.records,
-                packing: isPacked ? .restored(through: point.revision, pass: pass) : nil)
+                packing: .restored(through: point.revision, pass: pass))
             if index.sample != nil { complete.verification = .init() }
-            if let seconds {
-                (complete.cursor, complete.visited) = ([], 0)
-                complete.restoring = RestoredIndex(
-                    revision: point.revision, records: tally.records, generation: index.generation,
-                    secondsLeft: seconds)
-            }
             rows.append((stateRow, complete.encode(under: stateRow)))
             rows.append(
                 (
@@ -275,9 +263,6 @@ package struct ShardLoader: Sendable {
                 layout.leaseKey(LeaseID(record.lease), record.key), StoredLeaseKey.value)
         }
         guard let index else { return }
-        if isIndexDeferred, RestoredIndex.isNeededEarly(key: record.key, value: record.value) {
-            rows.tables.append(layout.derived(.pending, key: record.key), StoredIndexEntry.value)
-        }
         if position.revision > index.derivedAfter {
             addEntry(of: record, at: position, index, to: &rows)
         } else if let sample = index.sample {
@@ -287,13 +272,8 @@ package struct ShardLoader: Sendable {
         }
     }
 
-    package static func isEntry(_ row: PackedRows.Raw) -> Bool {
-        row.count > KeyLayout.prefixBytes && row[0] == Table.derived.rawValue
-            && row[KeyLayout.prefixBytes] == KeyLayout.DerivedRow.entry.rawValue
-    }
-
     /// nil if every term of the record gets a row.
     func cover(of key: Bytes) -> TermCover? {
-        isPacked && index != nil ? TermCover(key: key, in: layout.keyspace) : nil
+        index != nil ? TermCover(key: key, in: layout.keyspace) : nil
     }
 }

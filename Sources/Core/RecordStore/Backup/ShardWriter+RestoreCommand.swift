@@ -70,7 +70,7 @@ extension ShardWriter {
         let wasActive = state.refusal == nil
         _ = try restoreActivate(restoreID, at: timestamp)
         if wasActive { return state.restoreProgress }
-        // A restore that was begun at level 1 has not passed this check.
+        // A restore that `Command.Body.restoreBegin` began has not passed this check.
         try checkRoomForJump(from: state.revision, after: state.skippedRevisions)
         // The entry's timestamp alone is not enough: rows dated in the future push it to the same
         // value in every restore of the point. It does bound a proposer whose clock is ahead.

@@ -176,11 +176,6 @@ struct StagedRowCheck {
             indexed.keys &-= Self.hash(key)
             indexed.positions? &-= Self.hash(key, position)
             postings &+= UInt64(terms) &* Self.hash([], position)
-        case .term:
-            try require(index?.packing == nil, "the search index has an unknown row")
-            let termBytes = try row[start...].withUnsafeBytes { try PostingBlock.termBytes(of: $0) }
-            postings &-= Self.hash(
-                [], try KeyLayout.position(in: row.span, from: start + termBytes))
         case .block:
             var (sum, follows) = (UInt64(0), Bool?.none)
             let before = lastPosting
@@ -191,7 +186,8 @@ struct StagedRowCheck {
             try require(
                 index?.packing != nil && follows == true, "the search index has a misplaced block")
             (postings, lastPosting) = (postings &- sum, Bytes(row[start...]))
-        case .loose, .retired, .overtaken: try require(false, "the search index has an unknown row")
+        case .term, .loose, .retired, .overtaken:
+            try require(false, "the search index has an unknown row")
         case .pending, .oversized:
             indexed = (indexed.keys &- Self.hash(Bytes(row[start...])), nil)
         }

@@ -99,15 +99,6 @@ package struct RecordReader: Sendable {
 
     var tables: TableView { TableView(view: view, pending: nil) }
 
-    /// Reads a verified restore before it serves, to index it; nil in any other phase.
-    package var verifiedRestore: RecordReader? {
-        guard restoreProgress.phase == .verified else { return nil }
-        var (open, source) = (self, shared.source)
-        source.state.restore?.progress.phase = .active
-        open.shared = SharedSource(source)
-        return open
-    }
-
     /// What every read starts with.
     func shard() throws(RecordReadFailure) -> ShardView {
         if let refusal = state.refusal { throw .refused(refusal) }

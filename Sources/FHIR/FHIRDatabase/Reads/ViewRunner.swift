@@ -285,23 +285,8 @@ struct ViewRunner: Sendable {
         return bytes
     }
 
-    /// A run takes a record without a reply for absent, and may search only for that reason. So a search that has to wait
-    /// for the index fails the view only once the view has had all its records.
-    ///
     /// - Returns: the bytes that the replies take.
     private func fetch(_ missing: Set<PartitionReads.Request>, into rounds: Rounds)
-        async throws(FHIRFailure) -> Int
-    {
-        do { return try await fetchAll(missing, into: rounds) } catch {
-            let direct: Set<PartitionReads.Request> = missing.filter { !$0.lookup.needsIndex }
-            guard error.status == 503, !error.isStoreUnavailable, !direct.isEmpty,
-                direct.count < missing.count
-            else { throw error }
-            return try await fetchAll(direct, into: rounds)
-        }
-    }
-
-    private func fetchAll(_ missing: Set<PartitionReads.Request>, into rounds: Rounds)
         async throws(FHIRFailure) -> Int
     {
         func widened(_ lookup: Lookup) -> Lookup {

@@ -25,8 +25,6 @@ package struct FHIRIndexer: Sendable {
     private final class Marks: Sendable {
         let found = Mutex((ofRecovery: false, ofReview: false, arePending: false))
         let isPacking = Atomic(false)
-        /// The last part of a restore's index, and when this replica first saw it.
-        let restoredPart = Mutex<(microseconds: UInt64, seen: ContinuousClock.Instant)?>(nil)
         let verification = Mutex<DerivedIndexState.Verification?>(nil)
         /// Only the leader has one, and only during a verification.
         let window = Mutex<VerificationWindow?>(nil)
@@ -97,20 +95,6 @@ package struct FHIRIndexer: Sendable {
         marks.found.withLock { $0 = (ofRecovery, ofReview, arePending) }
     }
 
-    /// Whether the restore that sends the index has been silent for too long.
-    private func hasStopped(_ restoring: RestoredIndex?) -> Bool {
-        marks.restoredPart.withLock { last in
-            guard let restoring, !restoring.isAbandoned else {
-                last = nil
-                return false
-            }
-            if last?.microseconds != restoring.microseconds {
-                last = (restoring.microseconds, .now)
-            }
-            return last.map { .now - $0.seen > RestoredIndex.silenceMax } ?? false
-        }
-    }
-
     /// - Returns: nil if there was nothing to do.
     private func pauseAfterStep() async -> Duration? {
         let start = ContinuousClock.now
@@ -120,7 +104,6 @@ package struct FHIRIndexer: Sendable {
                 return ContinuousClock.now - start
             }
             if marks.found.withLock({ $0.arePending }) { return Self.retryInterval }
-            if marks.restoredPart.withLock({ $0 != nil }) { return Self.retryInterval }
             // The last mark may end in another partition, which changes nothing here.
             return partition.caches.hasHolds && partition.caches.settledMarker == nil
                 && partition.db.layout.count > 1
@@ -152,18 +135,13 @@ package struct FHIRIndexer: Sendable {
             {
                 report(faults: count, in: generation)
             }
-            let restart: Bool = hasStopped($0.indexState?.restoring)
             guard status.isLeader else { return nil }
-            if restart {
-                logger.warning(
-                    "the restore has stopped sending the search index, so the leader builds it")
-            }
             // It precedes the pass of extractor version 5, whose steps then delete the rows of covered terms.
             if status.clusterLevel >= .five, $0.indexState?.coversTerms == false {
                 return .pack(epoch: 0, rows: 0)
             }
             return try Reindexing.nextCommand(
-                $0, level: status.clusterLevel, zone: partition.db.settings.zone, restart: restart,
+                $0, level: status.clusterLevel, zone: partition.db.settings.zone,
                 recordsMax: recordsMax)
         }
         guard let command else {
@@ -190,10 +168,9 @@ package struct FHIRIndexer: Sendable {
         return true
     }
 
-    /// Takes one step of the comparison of a restored index with its records, once the restore has sent it or has stopped.
+    /// Takes one step of the comparison of a restored index with its records.
     private func verify(recordsMax: Int) async throws(FHIRFailure) -> Bool {
-        guard let cursor: Bytes = marks.verification.withLock({ $0?.cursor }),
-            marks.restoredPart.withLock({ $0 == nil })
+        guard let cursor: Bytes = marks.verification.withLock({ $0?.cursor })
         else { return false }
         let window: VerificationWindow = currentWindow(at: cursor)
         guard window.isFilled else {

@@ -47,19 +47,6 @@ package enum Lookup: Hashable, Sendable {
     static let replyBytesMax = 32 << 20
     static let sampleCount = 2
 
-    /// Whether a large partition refuses it while a restore sends the index.
-    package var needsIndex: Bool {
-        switch self {
-        case .candidates(_, let clauses, _): !clauses.contains(Self.hasLink)
-        case .linking, .referrers, .labelled, .walk: true
-        case .record, .recordAndBundle, .version, .promised, .markers, .holds, .serverRecords,
-            .patients:
-            false
-        }
-    }
-
-    fileprivate static var hasLink: [TermRange] { [.prefix(PatientRecords.link.id)] }
-
     /// - Parameter view: gives a view of this partition alone, in that state.
     package func reply(
         from state: PartitionState, _ layout: PartitionLayout,
@@ -195,9 +182,7 @@ extension SearchView {
                         ?? true
                 }, filters: ranges.map { TermFilter(range: $0, isExact: true) })
         }
-        func search() throws -> Found { try find(type, criteria, limit: limit + 1) }
-        let needsLink: Bool = usable.contains(Lookup.hasLink)
-        let found: Found = try needsLink ? amongLinkedPatients(search) : search()
+        let found: Found = try find(type, criteria, limit: limit + 1)
         if found.hits.count <= limit, found.stoppedAt == nil { return try reply(with: found.hits) }
         guard usable.count == clauses.count else {
             throw SearchError(

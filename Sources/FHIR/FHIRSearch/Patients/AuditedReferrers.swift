@@ -40,18 +40,6 @@ package struct AuditedReferrers: Sendable {
         written.append(Written(key: key, revision: revision, content: content))
     }
 
-    /// Those that the request has written itself.
-    func written(linkingTo key: Bytes) -> [Filing] {
-        written.map(\.content).filter { content in
-            ResourceLink.all(in: .object(content.tree)).contains { $0.target.key == key }
-        }
-    }
-
-    func hasCreated(_ key: Bytes, in records: PatientRecords) throws -> Bool {
-        guard let own = written.first(where: { $0.key == key }) else { return false }
-        return try records.current(key)?.record.createRevision == own.revision
-    }
-
     /// The contents of `PatientRecords.referrers(of:anyBase:)` for any base; none if they are too many.
     mutating func contents(linkingTo key: Bytes, in records: PatientRecords) throws -> [Filing] {
         var found: [Filing] = []

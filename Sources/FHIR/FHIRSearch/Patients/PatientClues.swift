@@ -192,19 +192,8 @@ extension PatientRecords {
             }
         }
         for key in clues.unfiled {
-            do {
-                for referrer in try shared.referrers.contents(linkingTo: key, in: self) {
-                    clues.add(referrer, asOwnerOf: [key])
-                }
-            } catch let error as SearchError where error.awaitsRestore {
-                // A stored resource is not disclosed unless one of its patients is known.
-                for referrer in shared.referrers.written(linkingTo: key) {
-                    clues.add(referrer, asOwnerOf: [key])
-                }
-                guard try clues.owners[key] != nil || shared.referrers.hasCreated(key, in: self)
-                else { throw error }
-                omission =
-                    "the search index was being restored, so other resources that refer to these were not found"
+            for referrer in try shared.referrers.contents(linkingTo: key, in: self) {
+                clues.add(referrer, asOwnerOf: [key])
             }
         }
         var ids: Set<String> = clues.ids

@@ -101,11 +101,7 @@ extension PatientRecords {
     /// The ids, with those of the Patients that a merge, here or in the registry, has made the same people.
     package func linked(to ids: Set<String>) throws -> Set<String> {
         guard ids.count > Self.resolvedSinglyMax, view.registry == nil,
-            let merged = try newest({ view in
-                try view.amongLinkedPatients {
-                    try view.findFew("Patient", Self.superseded(by: nil))
-                }
-            }),
+            let merged = try newest({ try $0.findFew("Patient", Self.superseded(by: nil)) }),
             merged.count < ids.count
         else { return try ids.reduce(into: ids) { $0.formUnion(try linked(to: $1)) } }
         let people = try merged.compactMap { ResourceKey($0.key)?.id }.map { try linked(to: $0) }
@@ -191,9 +187,7 @@ extension PatientRecords {
 
     /// The Patients whose `replaced-by` links lead to the id, which need not exist.
     package func predecessors(of id: String) throws -> [Resource] {
-        try newest { view in
-            try view.amongLinkedPatients { try Self.predecessors(of: id, in: view) }
-        }
+        try newest { try Self.predecessors(of: id, in: $0) }
     }
 
     private static func predecessors(of id: String, in view: SearchView) throws -> [Resource] {

@@ -65,7 +65,7 @@ package nonisolated struct Spine_V1_ArchiveHoldRequest: Sendable {
   /// 0 releases it.
   package var seconds: Int64 = 0
 
-  /// Not 0: the hold of the recovery point with this number, in place of the archive's. Needs cluster level 4.
+  /// Not 0: the hold of the recovery point with this number, in place of the archive's.
   package var point: UInt32 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -100,7 +100,7 @@ package nonisolated struct Spine_V1_ArchivePointRequest: Sendable {
   /// Clears the value of `options`. Subsequent reads from it will return its default value.
   package mutating func clearOptions() {self._options = nil}
 
-  /// Not 0: leave out the versions after this time, which the group has closed. Needs cluster level 4.
+  /// Not 0: leave out the versions after this time, which the group has closed.
   package var momentUs: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -121,69 +121,6 @@ package nonisolated struct Spine_V1_ArchiveDocumentsRequest: Sendable {
   package var firstKey: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
-}
-
-package nonisolated struct Spine_V1_ArchiveChangesRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  package var incarnation: UInt64 = 0
-
-  package var afterRevision: Int64 = 0
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
-}
-
-package nonisolated struct Spine_V1_ArchiveChangesChunk: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  package var part: Spine_V1_ArchiveChangesChunk.OneOf_Part? = nil
-
-  package var summary: Spine_V1_ArchiveChangesChunk.Summary {
-    get {
-      if case .summary(let v)? = part {return v}
-      return Spine_V1_ArchiveChangesChunk.Summary()
-    }
-    set {part = .summary(newValue)}
-  }
-
-  package var chunk: Spine_V1_SnapshotChunk {
-    get {
-      if case .chunk(let v)? = part {return v}
-      return Spine_V1_SnapshotChunk()
-    }
-    set {part = .chunk(newValue)}
-  }
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package nonisolated enum OneOf_Part: Equatable, Sendable {
-    case summary(Spine_V1_ArchiveChangesChunk.Summary)
-    case chunk(Spine_V1_SnapshotChunk)
-
-  }
-
-  package nonisolated struct Summary: Sendable {
-    // SwiftProtobuf.Message conformance is added in an extension below. See the
-    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-    // methods supported on all messages.
-
-    package var hasAllLeases_p: Bool = false
-
-    /// The timestamp of the first change that is left for the next segment; 0 if there is none.
-    package var nextTimestampUs: UInt64 = 0
-
-    package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-    package init() {}
-  }
 
   package init() {}
 }
@@ -395,143 +332,6 @@ nonisolated extension Spine_V1_ArchiveDocumentsRequest: SwiftProtobuf.Message, S
   package static func ==(lhs: Spine_V1_ArchiveDocumentsRequest, rhs: Spine_V1_ArchiveDocumentsRequest) -> Bool {
     if lhs.incarnation != rhs.incarnation {return false}
     if lhs.firstKey != rhs.firstKey {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Spine_V1_ArchiveChangesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".ArchiveChangesRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}incarnation\0\u{3}after_revision\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
-      case 2: try { try decoder.decodeSingularInt64Field(value: &self.afterRevision) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.incarnation != 0 {
-      try visitor.visitSingularUInt64Field(value: self.incarnation, fieldNumber: 1)
-    }
-    if self.afterRevision != 0 {
-      try visitor.visitSingularInt64Field(value: self.afterRevision, fieldNumber: 2)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Spine_V1_ArchiveChangesRequest, rhs: Spine_V1_ArchiveChangesRequest) -> Bool {
-    if lhs.incarnation != rhs.incarnation {return false}
-    if lhs.afterRevision != rhs.afterRevision {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Spine_V1_ArchiveChangesChunk: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".ArchiveChangesChunk"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}summary\0\u{1}chunk\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try {
-        var v: Spine_V1_ArchiveChangesChunk.Summary?
-        var hadOneofValue = false
-        if let current = self.part {
-          hadOneofValue = true
-          if case .summary(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.part = .summary(v)
-        }
-      }()
-      case 2: try {
-        var v: Spine_V1_SnapshotChunk?
-        var hadOneofValue = false
-        if let current = self.part {
-          hadOneofValue = true
-          if case .chunk(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.part = .chunk(v)
-        }
-      }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    switch self.part {
-    case .summary?: try {
-      guard case .summary(let v)? = self.part else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    }()
-    case .chunk?: try {
-      guard case .chunk(let v)? = self.part else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    }()
-    case nil: break
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Spine_V1_ArchiveChangesChunk, rhs: Spine_V1_ArchiveChangesChunk) -> Bool {
-    if lhs.part != rhs.part {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Spine_V1_ArchiveChangesChunk.Summary: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = Spine_V1_ArchiveChangesChunk.protoMessageName + ".Summary"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}has_all_leases\0\u{3}next_timestamp_us\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularBoolField(value: &self.hasAllLeases_p) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.nextTimestampUs) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.hasAllLeases_p != false {
-      try visitor.visitSingularBoolField(value: self.hasAllLeases_p, fieldNumber: 1)
-    }
-    if self.nextTimestampUs != 0 {
-      try visitor.visitSingularUInt64Field(value: self.nextTimestampUs, fieldNumber: 2)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Spine_V1_ArchiveChangesChunk.Summary, rhs: Spine_V1_ArchiveChangesChunk.Summary) -> Bool {
-    if lhs.hasAllLeases_p != rhs.hasAllLeases_p {return false}
-    if lhs.nextTimestampUs != rhs.nextTimestampUs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

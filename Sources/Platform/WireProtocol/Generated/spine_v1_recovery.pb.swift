@@ -39,10 +39,7 @@ package nonisolated struct Spine_V1_CreateSnapshotRequest: Sendable {
   /// Set `metadata` in each KeyspaceStart, and `policy` in End.
   package var withMetadata: Bool = false
 
-  /// From cluster level 4, send each FHIR group's index rows before its KeyspaceEnd.
-  package var withIndex: Bool = false
-
-  /// From cluster level 5, send those rows with the postings, also without with_index.
+  /// Send each FHIR group's index rows, with the postings, before its KeyspaceEnd.
   package var withPostings: Bool = false
 
   /// The client will store the rows in clear text. Fail if the cluster is encrypted at rest.
@@ -234,7 +231,7 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     /// The cluster's settings (docs/formats/system-records.md). Set with `with_metadata`.
     package var settings: Data = Data()
 
-    /// From cluster level 4, without `stale`: by `NAME#INCARNATION`, the moment that each sharded keyspace shows, or 0 if a
+    /// Without `stale`: by `NAME#INCARNATION`, the moment that each sharded keyspace shows, or 0 if a
     /// transfer kept it from having one. With `confirm`, its rows include later ones, which a restore leaves out.
     package var momentsUs: Dictionary<String,UInt64> = [:]
 
@@ -281,79 +278,6 @@ package nonisolated struct Spine_V1_BeginRestoreRequest: Sendable {
   package init() {}
 
   fileprivate var _historyFloor: UInt64? = nil
-}
-
-package nonisolated struct Spine_V1_ApplyRestoreRowsRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  package var keyspace: String = String()
-
-  package var restoreID: String = String()
-
-  /// Counts the requests of a restore, from 0.
-  package var sequence: UInt64 = 0
-
-  package var encodedRows: Data = Data()
-
-  /// If set, the rows are engine rows of a FHIR base's search index, and have a sequence of their own. They follow
-  /// FinishRestore, and may follow ActivateRestore (docs/formats/ingestion.md). Needs cluster level 5.
-  package var index: Spine_V1_RestoredIndexPart {
-    get {_index ?? Spine_V1_RestoredIndexPart()}
-    set {_index = newValue}
-  }
-  /// Returns true if `index` has been explicitly set.
-  package var hasIndex: Bool {self._index != nil}
-  /// Clears the value of `index`. Subsequent reads from it will return its default value.
-  package mutating func clearIndex() {self._index = nil}
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
-
-  fileprivate var _index: Spine_V1_RestoredIndexPart? = nil
-}
-
-package nonisolated struct Spine_V1_RestoredIndexPart: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The checksum of the parts before this one.
-  package var follows: UInt64 = 0
-
-  package var last: Bool = false
-
-  /// The sender's estimate, which clients are told.
-  package var secondsLeft: UInt64 = 0
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
-}
-
-package nonisolated struct Spine_V1_RestoredIndexStatus: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  package var nextSequence: UInt64 = 0
-
-  package var secondsLeft: UInt64 = 0
-
-  /// The sender has stopped, and the leader builds the index itself.
-  package var abandoned: Bool = false
-
-  /// The records that the index has so far.
-  package var records: UInt64 = 0
-
-  /// When the last part arrived, or the leader began, in microseconds since 1970.
-  package var updated: UInt64 = 0
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
 }
 
 package nonisolated struct Spine_V1_IngestRestoreRowsRequest: Sendable {
@@ -478,7 +402,7 @@ package nonisolated struct Spine_V1_RestoreStatus: Sendable {
 
   package var state: String = String()
 
-  /// The sequence number that is expected next.
+  /// Changes with each attempt at an ingestion (docs/formats/ingestion.md).
   package var nextSequence: UInt64 = 0
 
   package var digest: Data = Data()
@@ -491,35 +415,9 @@ package nonisolated struct Spine_V1_RestoreStatus: Sendable {
   /// The keyspace's revision right after the restore; 0 until the restore is active.
   package var resumedRevision: UInt64 = 0
 
-  /// True if the cluster level allows a restore.
-  package var supportsRevisionJump: Bool = false
-
-  /// From Status, while the search index of a verified FHIR base is being built: the records that it has so far.
-  package var recordsIndexed: UInt64 {
-    get {_recordsIndexed ?? 0}
-    set {_recordsIndexed = newValue}
-  }
-  /// Returns true if `recordsIndexed` has been explicitly set.
-  package var hasRecordsIndexed: Bool {self._recordsIndexed != nil}
-  /// Clears the value of `recordsIndexed`. Subsequent reads from it will return its default value.
-  package mutating func clearRecordsIndexed() {self._recordsIndexed = nil}
-
-  /// From Status, while the search index of a base that serves early is incomplete.
-  package var index: Spine_V1_RestoredIndexStatus {
-    get {_index ?? Spine_V1_RestoredIndexStatus()}
-    set {_index = newValue}
-  }
-  /// Returns true if `index` has been explicitly set.
-  package var hasIndex: Bool {self._index != nil}
-  /// Clears the value of `index`. Subsequent reads from it will return its default value.
-  package mutating func clearIndex() {self._index = nil}
-
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
-
-  fileprivate var _recordsIndexed: UInt64? = nil
-  fileprivate var _index: Spine_V1_RestoredIndexStatus? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -528,7 +426,7 @@ fileprivate nonisolated let _protobuf_package = "spine.v1"
 
 nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0\u{3}with_index\0\u{3}with_postings\0\u{3}unless_encrypted\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0\u{4}\u{2}with_postings\0\u{3}unless_encrypted\0\u{c}\u{4}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -539,7 +437,6 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
       case 1: try { try decoder.decodeSingularBoolField(value: &self.stale) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.confirm) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.withMetadata) }()
-      case 4: try { try decoder.decodeSingularBoolField(value: &self.withIndex) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.withPostings) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.unlessEncrypted) }()
       default: break
@@ -557,9 +454,6 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if self.withMetadata != false {
       try visitor.visitSingularBoolField(value: self.withMetadata, fieldNumber: 3)
     }
-    if self.withIndex != false {
-      try visitor.visitSingularBoolField(value: self.withIndex, fieldNumber: 4)
-    }
     if self.withPostings != false {
       try visitor.visitSingularBoolField(value: self.withPostings, fieldNumber: 5)
     }
@@ -573,7 +467,6 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
     if lhs.stale != rhs.stale {return false}
     if lhs.confirm != rhs.confirm {return false}
     if lhs.withMetadata != rhs.withMetadata {return false}
-    if lhs.withIndex != rhs.withIndex {return false}
     if lhs.withPostings != rhs.withPostings {return false}
     if lhs.unlessEncrypted != rhs.unlessEncrypted {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
@@ -1012,150 +905,6 @@ nonisolated extension Spine_V1_BeginRestoreRequest: SwiftProtobuf.Message, Swift
   }
 }
 
-nonisolated extension Spine_V1_ApplyRestoreRowsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".ApplyRestoreRowsRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}sequence\0\u{3}encoded_rows\0\u{1}index\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
-      case 4: try { try decoder.decodeSingularBytesField(value: &self.encodedRows) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._index) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.keyspace.isEmpty {
-      try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
-    }
-    if !self.restoreID.isEmpty {
-      try visitor.visitSingularStringField(value: self.restoreID, fieldNumber: 2)
-    }
-    if self.sequence != 0 {
-      try visitor.visitSingularUInt64Field(value: self.sequence, fieldNumber: 3)
-    }
-    if !self.encodedRows.isEmpty {
-      try visitor.visitSingularBytesField(value: self.encodedRows, fieldNumber: 4)
-    }
-    try { if let v = self._index {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Spine_V1_ApplyRestoreRowsRequest, rhs: Spine_V1_ApplyRestoreRowsRequest) -> Bool {
-    if lhs.keyspace != rhs.keyspace {return false}
-    if lhs.restoreID != rhs.restoreID {return false}
-    if lhs.sequence != rhs.sequence {return false}
-    if lhs.encodedRows != rhs.encodedRows {return false}
-    if lhs._index != rhs._index {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Spine_V1_RestoredIndexPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".RestoredIndexPart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}follows\0\u{1}last\0\u{3}seconds_left\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.follows) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.last) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.secondsLeft) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.follows != 0 {
-      try visitor.visitSingularFixed64Field(value: self.follows, fieldNumber: 1)
-    }
-    if self.last != false {
-      try visitor.visitSingularBoolField(value: self.last, fieldNumber: 2)
-    }
-    if self.secondsLeft != 0 {
-      try visitor.visitSingularUInt64Field(value: self.secondsLeft, fieldNumber: 3)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Spine_V1_RestoredIndexPart, rhs: Spine_V1_RestoredIndexPart) -> Bool {
-    if lhs.follows != rhs.follows {return false}
-    if lhs.last != rhs.last {return false}
-    if lhs.secondsLeft != rhs.secondsLeft {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Spine_V1_RestoredIndexStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".RestoredIndexStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}next_sequence\0\u{3}seconds_left\0\u{1}abandoned\0\u{1}records\0\u{1}updated\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.nextSequence) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.secondsLeft) }()
-      case 3: try { try decoder.decodeSingularBoolField(value: &self.abandoned) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.records) }()
-      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.updated) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.nextSequence != 0 {
-      try visitor.visitSingularUInt64Field(value: self.nextSequence, fieldNumber: 1)
-    }
-    if self.secondsLeft != 0 {
-      try visitor.visitSingularUInt64Field(value: self.secondsLeft, fieldNumber: 2)
-    }
-    if self.abandoned != false {
-      try visitor.visitSingularBoolField(value: self.abandoned, fieldNumber: 3)
-    }
-    if self.records != 0 {
-      try visitor.visitSingularUInt64Field(value: self.records, fieldNumber: 4)
-    }
-    if self.updated != 0 {
-      try visitor.visitSingularUInt64Field(value: self.updated, fieldNumber: 5)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Spine_V1_RestoredIndexStatus, rhs: Spine_V1_RestoredIndexStatus) -> Bool {
-    if lhs.nextSequence != rhs.nextSequence {return false}
-    if lhs.secondsLeft != rhs.secondsLeft {return false}
-    if lhs.abandoned != rhs.abandoned {return false}
-    if lhs.records != rhs.records {return false}
-    if lhs.updated != rhs.updated {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
 nonisolated extension Spine_V1_IngestRestoreRowsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".IngestRestoreRowsRequest"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}attempt\0\u{1}members\0\u{1}sequence\0\u{1}rows\0\u{1}checksum\0\u{3}row_count\0\u{1}digest\0")
@@ -1423,7 +1172,7 @@ nonisolated extension Spine_V1_RestoreStatusRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{3}supports_revision_jump\0\u{3}records_indexed\0\u{1}index\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{c}\u{7}\u{1}\u{c}\u{8}\u{1}\u{c}\u{9}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1437,19 +1186,12 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.rowCount) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.resumedRevision) }()
-      case 7: try { try decoder.decodeSingularBoolField(value: &self.supportsRevisionJump) }()
-      case 8: try { try decoder.decodeSingularUInt64Field(value: &self._recordsIndexed) }()
-      case 9: try { try decoder.decodeSingularMessageField(value: &self._index) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.state.isEmpty {
       try visitor.visitSingularStringField(value: self.state, fieldNumber: 1)
     }
@@ -1468,15 +1210,6 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if self.resumedRevision != 0 {
       try visitor.visitSingularUInt64Field(value: self.resumedRevision, fieldNumber: 6)
     }
-    if self.supportsRevisionJump != false {
-      try visitor.visitSingularBoolField(value: self.supportsRevisionJump, fieldNumber: 7)
-    }
-    try { if let v = self._recordsIndexed {
-      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 8)
-    } }()
-    try { if let v = self._index {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1487,9 +1220,6 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs.rowCount != rhs.rowCount {return false}
     if lhs.restoreID != rhs.restoreID {return false}
     if lhs.resumedRevision != rhs.resumedRevision {return false}
-    if lhs.supportsRevisionJump != rhs.supportsRevisionJump {return false}
-    if lhs._recordsIndexed != rhs._recordsIndexed {return false}
-    if lhs._index != rhs._index {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

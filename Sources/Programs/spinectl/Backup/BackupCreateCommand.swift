@@ -169,10 +169,6 @@ struct BackupCreateCommand: AsyncParsableCommand {
         let manifest = try await sink.finish(policy: creator.policy, settings: creator.settings)
         let stored = (sink as? RepositorySink)?.stored
         if let missing { workspace.warn(missing) }
-        if missing == nil, stored?.manifest.keyspaces.allSatisfy(\.isAgreed) == false {
-            workspace.warn(
-                "the server is of an earlier release: no majority has confirmed the state digest")
-        }
         let keyspaces = creator.keyspaces.map {
             Keyspace(
                 name: $0.name, revision: $0.revision.rawValue, versions: $0.versions,

@@ -94,6 +94,9 @@ struct BackupRestoreCommand: AsyncParsableCommand {
     @Flag(help: "Restore the backup of an encrypted cluster without encryption.")
     var allowUnencrypted = false
 
+    @Flag(help: "Restore a FHIR base into a running cluster that has another time zone.")
+    var allowOtherTimeZone = false
+
     @OptionGroup var holding: HoldOptions
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
@@ -179,6 +182,7 @@ struct BackupRestoreCommand: AsyncParsableCommand {
             (restore.holding, restore.holdsUntil) = (holding.policy, holdsUntil)
             restore.allowsPartialTransactions = allowPartialTransactions
             restore.discardsInterrupted = discardInterrupted
+            restore.allowsOtherTimeZone = allowOtherTimeZone
             (restore.dataDirectories, restore.encryption) = (dataDir, keys)
             (restore.documentBucket, restore.allowsUnencrypted) = (documentBucket, allowUnencrypted)
             let workspace = point.trust.workspace

@@ -109,8 +109,6 @@ struct FHIRLoadCommand: AsyncParsableCommand {
             try RenamedSource(rows, as: target, replicas: Int(copies)), named: "these files",
             client: client, discardsInterrupted: discardInterrupted, workspace: workspace
         )
-        // Nobody waits for a new base, so it takes the faster way to a complete one.
-        load.servesEarly = false
         _ = try await load.run(timeout: .seconds(connection.timeout))
         try summarise(report, loaded: rows.resourceCount)
     }

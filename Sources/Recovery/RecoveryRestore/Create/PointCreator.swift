@@ -45,8 +45,7 @@ package struct PointCreator {
         (request.stale, request.confirm, request.withMetadata) = (isStale, isConfirmed, true)
         request.unlessEncrypted = refusesEncrypted
         let (sink, workspace) = (sink, workspace)
-        // Release 0.4.0 refuses a clear-text point with an index, so that waits for cluster level 5.
-        (request.withIndex, request.withPostings) = (sink is RepositorySink, true)
+        request.withPostings = true
         var copied: [Keyspace] = []
         var indexBytes = 0
         var head: KeyspaceHead?
@@ -64,12 +63,6 @@ package struct PointCreator {
                 head?.covered = covered
             }
             if let begun = head {
-                if case .details = event {
-                } else if copied.isEmpty {
-                    workspace.warn(
-                        "the server is of an earlier release: leases, retention and holds are not included"
-                    )
-                }
                 if begun.metadata.isClosed { workspace.warn(Self.closed(begun.name)) }
                 try await sink.begin(begun)
                 copied.append(
@@ -148,8 +141,7 @@ package struct PointCreator {
         }
     }
 
-    /// Only a packed index shows that the cluster has reached level 5. Damage ends the index early, and a restore derives
-    /// the rest.
+    /// Damage ends the index early, and a restore derives the rest.
     func copyIndex(of reader: RecordReader) async throws {
         func read<Value>(_ step: () throws -> Value?) -> Value? {
             do { return try step() } catch {
@@ -159,8 +151,7 @@ package struct PointCreator {
                 return nil
             }
         }
-        guard read({ try reader.derivedState()?.packing }) != nil,
-            var export = read({ try IndexExport(reader, withPostings: true) })
+        guard var export = read({ try IndexExport(reader, withPostings: true) })
         else { return }
         while let rows = read({ try export.next(bytesTarget: 1 << 20) }) {
             try await sink.appendIndex(rows.bytes)

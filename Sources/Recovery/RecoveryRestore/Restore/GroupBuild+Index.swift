@@ -16,14 +16,6 @@ struct IndexPlan: Sendable {
 
 /// The derived index of a group: a point's entries and blocks as they are, merged with those of the derived records.
 extension GroupBuild {
-    /// After `streamRecords`: emits the remaining rows of table `index`, and those of `derived` from the entries on, in
-    /// ascending order. It may be called again.
-    func streamIndex(to emit: @escaping Emit) async throws {
-        let plan = try await prepareIndex()
-        try await drain(try await cursor(of: lanes.map(\.uncovered)), to: emit)
-        _ = try await streamDerived(plan, to: emit)
-    }
-
     /// Decides which archived entries are used, and derives the entries that are still missing.
     ///
     /// - Parameter copy: as for `audit`. It is used only if no record has changed since the point.
@@ -35,7 +27,7 @@ extension GroupBuild {
         if let archive {
             let isUnchanged = lanes.allSatisfy { $0.entries.count + $0.oversized.count == 0 }
             let audit = try await audit(
-                archive, copyingTo: isUnchanged && loader.isPacked ? copy : nil)
+                archive, copyingTo: isUnchanged ? copy : nil)
             if accepts(audit) {
                 chosen = IndexPlan(
                     dropped: audit.join.dropped, entryPacks: audit.entryPacks,
@@ -95,11 +87,8 @@ extension GroupBuild {
     func streamDerived(_ plan: IndexPlan, to emit: @escaping Emit) async throws -> UInt64 {
         guard loader.index != nil else { return 0 }
         let (digest, runs) = try await streamEntries(plan, to: emit)
-        let oversized = try await cursor(of: lanes.map(\.oversized))
-        // Blocks have a higher kind than these rows, and single postings a lower one.
-        if loader.isPacked { try await drain(oversized, to: emit) }
+        try await drain(try await cursor(of: lanes.map(\.oversized)), to: emit)
         try await streamPostings(plan, runs, to: emit)
-        try await drain(oversized, to: emit)
         return digest
     }
 

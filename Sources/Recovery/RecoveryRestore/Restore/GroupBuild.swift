@@ -8,7 +8,7 @@ import Threading
 
 /// Turns one group of a restore source into sorted engine rows. One task reads the source, and each core checks a batch.
 ///
-/// The records come first, from `streamRecords`, or by calling `start` for each batch and then `check`. The index is
+/// The records come first, from `stream`, or by calling `start` for each batch and then `check`. The index is
 /// built from what that pass has sorted (`GroupBuild+Index`). For one task at a time.
 package final class GroupBuild: @unchecked Sendable {
     package typealias Emit = (PackedRows) async throws -> Void
@@ -48,7 +48,6 @@ package final class GroupBuild: @unchecked Sendable {
     var lanes: [Lane]
     /// nil until the index has been prepared.
     var plan: IndexPlan?
-    private(set) var isParked = false
     private let meter: RestoreMeter
     private var started = 0
 
@@ -124,32 +123,12 @@ package final class GroupBuild: @unchecked Sendable {
             bytesTarget: bytesTarget)
     }
 
-    /// Emits all rows of the group in ascending order.
-    ///
-    /// - Parameter adding: gives further rows, above table `current`, once the count and digest have been checked.
-    func stream(
-        adding: (ShardLoader, ShardLoader.Tally) throws -> [(Bytes, Bytes)], to emit: @escaping Emit
-    ) async throws {
+    /// Emits the rows that a replica ingests, in ascending order.
+    func stream(to emit: @escaping Emit) async throws {
         try await streamCurrent(to: emit)
-        _ = try await streamRest(adding: try adding(loader, tally), to: emit)
-    }
-
-    /// As `stream`, without the rows of `streamIndex`.
-    func streamRecords(
-        adding: (ShardLoader, ShardLoader.Tally) throws -> [(Bytes, Bytes)], to emit: @escaping Emit
-    ) async throws {
-        try await streamCurrent(to: emit)
-        try add(try adding(loader, tally))
-        try await drain(try await cursor(of: lanes.map(\.tables)), to: emit)
-    }
-
-    /// After `streamRecords`: frees the memory, and the scratch files that the index does not need.
-    func park() async throws {
-        _ = try await cursor(of: lanes.map(\.awaiting))
-        for lane in lanes.indices {
-            lanes[lane].tables = ExternalSorter(scratch: workspace.scratch)
-        }
-        isParked = true
+        let state = loader.stateRows(restoreID: "", tally)
+        _ = try await streamRest(
+            adding: state.filter { $0.0.first == Table.derived.rawValue }, to: emit)
     }
 
     /// After `check`: emits the sorted rows with the index, in ascending order.
@@ -160,7 +139,7 @@ package final class GroupBuild: @unchecked Sendable {
         adding rows: [(Bytes, Bytes)], to emit: @escaping Emit,
         skipCopied: () async throws -> Void = {}
     ) async throws -> UInt64 {
-        try add(rows)
+        for (key, value) in rows { try lanes[0].tables.add(key: key[...], value: value[...]) }
         let plan = try await prepareIndex()
         let sorted = try await cursor(of: lanes.flatMap { [$0.tables, $0.uncovered] })
         try await drain(sorted, through: loader.keyBeforeEntries, to: emit)
@@ -194,10 +173,6 @@ package final class GroupBuild: @unchecked Sendable {
             count += piece.count
             workspace.progress("writing the sorted rows of \(keyspace.id)", count, of: 0)
         }
-    }
-
-    private func add(_ rows: [(Bytes, Bytes)]) throws {
-        for (key, value) in rows { try lanes[0].tables.add(key: key[...], value: value[...]) }
     }
 
     private func streamCurrent(to emit: @escaping Emit) async throws {

@@ -18,7 +18,7 @@ package final class GroupBuilder {
     let source: any RestoreSource
     let meter: RestoreMeter
     let workspace: Workspace
-    let level: ClusterLevel
+    private let level: ClusterLevel
     private let zoneName: String
     /// By the group that holds them.
     private var parameters: [KeyspaceID: [Record]] = [:]
@@ -33,23 +33,19 @@ package final class GroupBuilder {
         zoneName = (settings ?? ClusterSettings())[.timeZone]
     }
 
-    /// The builds of different FHIR groups may run in parallel.
+    /// The builds of different groups may run in parallel.
     ///
-    /// - Parameter defersTerms: the pass over the records derives no terms but the sample's. A second pass does that.
     /// - Parameter sample: replaces the size of the sample.
-    package func begin(
-        _ keyspace: RestoredKeyspace, defersTerms: Bool = false, sample: UInt64? = nil
-    )
+    package func begin(_ keyspace: RestoredKeyspace, sample: UInt64? = nil)
         async throws -> GroupBuild
     {
         var loader = try ShardLoader(keyspace)
         var archive: ArchivedIndex?
         if keyspace.id.isFHIR, keyspace.rowCount > 0 {
             let (index, use) = try await index(of: keyspace)
-            (loader.index, loader.isPacked) = (index, level >= .five)
+            loader.index = index
             if use == .usable { archive = keyspace.index }
-            loader.isIndexDeferred = defersTerms
-            loader.index?.derivedAfter = defersTerms ? Revision(.max) : archive?.revision ?? .none
+            loader.index?.derivedAfter = archive?.revision ?? .none
             // A run that lacks the first pack must give the same state as one that has it.
             if use != .unsuitable {
                 loader.index?.sample = .init(
@@ -94,9 +90,7 @@ package final class GroupBuilder {
         if let archive = keyspace.index, archive.packCount > 0 {
             let again =
                 "keyspace \(keyspace.id): the point's search index is derived again, because"
-            if level < .five {
-                workspace.note("\(again) a cluster below level 5 cannot verify it")
-            } else if let stated = try await archive.readOrWarn(
+            if let stated = try await archive.readOrWarn(
                 0, of: keyspace.id, workspace, { $0.definition ?? [] })
             {
                 if let index = index(matching: stated, parameters) { return (index, .usable) }
@@ -121,11 +115,9 @@ package final class GroupBuilder {
     /// nil unless the archived definition gives the terms that the restored base needs.
     private func index(matching definition: Bytes, _ parameters: [Record]?) -> ShardLoader.Index? {
         guard let archived = IndexDefinition(decoding: definition), archived.zone.name == zoneName,
-            !archived.isOutdated(at: .four)
+            !archived.isOutdated(at: level)
         else { return nil }
-        // The index of release 0.4.0 serves searches while the cluster adds later terms. With the point's rules for the
-        // zone, machines with different zone databases build the same rows.
-        let level: ClusterLevel = archived.isOutdated(at: level) ? .four : level
+        // With the point's rules for the zone, machines with different zone databases build the same rows.
         let index =
             parameters.map { Reindexing.index(restoring: $0, zone: archived.zone, level: level) }
             ?? Reindexing.index(of: archived)

@@ -55,22 +55,9 @@ package struct OfflineRestore {
         }
         // RocksDB creates its files with 0644.
         umask(0o077)
-        var level: ClusterLevel = .two
-        if source.keyspaces.contains(where: { $0.holds.count > 0 })
-            || restored?.enforcesRecordPolicy == true
-        {
-            level = .four
-        }
-        if source.keyspaces.contains(where: { $0.holds.marks > 0 || $0.holds.separates })
-            || restored?.lockedSubjects.isEmpty == false
-            || scope.keyspaces.contains(where: { $0.id.isFHIR && $0.rowCount > 0 })
-        {
-            level = .five
-        }
         let directories = try paths.map {
             try RestoredDirectory(
                 path: $0, restoreID: id,
-                level: level,
                 encryption: encryption)
         }
         guard let first = directories.first else { return }

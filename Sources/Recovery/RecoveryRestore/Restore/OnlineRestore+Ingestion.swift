@@ -1,6 +1,5 @@
 import BackupRepository
 import Foundation
-import NodeRuntime
 import Primitives
 import RecordModel
 import RecordStore
@@ -9,83 +8,49 @@ import SpineClient
 import StoreAPI
 import WireProtocol
 
-/// Sends large groups as sorted engine rows, which each replica ingests (docs/formats/ingestion.md).
+/// Sends groups as sorted engine rows, which each replica ingests (docs/formats/ingestion.md).
 extension OnlineRestore {
-    /// A smaller group goes through the log: an ingestion flushes the memtable, and adds a file for each table.
-    private static let ingestedVersionsMin: UInt64 = 10_000
     /// A group starts over when a majority of its replicas has missed rows.
     private static let attemptsMax = 3
     /// Each build uses every core for most of its work. The others fill the gaps, in which it merges or waits for the cluster.
-    static let buildsMax = max(2, min(4, ProcessInfo.processInfo.activeProcessorCount / 4))
+    private static let buildsMax = max(2, min(4, ProcessInfo.processInfo.activeProcessorCount / 4))
+    /// A group with fewer versions mostly waits for the cluster's syncs.
+    private static let smallVersionsMax: UInt64 = 10_000
+    /// Small groups that are sent, or groups that are checked by the cluster, at once.
+    static let groupsMax = 8
 
-    /// - Returns: the jobs that are left for the log.
-    func ingest(_ jobs: [(RestoredKeyspace, RestoreState?)], _ meter: RestoreMeter) async throws
-        -> [(RestoredKeyspace, RestoreState?)]
+    /// A group without rows needs only `finish`.
+    func ingest(_ keyspaces: [RestoredKeyspace], _ meter: RestoreMeter) async throws {
+        let filled: [RestoredKeyspace] = keyspaces.filter { $0.rowCount > 0 }
+        guard !filled.isEmpty else { return }
+        let builder = GroupBuilder(
+            source, settings: try await client.settingsInForce(),
+            level: ClusterLevel(UInt16(clamping: try await client.upgradeStatus().level)),
+            meter: meter, workspace)
+        let isSmall: (RestoredKeyspace) -> Bool = { $0.rowCount < Self.smallVersionsMax }
+        try await ingest(filled.filter(isSmall), from: builder, atOnce: Self.groupsMax)
+        try await ingest(filled.filter { !isSmall($0) }, from: builder, atOnce: Self.buildsMax)
+    }
+
+    private func ingest(_ keyspaces: [RestoredKeyspace], from builder: GroupBuilder, atOnce: Int)
+        async throws
     {
-        let name = "SPINE_INGEST_VERSIONS_MIN"
-        let stated = ProcessInfo.processInfo.environment[name] ?? "\(Self.ingestedVersionsMin)"
-        guard let least = UInt64(stated).map({ max($0, 1) }) else {
-            throw BackupProblem(
-                .refused, "\(name) must be a number, not \(stated.debugDescription)")
-        }
-        let large = jobs.map(\.0).filter { $0.rowCount >= least }
-        guard !large.isEmpty else { return jobs }
-        guard let builder = try await builder(meter) else {
-            workspace.note("below cluster level 4 all rows go through the log, which is slower")
-            return jobs
-        }
-        for keyspace in large where !keyspace.id.isFHIR {
-            try await ingest([keyspace], from: builder)
-        }
-        // Each group keeps its scratch files until its index has been sent.
-        NodeConfiguration.raiseDescriptorLimit()
-        let began = ContinuousClock.now
-        try await ingest(large.filter(\.id.isFHIR), from: builder)
-        recordsTime = .now - began
-        return jobs.filter { $0.0.rowCount < least }
-    }
-
-    /// nil below cluster level 4.
-    func builder(_ meter: RestoreMeter) async throws -> GroupBuilder? {
-        // Settings are supported from cluster level 4, as ingestion is.
-        let found = try await client.clusterSettings()
-        guard found.supported else { return nil }
-        var settings = ClusterSettings()
-        for setting in found.settings {
-            guard let name = ClusterSettings.Name(rawValue: setting.name) else { continue }
-            settings.values[name] = setting.value
-            guard name == .timeZone, !setting.disagreements.isEmpty else { continue }
-            // Members whose flag names another zone would index every record again.
-            let members = try await client.members().count
-            var counts: [String: Int] = [:]
-            for each in setting.disagreements { counts[each.value, default: 0] += 1 }
-            for (zone, count) in counts where 2 * count > members { settings.values[name] = zone }
-        }
-        let level: ClusterLevel = try await client.upgradeStatus().level >= 5 ? .five : .four
-        return GroupBuilder(source, settings: settings, level: level, meter: meter, workspace)
-    }
-
-    /// Builds up to `buildsMax` of the groups at once.
-    private func ingest(_ keyspaces: [RestoredKeyspace], from builder: GroupBuilder) async throws {
         var waiting: [(keyspace: RestoredKeyspace, attempts: Int)] = keyspaces.map { ($0, 0) }
-        try await withThrowingTaskGroup(of: (GroupBuild, PartSender.End?, Int).self) { tasks in
+        try await withThrowingTaskGroup(of: (RestoredKeyspace, isVerified: Bool, Int).self) {
+            tasks in
             var running = 0
             while true {
-                while running < Self.buildsMax, !waiting.isEmpty {
+                while running < atOnce, !waiting.isEmpty {
                     let (keyspace, attempts) = waiting.removeFirst()
-                    let isEarly: Bool = servesEarly && keyspace.id.isFHIR && builder.level >= .five
-                    let build = try await builder.begin(keyspace, defersTerms: isEarly)
+                    let build = try await builder.begin(keyspace)
                     tasks.addTask { [client, id] in
-                        let outcome = try await Self.attempt(build, isEarly: isEarly, id, client)
-                        return (build, outcome, attempts + 1)
+                        (keyspace, try await Self.attempt(build, id, client), attempts + 1)
                     }
                     running += 1
                 }
-                guard let (build, end, attempts) = try await tasks.next() else { return }
+                guard let (keyspace, isVerified, attempts) = try await tasks.next() else { return }
                 running -= 1
-                let keyspace = build.keyspace
-                if end == nil, build.isParked { unsentIndexes[keyspace.id] = build }
-                guard end == .lost else { continue }
+                if isVerified { continue }
                 workspace.note("keyspace \(keyspace.id): too few replicas have taken all its rows")
                 guard attempts < Self.attemptsMax else {
                     throw SpineError(
@@ -99,40 +64,22 @@ extension OnlineRestore {
         }
     }
 
-    /// - Returns: nil if the group has been verified with these rows.
-    private static func attempt(
-        _ build: GroupBuild, isEarly: Bool, _ id: String, _ client: SpineClient
-    )
-        async throws -> PartSender.End?
+    /// - Returns: whether the group is verified, by this run or by another.
+    private static func attempt(_ build: GroupBuild, _ id: String, _ client: SpineClient)
+        async throws -> Bool
     {
         let sender = PartSender(client, keyspace: build.keyspace.id, restoreID: id, build.workspace)
-        let began = ContinuousClock.now
-        func indexState(_ loader: ShardLoader, _ tally: ShardLoader.Tally) -> [(Bytes, Bytes)] {
-            let seconds: UInt64? = isEarly ? UInt64((.now - began).components.seconds) + 1 : nil
-            return loader.stateRows(restoreID: "", tally, indexFollowsInSeconds: seconds).filter {
-                $0.0.first == Table.derived.rawValue
-            }
-        }
-        var isSent = false
         do {
             try await sender.begin()
-            if isEarly {
-                try await build.streamRecords(adding: indexState) {
-                    try await sender.send($0.bytes)
-                }
-                try await build.park()
-            } else {
-                try await build.stream(adding: indexState) { try await sender.send($0.bytes) }
-            }
-            isSent = true
+            try await build.stream { try await sender.send($0.bytes) }
             try await sender.finish(build.keyspace)
         } catch let end as PartSender.End {
-            return isSent && end == .verified ? nil : end
+            return end == .verified
         } catch {
             await sender.settle()
             throw error
         }
-        return .lost
+        return false
     }
 }
 

@@ -9,20 +9,9 @@ import WireProtocol
 extension OnlineRestore {
     /// Leaves the name free, or with an interrupted run of this restore.
     func prepare(for target: KeyspaceID, within timeout: Duration) async throws {
-        guard try await client.upgradeStatus().level >= 3 else {
-            throw SpineError(
-                code: .refused,
-                message:
-                    "--as needs cluster level 3 (see `spinectl upgrade status`); nothing was done")
-        }
         guard try await exists(target) else { return }
         let interrupted = try await InterruptedRestore(in: client, only: target)
         guard !interrupted.unfinished.isEmpty else {
-            if interrupted.parts.contains(where: {
-                $0.state.restoreID == id && $0.state.index != nil
-            }) {
-                return
-            }
             throw SpineError(
                 code: .refused,
                 message:

@@ -90,18 +90,16 @@ extension OnlineRestore {
             firstKeyspaces.firstIndex(of: $0.id.whole) ?? .max
         }
         for (_, keyspaces) in stages.sorted(by: { $0.key < $1.key }) {
-            var jobs: [(RestoredKeyspace, RestoreState?)] = []
+            var loading: [RestoredKeyspace] = []
             for keyspace in keyspaces {
-                let state = try await ownState(of: keyspace)
-                if state.progress.phase == .loading {
-                    jobs.append((keyspace, state))
+                if try await ownState(of: keyspace).progress.phase == .loading {
+                    loading.append(keyspace)
                 } else {
                     meter.resumed(keyspace.rowCount)
                 }
             }
-            try await send(jobs, meter)
-            try await finish(jobs.map(\.0))
-            try await completeIndexes(of: keyspaces, sends: true)
+            try await ingest(loading, meter)
+            try await finish(loading)
         }
     }
 

@@ -58,16 +58,24 @@ extension OnlineRestore {
 
     /// For a restore into a cluster that is in use, and keeps its own settings.
     func compare(_ settings: ClusterSettings) async throws {
-        guard source.keyspaces.contains(where: \.id.isFHIR) else { return }
-        for found in try await client.clusterSettings().settings {
-            guard let name = ClusterSettings.Name(rawValue: found.name),
-                let value = name == .timeZone ? settings[name] : settings.values[name]
-            else { continue }
-            if [.timeZone, .baseURL].contains(name) || !name.hasFlag, found.value != value {
-                workspace.warn(
-                    "the backup has \(found.name) \(name.abbreviating(value)), and this cluster keeps \(name.abbreviating(found.value).debugDescription)"
-                )
-            }
+        let bases: [RestoredKeyspace] = source.keyspaces.filter(\.id.isFHIR)
+        guard !bases.isEmpty else { return }
+        let own: ClusterSettings = try await client.settingsInForce()
+        guard
+            own[.timeZone] == settings[.timeZone] || allowsOtherTimeZone
+                || bases.allSatisfy({ $0.rowCount == 0 })
+        else {
+            throw SpineError(
+                code: .refused,
+                message:
+                    "the backup's dates are in the time zone \(settings[.timeZone]), and this cluster has \(own[.timeZone]), so searches by date would find other records; restore into a new cluster, or give --allow-other-time-zone; nothing was done"
+            )
+        }
+        for name in ClusterSettings.Name.allCases where name == .baseURL || !name.hasFlag {
+            guard let value = settings.values[name], value != own[name] else { continue }
+            workspace.warn(
+                "the backup has \(name.rawValue) \(name.abbreviating(value)), and this cluster keeps \(name.abbreviating(own[name]).debugDescription)"
+            )
         }
     }
 
@@ -76,33 +84,37 @@ extension OnlineRestore {
         for name in ClusterSettings.Name.allCases where settings.values[name] != nil {
             let found = response.settings.first { $0.name == name.rawValue }
             let members = (found?.disagreements ?? []).map(\.member).joined(separator: ", ")
-            let isLost = !response.supported && found?.value ?? name.defaultValue != settings[name]
-            guard isLost || !members.isEmpty else { continue }
-            if isLost, !name.hasFlag {
-                workspace.warn(
-                    "settings are restored only at cluster level 4: finish the upgrade, then set \(name.rawValue) again (\(name.abbreviating(settings[name])))"
-                )
-            } else if isLost {
-                workspace.warn(
-                    "settings are restored only at cluster level 4: start every member with --\(name.rawValue) \(settings[name])"
-                )
-            } else {
-                workspace.warn(
-                    "the backup has \(name.rawValue) \(settings[name]), but --\(name.rawValue) overrides that on \(members)"
-                )
-            }
+            guard !members.isEmpty else { continue }
+            workspace.warn(
+                "the backup has \(name.rawValue) \(settings[name]), but --\(name.rawValue) overrides that on \(members)"
+            )
         }
     }
 }
 
 extension SpineClient {
+    /// With the time zone that most members have. A member whose flag names another would index every record again.
+    func settingsInForce() async throws -> ClusterSettings {
+        var settings = ClusterSettings()
+        for setting in try await clusterSettings().settings {
+            guard let name = ClusterSettings.Name(rawValue: setting.name) else { continue }
+            settings.values[name] = setting.value
+            guard name == .timeZone, !setting.disagreements.isEmpty else { continue }
+            let members = try await members().count
+            var counts: [String: Int] = [:]
+            for each in setting.disagreements { counts[each.value, default: 0] += 1 }
+            for (zone, count) in counts where 2 * count > members { settings.values[name] = zone }
+        }
+        return settings
+    }
+
     /// Whether every member has an encryption key.
     package func isEncrypted() async throws -> Bool {
         // A new cluster stores its settings a moment after it starts to serve.
         let deadline: ContinuousClock.Instant = .now + .seconds(5)
         while true {
             let found = try await clusterSettings()
-            if !found.supported || found.settings.contains(where: \.stored) || .now >= deadline {
+            if found.settings.contains(where: \.stored) || .now >= deadline {
                 return found.settings.contains {
                     $0.name == ClusterSettings.Name.encryption.rawValue && $0.value == "on"
                         && $0.disagreements.isEmpty

@@ -34,15 +34,12 @@ package final class OnlineRestore {
     package var acceptsFinished = false
     /// The backup of an encrypted cluster may go into one without encryption.
     package var allowsUnencrypted = false
+    /// A base may go into a running cluster that reads its dates in another time zone.
+    package var allowsOtherTimeZone = false
     /// The users of tokens to lock before any keyspace opens.
     package var lockedSubjects: [String] = []
     /// When the first of the `first` keyspaces opened.
     package private(set) var firstService: ContinuousClock.Instant?
-    /// A large FHIR base opens before its search index. That costs a little more in all.
-    package var servesEarly = true
-    /// The builds of the groups that this run has ingested without their indexes, and the time that those took.
-    var unsentIndexes: [KeyspaceID: GroupBuild] = [:]
-    var recordsTime: Duration = .zero
     var id: String { shared?.id ?? source.id }
     let renamed: RenamedSource?
     /// It fills groups that an earlier restore has left out, in a cluster that is in use.
@@ -80,7 +77,7 @@ package final class OnlineRestore {
         self.workspace = workspace
     }
 
-    /// - Parameter timeout: for the cluster to reach level 2, and to delete a discarded keyspace.
+    /// - Parameter timeout: to delete a discarded keyspace.
     /// - Returns: the state of each keyspace of the source; `none` for one that was not restored.
     package func run(timeout: Duration) async throws -> [RestoreState] {
         try first?.check(among: source.keyspaces.map(\.id.name))
@@ -121,7 +118,6 @@ package final class OnlineRestore {
             try await prepare(for: renamed.target, within: timeout)
         } else {
             try await refuseSource()
-            try await requireRevisionJump(within: timeout)
             if !isLate { try await discardOtherRestores(within: timeout) }
         }
         if source.keyspaces.contains(where: \.id.isPlaced) {
@@ -156,10 +152,6 @@ package final class OnlineRestore {
         }
         guard let plan = OnlineRestorePlan(id: id, states: states.map(\.progress), first: stages)
         else {
-            if states.contains(where: { $0.index != nil }) {
-                try await completeIndexes(of: source.keyspaces, sends: shared == nil)
-                return states
-            }
             if acceptsFinished { return states }
             throw SpineError(
                 code: .refused,
@@ -223,13 +215,7 @@ package final class OnlineRestore {
             }
         }
         for batch in Self.batches(of: plan.steps) {
-            let opened: [RestoredKeyspace] = batch.compactMap {
-                if case .activate(let index) = $0 { source.keyspaces[index] } else { nil }
-            }
-            try await completeIndexes(of: opened, sends: shared == nil) {
-                guard !opened.isEmpty else { return try await run(batch) }
-                for step in batch { try await run([step]) }
-            }
+            try await run(batch)
         }
         return states
     }
@@ -336,14 +322,13 @@ package final class OnlineRestore {
     /// - Returns: the policy with the locks that this cluster can enforce. It warns of the others.
     private func addingLocks(to backup: Policy, isStored: Bool) async throws -> Policy {
         guard !lockedSubjects.isEmpty else { return backup }
-        let isEnforced: Bool = isStored ? try await client.readsMarks() : false
         var (policy, open) = (backup, Set<String>())
-        for name in lockedSubjects where !isEnforced || (try? policy.lock(subject: name)) == nil {
+        for name in lockedSubjects where !isStored || (try? policy.lock(subject: name)) == nil {
             open.insert(name)
         }
         for name in open.sorted() {
             workspace.warn(
-                "\(name.debugDescription) is NOT locked, which needs authentication, cluster level 5 and fewer than \(Policy.lockedSubjectsMax) such locks; disable it at the identity provider before clients return"
+                "\(name.debugDescription) is NOT locked, which needs authentication and fewer than \(Policy.lockedSubjectsMax) such locks; disable it at the identity provider before clients return"
             )
         }
         return policy
@@ -377,28 +362,12 @@ package final class OnlineRestore {
         }
     }
 
-    /// A server of the previous release would restore without skipping any revisions. A new cluster reaches the level
-    /// moments after its first election.
-    private func requireRevisionJump(within timeout: Duration) async throws {
-        let deadline = ContinuousClock.now + timeout
-        while try await !client.restoreState(keyspace: "default").supportsRevisionJump {
-            guard ContinuousClock.now < deadline else {
-                throw SpineError(
-                    code: .refused,
-                    message: "a restore needs cluster level 2: every member must be upgraded and "
-                        + "started (or removed), and the level not held (see `spinectl upgrade status`); nothing "
-                        + "was done")
-            }
-            try await Task.sleep(for: .milliseconds(100))
-        }
-    }
-
-    /// Neighbouring steps that send rows, finish or activate form a batch.
+    /// Neighbouring steps that send rows or finish form a batch.
     private static func batches(of steps: [OnlineRestorePlan.Step]) -> [[OnlineRestorePlan.Step]] {
         var batches: [[OnlineRestorePlan.Step]] = []
         for step in steps {
             switch (batches.last?.last, step) {
-            case (.send?, .send), (.finish?, .finish), (.activate?, .activate):
+            case (.send?, .send), (.finish?, .finish):
                 batches[batches.count - 1].append(step)
             default: batches.append([step])
             }
@@ -420,12 +389,11 @@ package final class OnlineRestore {
             try await restorePolicy(isSecured: isSecured)
             if let settings = setup.settings { try await restore(settings) }
         case .send:
-            let jobs = batch.compactMap { step -> (RestoredKeyspace, RestoreState?)? in
-                guard case .send(let index, let resumes) = step else { return nil }
-                return (source.keyspaces[index], resumes ? states[index] : nil)
+            let keyspaces: [RestoredKeyspace] = batch.compactMap {
+                if case .send(let index) = $0 { source.keyspaces[index] } else { nil }
             }
-            guard let shared else { return try await send(jobs, meter) }
-            try await awaitMembers(shared, loading: jobs.map(\.0), meter)
+            guard let shared else { return try await ingest(keyspaces, meter) }
+            try await awaitMembers(shared, loading: keyspaces, meter)
         case .finish:
             try await finish(
                 batch.compactMap {
@@ -433,7 +401,6 @@ package final class OnlineRestore {
                 })
         case .activate(let index):
             let keyspace = source.keyspaces[index]
-            if keyspace.id.isFHIR { try await awaitIndex(of: keyspace) }
             // With leases, the activation reads every record.
             states[index] = try await Self.patiently(
                 keyspace, workspace, isPatient: !keyspace.metadata.leases.isEmpty
@@ -444,15 +411,8 @@ package final class OnlineRestore {
         }
     }
 
-    func send(_ jobs: [(RestoredKeyspace, RestoreState?)], _ meter: RestoreMeter) async throws {
-        let rest = try await ingest(jobs, meter)
-        try await RowSender(client: client, restoreID: id, meter: meter).send(rest) {
-            try await open($0, resuming: $1)
-        }
-    }
-
     func finish(_ keyspaces: [RestoredKeyspace]) async throws {
-        var checks = Prefetcher(keyspaces, countMax: RowSender.groupsMax) {
+        var checks = Prefetcher(keyspaces, countMax: Self.groupsMax) {
             [client, id, workspace] keyspace in
             try await Self.patiently(keyspace, workspace) {
                 try await client.finishRestore(
@@ -484,21 +444,6 @@ package final class OnlineRestore {
             historyFloor: point.historyFloor.map { UInt64($0.rawValue) },
             skippedRevisions: point.skippedRevisions,
             keepsOtherRestore: !discardsInterrupted && !isLeftOut)
-    }
-
-    private func open(_ keyspace: RestoredKeyspace, resuming state: RestoreState?) async throws
-        -> RowSender.Group
-    {
-        let group = try RowSender.Group(keyspace, of: source)
-        guard let state, state.nextSequence > 0 else { return group }
-        guard try await group.skip(to: state) else {
-            try await begin(keyspace)
-            return try RowSender.Group(keyspace, of: source)
-        }
-        workspace.note(
-            "keyspace \(keyspace.id): resuming after \(state.rowCount) of \(keyspace.rowCount) versions"
-        )
-        return group
     }
 
     /// Repeats a step for which the cluster reads a whole keyspace, and responds to nothing meanwhile.

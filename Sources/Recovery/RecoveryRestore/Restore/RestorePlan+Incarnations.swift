@@ -3,8 +3,8 @@ import Primitives
 import RecordModel
 import RecoveryRepository
 
-/// A keyspace that is deleted and created again is a new *incarnation* of its name. Below cluster level 3, each
-/// incarnation uses the same revisions again.
+/// A keyspace that is deleted and created again is a new *incarnation* of its name. A backup may have
+/// incarnations that use the same revisions.
 extension RestorePlan {
     /// The point, and the segments that were cut after it.
     package var manifests: [Chain.Entry] {

@@ -5,7 +5,7 @@ import RecoveryRepository
 import StoreAPI
 
 extension RestorePlan {
-    /// The settings at the plan's time. Empty for a backup of release 0.3.0 or earlier.
+    /// The settings at the plan's time. Empty if the backup states none.
     package func settings(in chain: Chain) async throws -> ClusterSettings {
         try settings(of: try await chain.manifest(of: division.last), in: chain)
     }

@@ -65,6 +65,8 @@ package struct RestoreOperation {
     package var encryption: EncryptionSettings?
     /// The backup of an encrypted cluster may be restored without encryption.
     package var allowsUnencrypted = false
+    /// As in `OnlineRestore`.
+    package var allowsOtherTimeZone = false
     /// The URL of the bucket to fill, in place of the backup's.
     package var documentBucket: String?
 
@@ -132,6 +134,7 @@ package struct RestoreOperation {
                     workspace: workspace)
                 (restore.acceptsFinished, restore.lockedSubjects) = (acceptsFinished, subjects)
                 restore.allowsUnencrypted = allowsUnencrypted
+                restore.allowsOtherTimeZone = allowsOtherTimeZone
                 guard member == nil else { return try await restore.loadShare() }
                 states = try await restore.run(timeout: .seconds(connection.timeout))
             }

@@ -13,7 +13,7 @@ extension ArchiveClient {
 
     /// The map of a group whose keyspace can have transactions across groups.
     func mapForMoment(of group: ArchiveGroup) -> ShardMap? {
-        store.clusterLevel >= .four && group.map?.shards.count ?? 0 > 1 ? group.map : nil
+        group.map?.shards.count ?? 0 > 1 ? group.map : nil
     }
 
     /// nil if there is none in time. A lost shard must not delay the others.

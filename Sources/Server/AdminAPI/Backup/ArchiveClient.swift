@@ -175,18 +175,6 @@ package struct ArchiveClient: Sendable {
         return try await open(MethodPath.Archive.point, request, keyspace)
     }
 
-    func changes(of keyspace: ArchiveGroup, after revision: Revision) async throws(Failure)
-        -> Stream<
-            Spine_V1_ArchiveChangesChunk
-        >
-    {
-        var request = Spine_V1_ArchiveChangesRequest()
-        (request.incarnation, request.afterRevision) = (
-            keyspace.created?.incarnation ?? 0, revision.rawValue
-        )
-        return try await open(MethodPath.Archive.changes, request, keyspace)
-    }
-
     private func call<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message, _ keyspace: ArchiveGroup
     )

@@ -17,7 +17,6 @@ struct ArchiveSource: Sendable {
 
     let store: any Store
     let archive: ArchiveClient
-    let uploader: GroupUploader
     let context: RequestContext
     let repository: any ObjectStore
     let settings: BackupSettings
@@ -27,7 +26,6 @@ struct ArchiveSource: Sendable {
         var builder = ManifestBuilder(
             kind, origin: .scheduled, store: repository, policy: policy, now: cut)
         builder.settings = archive.settings().text
-        builder.clusterLevel = store.clusterLevel
         return builder
     }
 
@@ -119,12 +117,6 @@ struct ArchiveSource: Sendable {
             settings: settings, incarnation: group.created?.incarnation ?? 0, isPoint: isPoint,
             after: after,
             archived: archived)
-        guard store.clusterLevel >= .three else {
-            guard group.id.isPlaced else {
-                return try await uploader.upload(request, context.with(group.id))
-            }
-            return try await relay(group, after: after)
-        }
         let result = try await archive.upload(group, request)
         guard case .uploaded(let part, _) = result else { return result }
         do {
@@ -139,62 +131,5 @@ struct ArchiveSource: Sendable {
             )
         }
         return result
-    }
-
-    /// Below cluster level 3, a replica sends its rows to the coordinator, which uploads them.
-    private func relay(_ group: ArchiveGroup, after: Revision?) async throws -> GroupUpload.Result {
-        guard let after else {
-            let stream = try await archive.point(
-                of: group, .with { ($0.confirm, $0.withMetadata) = (true, true) })
-            return uploader.counting(try await receive(group, after: nil, from: stream.next))
-        }
-        let position = try await archive.position(of: group)
-        guard position.historyFloor <= after.rawValue, after.rawValue <= position.revision else {
-            return .compacted
-        }
-        let stream = try await archive.changes(of: group, after: after)
-        let summary = try await stream.next()?.summary ?? .init()
-        let part = try await receive(group, after: after, hasAllLeases: summary.hasAllLeases_p) {
-            try await stream.next()?.chunk
-        }
-        return uploader.counting(
-            part,
-            nextWrite: summary.nextTimestampUs > 0
-                ? UTCTime(microseconds: summary.nextTimestampUs) : nil)
-    }
-
-    private func receive(
-        _ group: ArchiveGroup, after: Revision?, hasAllLeases: Bool = true,
-        from next: () async throws -> Spine_V1_SnapshotChunk?
-    ) async throws -> ManifestPart {
-        let invalid = ArchiveClient.Failure(
-            keyspace: group.id, reason: "its replica sent an invalid stream")
-        guard case .keyspaceStart(let start) = try await next()?.part,
-            let skipped = SkippedRevisions(wire: start.skippedRevisions)
-        else { throw invalid }
-        let point = RestoreCommand.Point(
-            revision: Revision(Int64(clamping: start.revision)),
-            compactRevision: Revision(Int64(clamping: start.compactRevision)),
-            historyFloor: start.hasHistoryFloor
-                ? Revision(Int64(clamping: start.historyFloor)) : nil,
-            skippedRevisions: skipped)
-        let head = ManifestPart(
-            group.id.name, point, after: after ?? .none,
-            newest: UTCTime(microseconds: start.timestampUs),
-            metadata: try KeyspaceMetadata(decoding: Bytes(start.metadata)[...]),
-            hasAllLeases: hasAllLeases)
-        var writer = try uploader.writer(after == nil ? .point : .segment, settings)
-        defer { writer.abandon() }
-        while true {
-            switch try await next()?.part {
-            case .rows(let rows): try await writer.append(Bytes(rows.encodedRows))
-            case .keyspaceEnd(let last):
-                guard let digest = LogicalDigest(bytes: Bytes(last.digest)) else { throw invalid }
-                return try await writer.finish(
-                    head, rowCount: last.rowCount, digest: digest, agreeing: Int(last.agreeing),
-                    voters: Int(last.voters))
-            case .keyspaceStart, .indexRows, .end, nil: throw invalid
-            }
-        }
     }
 }

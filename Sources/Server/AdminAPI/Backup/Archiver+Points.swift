@@ -30,8 +30,7 @@ extension Archiver {
 
     /// When the next differential point is due; nil if none is taken.
     private var differentialDue: UTCTime? {
-        guard let full = progress.point, let every = settings.differentialEverySeconds,
-            store.clusterLevel >= .three
+        guard let full = progress.point, let every = settings.differentialEverySeconds
         else { return nil }
         return (progress.differential ?? full.covered).adding(seconds: every)
     }

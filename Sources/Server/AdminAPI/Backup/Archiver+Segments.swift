@@ -13,14 +13,13 @@ extension Archiver {
 
     /// Whether a segment without changes need not be stored.
     private func maySkipSegment(at covered: UTCTime) -> Bool {
-        guard let segments, mayStall, failures == nil else { return false }
+        guard let segments, failures == nil else { return false }
         return .now - max(changedAt, wokenAt()) > interval * Self.activeIntervals
             && covered < segments.covered.adding(seconds: settings.idleSeconds)
     }
 
     mutating func startSegment() async throws {
         nextSegment = .now + interval
-        mayStall = store.clusterLevel >= .three
         let covered = store.now
         var groups = try await source.archive.groups()
         let positions =
@@ -37,12 +36,9 @@ extension Archiver {
         }
         let replaced = try await source.keys(
             of: segments?.replacedShards(by: groups) ?? [], replacedBy: groups)
-        switch segments?.begin(groups, covered: covered, replaced: mayStall ? replaced : nil) {
+        switch segments?.begin(groups, covered: covered, replaced: replaced) {
         case nil: break
-        case .restart(let damage?): try await broke(damage)
-        case .restart(nil):
-            logger.notice("a keyspace has new shards; starting a new recovery point")
-            try await startOver()
+        case .restart(let damage): try await broke(damage)
         case .upload(let uploads):
             let moments = startMoments(for: uploads)
             for upload in uploads {
@@ -89,7 +85,6 @@ extension Archiver {
                     for: upload)
             case .success(.compacted): return try await broke(Segments.compacted)
             case .failure(let error):
-                guard mayStall else { throw error }
                 segments?.failed(upload, because: Self.describe(error))
             }
         }
@@ -97,12 +92,11 @@ extension Archiver {
 
     mutating func finishSegment() async throws {
         guard let planner = segments, let (covered, groups) = planner.cut,
-            mayStall ? planner.isReady || nextSegment <= .now : planner.running.isEmpty
+            planner.isReady || nextSegment <= .now
         else { return }
         let entries = planner.entries
-        let stated = mayStall ? covered : entries.map(\.position.covered).min() ?? covered
         var builder = source.builder(.segment, cut: covered)
-        for entry in entries { builder.add(entry, covered: stated) }
+        for entry in entries { builder.add(entry, covered: covered) }
         for map in groups.compactMap(\.map) { builder.splitBytes[map.identity] = map.splitBytes }
         // Read after the records, so that records written under authentication never come without it.
         let policy = try await store.archivedPolicy(.linearizable, context)
@@ -125,7 +119,7 @@ extension Archiver {
         do {
             // Before the first point, the other coordinator's positions may not lead to it.
             stored = try await append(
-                try await source.finish(builder, covered: stated),
+                try await source.finish(builder, covered: covered),
                 continuing: progress.isBroken || progress.point == nil ? nil : lastSegment)
         } catch is ChainWriter.Superseded {
             dropSegments()

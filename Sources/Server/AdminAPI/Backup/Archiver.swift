@@ -60,8 +60,6 @@ struct Archiver {
     var segmentUploads = Uploads<Segments.Upload>()
     /// No other coordinator's segment may follow this manifest.
     var lastSegment: UInt64 = 0
-    /// Whether the pending segment may leave groups behind, which needs cluster level 3.
-    var mayStall = false
     /// The policy revision of this archiver's last segment.
     var archivedPolicy: UInt64?
     /// What the last segment said of each group, by identity, and when one last said something new.
@@ -101,7 +99,7 @@ struct Archiver {
     ) async throws {
         let repository = try uploader.repository(at: settings.repository)
         source = ArchiveSource(
-            store: store, archive: archive, uploader: uploader, context: context,
+            store: store, archive: archive, context: context,
             repository: repository, settings: settings, policy: try settings.policy())
         key = try await ClusterKey.backup.current(in: store).key()
         self.records = records
@@ -156,7 +154,7 @@ struct Archiver {
 
     private mutating func updateCatalogue() {
         guard let last = chain.head?.manifest.sequence, last >= catalogued + Catalogue.interval,
-            store.clusterLevel >= .three, !cataloguing.isSet.exchange(true, ordering: .relaxed)
+            !cataloguing.isSet.exchange(true, ordering: .relaxed)
         else { return }
         catalogued = last
         _ = TaskScope.spawn { [source, key, logger, cataloguing] in
@@ -239,11 +237,7 @@ struct Archiver {
         logger.error(
             "the backup chain is broken; starting a new recovery point",
             metadata: ["reason": "\(reason)"])
-        try await startOver(damage: reason)
-    }
-
-    mutating func startOver(damage: String? = nil) async throws {
-        (progress.isBroken, progress.damage) = (true, damage)
+        (progress.isBroken, progress.damage) = (true, reason)
         dropSegments()
         // A point that is under way was cut before the break.
         point?.uploads.cancel()

@@ -192,8 +192,7 @@ package final class AuditArchiver: Sendable {
         if !noteHealth(), let settings, nextCopy <= .now {
             nextCopy = .now + .seconds(settings.archiveIntervalSeconds)
             if keyspace == .system, chains.contains(where: \.hasMoved),
-                memory.announced != settings.repository,
-                store.clusterLevel >= .three
+                memory.announced != settings.repository
             {
                 let entry = AuditAnchor.entry(
                     movingTo: AuditAnchor.id(ofRepository: settings.repository))

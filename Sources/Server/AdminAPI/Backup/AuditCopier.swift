@@ -34,8 +34,6 @@ struct AuditCopier: Sendable {
         records.marks[.copied].map { $0.repository != settings?.repository } ?? false
     }
 
-    private var copiesIndex: Bool { settings != nil && store.clusterLevel >= .three }
-
     private func position(of mark: AuditRecords.Mark) -> UInt64 {
         AuditRetention.copied(
             to: settings?.repository, noted: records.marks[mark],
@@ -79,7 +77,7 @@ struct AuditCopier: Sendable {
             }
             try await note(marks, settings)
         }
-        while copiesIndex, try await isIndexDue() { try await copyIndex(settings) }
+        while try await isIndexDue() { try await copyIndex(settings) }
     }
 
     private func isIndexDue() async throws -> Bool {
@@ -185,7 +183,7 @@ struct AuditCopier: Sendable {
                 of: blocks.map { ($0.sequence, $0.storedBytes) }, copied: copied, end: end,
                 kept: kept)
         else { return nil }
-        while copiesIndex, let settings, position(of: .copiedIndex) < blocks[index].sequence {
+        while let settings, position(of: .copiedIndex) < blocks[index].sequence {
             try await copyIndex(settings)
         }
         return blocks[index]

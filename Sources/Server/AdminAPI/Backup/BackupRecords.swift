@@ -41,7 +41,7 @@ struct BackupSettings: Codable, Hashable, Sendable {
         (restoreMark, awaited) = (marks.values.max() ?? 0, closed.isEmpty ? nil : closed)
     }
 
-    /// How long an idle cluster goes without a segment, from cluster level 3.
+    /// How long an idle cluster goes without a segment.
     var idleSeconds: Int64 { min(12 * archiveIntervalSeconds, 60) }
 
     func policy() throws -> SealingPolicy {

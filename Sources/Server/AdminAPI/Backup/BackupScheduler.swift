@@ -132,7 +132,7 @@ package final class BackupScheduler: Sendable {
 
     /// Somebody waits for the archive, so the coordinator must not skip idle segments. Returns at once.
     func wakeCoordinator(settles: Bool = false) {
-        guard store.clusterLevel >= .three, let leader = store.status(of: .system)?.leaderNode
+        guard let leader = store.status(of: .system)?.leaderNode
         else { return }
         let isDue = state.withLock { state in
             guard state.woke.map({ .now - $0 > .seconds(1) }) ?? true else { return false }
@@ -190,7 +190,7 @@ package final class BackupScheduler: Sendable {
         let archiveAge = now.seconds(since: max(archived ?? settings.requested, settings.requested))
         let pointAge = now.seconds(
             since: max(point?.covered ?? settings.requested, settings.requested))
-        let idleSeconds = store.clusterLevel >= .three ? settings.idleSeconds : 0
+        let idleSeconds = settings.idleSeconds
         if let failure = records.progress?.failure ?? startFailure {
             status.alarm = failure
         } else if records.progress?.isBroken == true {

@@ -128,11 +128,6 @@ package struct BackupService: StoreService {
         guard try await scheduler.archive.servesAnyKeyspace() else {
             throw EtcdError.precondition("a restore is in progress; finish or abort it first")
         }
-        guard await store.awaitLevel(.four, context) else {
-            throw EtcdError.precondition(
-                "below cluster level 4, default and fhir must both serve: finish the restore, or see spinectl backup open-empty"
-            )
-        }
         return marks
     }
 
@@ -141,17 +136,6 @@ package struct BackupService: StoreService {
     {
         let location = try RepositoryLocation(parsing: wire.repository)
         let lock = try Self.check(wire, location)
-        guard await store.awaitLevel(.two, context) else {
-            throw EtcdError.precondition(
-                "backups need cluster level 2: every member must be upgraded and started (or removed), and the "
-                    + "level not held (spinectl upgrade status)")
-        }
-        if case .s3(let bucket) = location, bucket.kmsKey != nil,
-            await !store.awaitLevel(.three, context)
-        {
-            throw EtcdError.precondition(
-                "kms_key_id needs cluster level 3 (spinectl upgrade status)")
-        }
         var settings = BackupSettings(
             repository: location.description, recipients: wire.recipients,
             fullEverySeconds: wire.fullEverySeconds,

@@ -147,9 +147,8 @@ final class ConfirmedExport: @unchecked Sendable {
 
     /// - Parameter holds: of all keyspaces of the point, which this export renews; empty to confirm nothing.
     /// - Parameter isPaced: back off in favour of client requests.
-    /// - Parameter withPostings: the index includes them, from cluster level 5.
     init(
-        _ reader: RecordReader, holds: [PointHold], isPaced: Bool = true, withPostings: Bool = true,
+        _ reader: RecordReader, holds: [PointHold], isPaced: Bool = true,
         _ store: any Store,
         _ context: RequestContext
     )
@@ -160,11 +159,7 @@ final class ConfirmedExport: @unchecked Sendable {
         self.holds = holds
         self.isPaced = isPaced
         export = try reader.exportRows()
-        if store.clusterLevel >= .four {
-            index = try? store.reporting(reader) {
-                try IndexExport(reader, withPostings: withPostings && store.clusterLevel >= .five)
-            }
-        }
+        index = try? store.reporting(reader) { try IndexExport(reader, withPostings: true) }
         piece = KeyPiece(
             after: [], through: [], revision: reader.revision,
             floor: max(reader.historyFloor, .initial))

@@ -53,7 +53,9 @@ final class GroupUploader: Sendable {
         }
     }
 
-    func writer(_ kind: ChainManifest.Kind, _ settings: BackupSettings, isWhole: Bool = false)
+    private func writer(
+        _ kind: ChainManifest.Kind, _ settings: BackupSettings, isWhole: Bool = false
+    )
         throws -> PartWriter
     {
         let repository = try repository(at: settings.repository)
@@ -72,7 +74,7 @@ final class GroupUploader: Sendable {
             store, context)
     }
 
-    func counting(_ part: ManifestPart, nextWrite: UTCTime? = nil) -> GroupUpload.Result {
+    private func counting(_ part: ManifestPart, nextWrite: UTCTime? = nil) -> GroupUpload.Result {
         bytes.add(part.bytes, ordering: .relaxed)
         return .uploaded(part, nextWrite: nextWrite)
     }
@@ -81,14 +83,7 @@ final class GroupUploader: Sendable {
         -> RecordReader
     {
         if context.keyspace.isPlaced {
-            let reader = try await store.reader(
-                of: request.incarnation, linearizable: true, context
-            ).0
-            guard !reader.restoreProgress.isClosed || store.clusterLevel >= .four else {
-                throw BackupProblem(
-                    .refused, "its restore is not finished; run spinectl backup restore again")
-            }
-            return reader
+            return try await store.reader(of: request.incarnation, linearizable: true, context).0
         }
         let reader = try await store.value(.linearizable, context) { $0 }.get()
         if request.settings.awaited?.contains(context.keyspace.name) == true { return reader }

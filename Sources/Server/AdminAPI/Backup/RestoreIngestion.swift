@@ -35,9 +35,6 @@ struct RestoreIngestion: Sendable {
         guard !isLast || request.digest.count == 16 else {
             throw .malformed("a keyspace's digest must have 16 bytes")
         }
-        guard await store.awaitLevel(.four, context) else {
-            throw .precondition("ingestion needs cluster level 4; see `spinectl upgrade status`")
-        }
         guard request.attempt == 0 else { return try await passOn() }
         store.auditRequest("restore by ingestion", context)
         let progress = try await submit(.stage(restoreID: request.restoreID))

@@ -13,20 +13,21 @@ package final class RestoredDirectory {
     /// The file `restored`.
     private struct Record {
         var restoreID: String
-        var level: ClusterLevel
+        /// Every version is read, and the last is written.
+        var version = 4
         var isComplete = false
 
         var body: String {
-            "version \(level >= .five ? 3 : level >= .four ? 2 : 1)\nrestore \(restoreID)\ncomplete \(isComplete ? 1 : 0)\n"
+            "version \(version)\nrestore \(restoreID)\ncomplete \(isComplete ? 1 : 0)\n"
         }
 
         static func read(in path: String) throws(ConfigurationError) -> Record? {
             guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else { return nil }
             let words = text.split(whereSeparator: \.isWhitespace)
-            if words.count > 5 {
+            if words.count > 5, let version = Int(words[1]), (1...4).contains(version) {
                 let record = Record(
                     restoreID: String(words[3]),
-                    level: words[1] == "3" ? .five : words[1] == "2" ? .four : .two,
+                    version: version,
                     isComplete: words[5] == "1")
                 if DataDirectory.sealed(record.body) == text { return record }
             }
@@ -42,10 +43,8 @@ package final class RestoredDirectory {
     private var keys: DataKeys?
 
     /// Creates the directory, or takes one that is empty or holds an earlier attempt at the same restore.
-    ///
-    /// - Parameter level: what the restored state needs, so that no older release starts here.
     package init(
-        path: String, restoreID: String, level: ClusterLevel = .two,
+        path: String, restoreID: String,
         encryption: EncryptionSettings? = nil
     )
         throws(ConfigurationError)
@@ -67,7 +66,7 @@ package final class RestoredDirectory {
         }
         self.path = path
         record = Record(
-            restoreID: restoreID, level: level,
+            restoreID: restoreID,
             isComplete: found?.isComplete ?? false)
         let lock = try DataDirectory.takeLock(path)
         do throws(ConfigurationError) {
@@ -156,7 +155,7 @@ package final class RestoredDirectory {
 
     /// The lowest cluster level of a restored directory, whatever `--max-cluster-level` says.
     static func level(in path: String) throws(ConfigurationError) -> ClusterLevel {
-        try Record.read(in: path)?.level ?? .two
+        try Record.read(in: path)?.version == 4 ? .six : .five
     }
 
     /// The restore that filled the directory; nil if none did.

@@ -145,7 +145,6 @@ final class ModelCoordinator {
         var builder = ManifestBuilder(
             kind, origin: .scheduled, store: chain.store, policy: policy, now: cluster.now)
         // Mixes all versions of manifests in one chain.
-        (builder.clusterLevel, builder.unchangedMin) = (.four, 2)
         cluster.addSettingsAndUsers(to: &builder)
         return builder
     }
@@ -167,7 +166,7 @@ final class ModelCoordinator {
             let moment = try cluster.moment(settles: lastSegment % 2 == 0)
             for upload in new { moments[upload.number] = moment }
         case .restart(let damage):
-            throw ModelFailure(description: "the archive broke: \(damage ?? "")")
+            throw ModelFailure(description: "the archive broke: \(damage)")
         }
     }
 

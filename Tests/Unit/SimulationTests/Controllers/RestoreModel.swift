@@ -114,11 +114,14 @@ final class RestoreModel {
         guard let plan = OnlineRestorePlan(id: backup.id, states: seen, first: first) else {
             return
         }
+        if seen.contains(where: { $0.restoreID == backup.id && $0.nextSequence > 0 }) {
+            reached.insert("resumed")
+        }
         if seen.contains(where: { $0.phase != .none && $0.restoreID != backup.id }) {
             reached.insert("replaced")
         }
         for step in plan.steps {
-            do { try perform(step, backup, seen) } catch let error as Failed {
+            do { try perform(step, backup) } catch let error as Failed {
                 if case .activate(let index) = step, index > 0, states[index].phase == .none {
                     reached.insert("undone before activation")
                 }
@@ -148,7 +151,7 @@ final class RestoreModel {
     }
 
     private func perform(
-        _ step: OnlineRestorePlan.Step, _ backup: Backup, _ seen: [RestoreProgress]
+        _ step: OnlineRestorePlan.Step, _ backup: Backup
     ) throws {
         let id = backup.id
         switch step {
@@ -158,10 +161,9 @@ final class RestoreModel {
                 .restore(.begin(restoreID: id, backup.parts[index].point, keepsOtherRestore: false))
             )
         case .restorePolicy: try interleave()
-        case .send(let index, let resumes):
-            let first = resumes ? Int(seen[index].nextSequence) : 0
-            if first > 0 { reached.insert("resumed") }
-            for (sequence, rows) in backup.parts[index].pieces.enumerated().dropFirst(first) {
+        case .send(let index):
+            // These entries stand for an ingestion, whose steps `IngestionTests` interrupts.
+            for (sequence, rows) in backup.parts[index].pieces.enumerated() {
                 try call(index, .restoreRows(restoreID: id, sequence: UInt64(sequence), rows: rows))
             }
         case .finish(let index):

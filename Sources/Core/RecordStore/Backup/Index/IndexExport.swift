@@ -13,8 +13,6 @@ package struct IndexExport: Sendable {
 
     /// nil without a complete index: during a pass, the entries are of several generations. A pass that waits for a
     /// verification has changed none yet, so the entries alone can still be read.
-    ///
-    /// - Parameter withPostings: needs cluster level 5.
     package init?(_ reader: RecordReader, withPostings: Bool) throws(RecordStoreError) {
         let shard = reader.uncheckedShard
         guard let state = try shard.derivedState(),

@@ -18,7 +18,6 @@ package final class PostingMerge {
     }
 
     private let layout: KeyLayout
-    private let isPacked: Bool
     private let dropped: PositionSet
     private let nextRun: () throws -> PackedRows?
     private var pack: IndexPack?
@@ -37,9 +36,9 @@ package final class PostingMerge {
         _ loader: ShardLoader, dropping dropped: PositionSet,
         runs: @escaping () throws -> PackedRows?
     ) {
-        (layout, isPacked) = (loader.layout, loader.isPacked)
+        layout = loader.layout
         (self.dropped, nextRun) = (dropped, runs)
-        keepsBlocks = loader.isPacked && dropped.rangeCount == 0
+        keepsBlocks = dropped.rangeCount == 0
     }
 
     /// Call it first, and whenever `next` has returned nil.
@@ -135,10 +134,6 @@ package final class PostingMerge {
     }
 
     private func add(_ posting: PackedRows.Raw) {
-        guard isPacked else {
-            return add(
-                layout.derived(.term, key: Bytes(posting.bytes(from: 0))), StoredIndexEntry.value)
-        }
         if let block = writer.add(posting) { add(block) }
     }
 

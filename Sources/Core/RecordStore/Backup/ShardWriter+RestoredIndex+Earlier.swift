@@ -1,7 +1,8 @@
 import Primitives
 import RecordModel
 
-/// Takes the derived index of a base that may serve already (docs/formats/ingestion.md, "Serving early").
+/// Applies the entries with which release 0.5.0 sends the derived index of a base that may serve already
+/// (docs/formats/ingestion.md, "Earlier restores").
 ///
 /// Invariants, until the index is complete:
 /// 1. A restored version that has been replaced, deleted or indexed by the leader has an `overtaken` row.

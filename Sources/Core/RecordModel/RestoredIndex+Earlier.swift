@@ -1,14 +1,12 @@
 import Primitives
 
-/// The derived index of a base that serves before its restore has sent all of it
-/// (docs/formats/ingestion.md, "Serving early").
+/// The derived index of a base that release 0.5.0 has opened before its restore had sent all of it
+/// (docs/formats/ingestion.md, "Earlier restores").
 package struct RestoredIndex: Hashable, Sendable {
-    /// The leader builds the index itself once it has received no part for so long.
-    package static let silenceMax: Duration = .seconds(30)
     /// A larger estimate is stored as this.
     package static let secondsMax: UInt64 = 30 * 86_400
 
-    /// Rows of the index, which `spinectl` sends through the log.
+    /// Rows of the index, which came through the log.
     package struct Part: Hashable, Sendable {
         /// From 0.
         package var sequence: UInt64
@@ -65,35 +63,6 @@ package struct RestoredIndex: Hashable, Sendable {
         guard visited > 0, now > microseconds else { return }
         let left = UInt128(records - min(visited, records)) * UInt128(now - microseconds)
         secondsLeft = UInt64(min(left / UInt128(visited) / 1_000_000, UInt128(Self.secondsMax)))
-    }
-
-    /// As in "it will take about 3 minutes".
-    package static func spoken(secondsLeft seconds: UInt64) -> String {
-        if seconds < 2 { return "a moment" }
-        if seconds < 120 { return "about \(seconds) seconds" }
-        return seconds < 7_200 ? "about \(seconds / 60) minutes" : "about \(seconds / 3_600) hours"
-    }
-
-    /// The estimate is rough, so a client asks again within a minute.
-    package static func retrySeconds(secondsLeft seconds: UInt64) -> Int {
-        Int(max(1, min(seconds, 60)))
-    }
-
-    /// Whether a record is indexed before its base opens. Every read of a patient looks for the Patients that were merged
-    /// into it, so this is true of each Patient that may have a `link`, even under an escaped name.
-    package static func isNeededEarly(key: Bytes, value: Bytes) -> Bool {
-        guard key.starts(with: "Patient/".utf8) else { return false }
-        return value.withUnsafeBytes { text in
-            var window: UInt64 = 0
-            for byte in text {
-                window = window << 8 | UInt64(byte)
-                // "link" in quotes, or \u006 and any digit: its letters are 69 to 6E.
-                if window << 16 == 0x226C_696E_6B22_0000 || window << 24 == 0x5C75_3030_3600_0000 {
-                    return true
-                }
-            }
-            return false
-        }
     }
 }
 
