@@ -654,7 +654,7 @@ let package = Package(
 // The folders of Sources (docs/ARCHITECTURE.md).
 let folders: [String: Set<String>] = [
     "Core": [
-        "AccessModel", "CChecksum", "Consensus", "JSON", "MultiRaft", "Primitives", "RecordModel",
+        "CChecksum", "Consensus", "JSON", "MultiRaft", "Primitives", "RecordModel",
         "RecordStore", "ReplicatedLog", "Simulation", "StorageEngine", "Transactions", "Transfers",
         "Sealing",
     ],
@@ -666,7 +666,8 @@ let folders: [String: Set<String>] = [
         "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion",
     ],
     "Server": [
-        "AccessControl", "AdminAPI", "AuditTrail", "EtcdAPI", "NodeRuntime", "PeerProtocol",
+        "AccessControl", "AccessModel", "AdminAPI", "AuditTrail", "EtcdAPI", "NodeRuntime",
+        "PeerProtocol",
         "RecordsAPI", "Routing", "StoreAPI",
     ],
     "FHIR": [
