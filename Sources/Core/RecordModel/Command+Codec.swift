@@ -13,7 +13,7 @@ extension Command {
         writer.write(id.node.rawValue)
         writer.writeVarint(id.incarnation)
         writer.writeVarint(id.sequence)
-        if body.guardsTerms { writer.write(BodyTag.levelSix) }
+        if body.guardsTerms || body.hasUnion { writer.write(BodyTag.levelSix) }
         if let actor {
             writer.write(BodyTag.actor)
             writer.writeLengthPrefixed(actor.utf8)
@@ -209,7 +209,9 @@ extension Command {
         default:
             throw .invalid(field: "body", offset: at)
         }
-        guard isLevelSix == body.guardsTerms else { throw .invalid(field: "level", offset: at) }
+        guard isLevelSix == (body.guardsTerms || body.hasUnion) else {
+            throw .invalid(field: "level", offset: at)
+        }
         try reader.expectEnd()
     }
 

@@ -12,6 +12,15 @@ extension Command.Body {
         default: false
         }
     }
+
+    /// Whether one of its guards `isUnion`.
+    var hasUnion: Bool {
+        switch self {
+        case .derived(.txn(_, _, _, let guards)): guards.contains(where: \.isUnion)
+        case .transaction(let command): command.part?.body.hasUnion ?? false
+        default: false
+        }
+    }
 }
 
 extension Operation {

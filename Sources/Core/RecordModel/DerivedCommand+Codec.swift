@@ -114,7 +114,7 @@ extension DerivedTerms {
 extension DerivedGuard {
     func encode(into writer: inout ByteWriter) {
         writer.writeLengthPrefixed(keyPrefix)
-        writer.writeZigzag(since.rawValue)
+        writer.writeZigzag(isUnion ? ~since.rawValue : since.rawValue)
         writer.writeList(clauses) { writer, ranges in
             writer.writeList(ranges) { writer, range in
                 writer.writeLengthPrefixed(range.lower)
@@ -125,7 +125,8 @@ extension DerivedGuard {
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         keyPrefix = Bytes(try reader.readLengthPrefixed("keyPrefix"))
-        since = Revision(try reader.readZigzag("since"))
+        let number: Int64 = try reader.readZigzag("since")
+        (since, isUnion) = (Revision(max(number, ~number)), number < 0)
         clauses = try reader.readList("clauses") { reader throws(DecodingFailure) in
             try reader.readList("ranges") { reader throws(DecodingFailure) in
                 TermRange(

@@ -52,11 +52,37 @@ package struct DerivedGuard: Hashable, Sendable {
     /// A clause holds if any of its ranges contains any term of the record.
     package var clauses: [[TermRange]]
     package var since: Revision
+    /// It has one clause, whose ranges ascend and are disjoint, so their number does not count as work. It needs cluster
+    /// level 6.
+    package internal(set) var isUnion = false
 
     package init(keyPrefix: Bytes, clauses: [[TermRange]], since: Revision) {
         self.keyPrefix = keyPrefix
         self.clauses = clauses
         self.since = since
+    }
+
+    /// Replaces the guards of one clause by a union for each prefix, so that a transaction can have thousands.
+    package static func united(_ guards: [DerivedGuard]) -> [DerivedGuard] {
+        let byPrefix = Dictionary(
+            grouping: guards.filter { $0.clauses.count == 1 }, by: \.keyPrefix)
+        return guards.filter { $0.clauses.count != 1 }
+            + byPrefix.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { prefix, parts in
+                var ranges: [TermRange] = []
+                for range in parts.flatMap({ $0.clauses[0] }).sorted(by: {
+                    $0.lower.lexicographicallyPrecedes($1.lower)
+                }) {
+                    if ranges.last?.contains(range.lower) != true {
+                        ranges.append(range)
+                    } else if range.contains(ranges[ranges.count - 1].upper) {
+                        ranges[ranges.count - 1].upper = range.upper
+                    }
+                }
+                var union = DerivedGuard(
+                    keyPrefix: prefix, clauses: [ranges], since: parts.map(\.since).min() ?? .none)
+                union.isUnion = true
+                return union
+            }
     }
 }
 

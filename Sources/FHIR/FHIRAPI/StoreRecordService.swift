@@ -134,10 +134,6 @@ package struct StoreRecordService: RecordService {
         }
     }
 
-    package func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
-        try await read { reader throws(RecordReadFailure) in try reader.query(query) }
-    }
-
     package func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {
         try await read { reader throws(RecordReadFailure) in try reader.range(request) }
     }

@@ -129,20 +129,10 @@ package struct FHIRFailure: Error, Sendable {
         }
     }
 
-    package init(_ error: SearchParameterError) {
-        switch error {
-        case .unknown, .unsupportedModifier, .unsupportedPrefix:
-            self.init(400, .notSupported, error.explanation)
-        case .invalidValue: self.init(400, .value, error.explanation)
-        case .tooManyValues: self.init(400, .tooCostly, error.explanation)
-        }
-    }
-
     /// An error from a search, a terminology or a patch.
     package init(wrapping error: any Error) {
         switch error {
         case let failure as FHIRFailure: self = failure
-        case let error as SearchParameterError: self.init(error)
         case let error as SearchError:
             switch error.kind {
             case .invalid: self.init(400, .value, error.message)

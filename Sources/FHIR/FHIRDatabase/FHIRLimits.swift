@@ -25,8 +25,6 @@ package struct FHIRLimits: Sendable {
     /// Seconds after which the page of a search ends early, with a link to the next. What looks for the match of a
     /// conditional interaction is 503 then.
     package var searchSecondsMax = 10
-    /// Search parameters of one search; more are 400.
-    package var searchClausesMax = 20
     /// Parameters of one search, unknown ones and those for the result included.
     package var queryItemsMax = 1_000
     package var search = SearchLimits()

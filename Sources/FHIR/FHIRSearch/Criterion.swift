@@ -199,10 +199,7 @@ extension SearchView {
 
     /// The parameter has a value.
     private func presence(of parameter: Parameter) -> Criterion {
-        let tags = parameter.tags
-        let filters: [TermFilter]? =
-            hasVersion5Terms || !tags.contains(.present)
-            ? tags.map { .prefix(Term.make(parameter.id, $0)) } : nil
+        let filters: [TermFilter] = parameter.tags.map { .prefix(Term.make(parameter.id, $0)) }
         return criterion(parameter, ValueTest(matches: { _ in true }, filters: filters)).on(
             parameter)
     }

@@ -2,16 +2,12 @@ import JSON
 import Primitives
 import RecordModel
 
-/// How the entries differed from their definition when a pass began. Empty before extractor version 4.
+/// How the entries differed from their definition when a pass began.
 struct IndexChanges: Sendable {
     /// The types that the pass visits, in key order; nil for all records.
     var types: [String]?
     /// The standard parameters that were switched back on.
     var returning = UnindexedParameters()
-    /// Some Patients lacked their `NamePairs`.
-    var addsNamePairs = false
-    /// Every entry had the terms of extractor version 5.
-    var inheritsVersion5 = false
 }
 
 extension IndexChanges {
@@ -25,23 +21,18 @@ extension IndexChanges {
         let left = state.cursor == nil ? IndexChanges(types: []) : old.changes
         returning = UnindexedParameters(
             old.unindexed.names.union(left.returning.names).subtracting(unindexed.names))
-        addsNamePairs = !old.hasNamePairs(in: state)
-        inheritsVersion5 = old.hasVersion5Terms(in: state)
-        guard !visitsAll, old.version >= 3, let unfinished = left.types else { return }
+        guard !visitsAll, let unfinished = left.types else { return }
         let digests = Set(old.specs.map(\.digest)).symmetricDifference(specs.map(\.digest))
         var changed = UnindexedParameters(old.unindexed.names.symmetricDifference(unindexed.names))
             .types
         changed.formUnion((old.specs + specs).filter { digests.contains($0.digest) }.map(\.type))
         changed.formUnion(unfinished.filter { Self.keys(of: $0, from: state.cursor ?? []) != nil })
-        if old.version < 4 { changed.insert("Patient") }
         types = changed.sorted()
     }
 
     init(_ json: JSONValue) {
         types = json["types"]?.array?.compactMap(\.string)
         returning = UnindexedParameters(Set(json["returning"]?.array?.compactMap(\.string) ?? []))
-        addsNamePairs = json["addsNamePairs"] == true
-        inheritsVersion5 = json["inheritsVersion5"] == true
     }
 
     func write(to json: inout JSONObject) {
@@ -49,8 +40,6 @@ extension IndexChanges {
         if !returning.names.isEmpty {
             json["returning"] = .array(returning.names.sorted().map { .string($0) })
         }
-        if addsNamePairs { json["addsNamePairs"] = true }
-        if inheritsVersion5 { json["inheritsVersion5"] = true }
     }
 
     /// The keys that the pass visits from a cursor on, in order.

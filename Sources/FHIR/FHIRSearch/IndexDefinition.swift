@@ -9,24 +9,16 @@ import RecordStore
 /// The rules by which a generation of the index computes its terms. It is stored with the index, so every node uses
 /// the same ones.
 package struct IndexDefinition: Sendable {
-    /// The extractor versions whose terms this program can write and search. Add one, at a new
-    /// cluster level, when any resource would get other terms. That starts a reindex.
-    ///
-    /// Version 3 adds word and link terms and changes no others, so searches by the terms of version 2 stay
-    /// complete during its first pass. Version 4 adds `NamePairs` in the same way, and allows `unindexed` and `changes`.
-    /// Version 5 adds the tags `present` and `repeated`, and the sound terms of Patients whose id is no NHS number.
-    private static let extractorVersions = 2...5
+    /// The extractor's version. Raise it, at a new cluster level, when any resource would get other terms.
+    static let version: Int = 5
     /// A resource whose terms take more is not indexed; every search of its type examines it.
     static let termBytesMax = 4 << 20
 
-    let version: Int
     private(set) var specs: [ParameterSpec] = []
     private var custom: [String: [Parameter]] = [:]
     /// The digests of the custom parameters that were completely indexed when the pass began; nil if not even the
     /// standard parameters were.
     private(set) var inherited: Set<UInt64>?
-    /// Whether every entry had its word terms when the pass began.
-    private let inheritsWords: Bool
     package let zone: LocalZone
     /// Whether some entries had the date terms of another zone when the pass began.
     let changesZone: Bool
@@ -34,12 +26,8 @@ package struct IndexDefinition: Sendable {
     let changes: IndexChanges
     package private(set) var generation: UInt64 = 0
 
-    static func extractorVersion(at level: ClusterLevel) -> Int {
-        level >= .five ? 5 : level >= .four ? 4 : level >= .three ? 3 : 2
-    }
-
     init(
-        _ specs: [ParameterSpec], version: Int, inherited: Set<UInt64>?, inheritsWords: Bool,
+        _ specs: [ParameterSpec], inherited: Set<UInt64>?,
         zone: LocalZone = .utc, changesZone: Bool = false,
         unindexed: UnindexedParameters, changes: IndexChanges = IndexChanges()
     ) {
@@ -47,15 +35,13 @@ package struct IndexDefinition: Sendable {
         self.changes = changes
         self.zone = zone
         self.changesZone = changesZone
-        self.inheritsWords = inheritsWords
         self.specs = specs
-        self.version = version
         self.inherited = inherited?.intersection(specs.map(\.digest))
         let zoneBytes: Bytes = zone.json?.serialized() ?? []
         let digests: Bytes = specs.flatMap { Term.bytes($0.digest) }
         let omitted = Bytes(unindexed.names.sorted().joined(separator: " ").utf8)
         generation = fingerprint(
-            [Term.bytes(UInt64(version)), digests, zoneBytes, omitted].joined())
+            [Term.bytes(UInt64(Self.version)), digests, zoneBytes, omitted].joined())
         for spec in specs {
             if let parameter = try? Parameter(custom: spec) {
                 custom[spec.type, default: []].append(parameter)
@@ -63,18 +49,18 @@ package struct IndexDefinition: Sendable {
         }
     }
 
-    /// nil for a definition of an unknown extractor version, whose terms this program cannot use.
+    /// nil for a definition of another extractor version. The base then has no usable index, and the leader builds one.
     package init?(decoding bytes: Bytes) {
         guard let json = try? JSONParser.parse(bytes),
-            let version = Self.extractorVersions.first(where: {
-                json["version"] == .number("\($0)")
-            }),
+            json["version"] == .number("\(Self.version)"),
             let listed = json["parameters"]?.array, let zone = LocalZone(json["zone"])
         else { return nil }
-        let inherited = json["inherited"]?.array?.compactMap { $0.string.flatMap { UInt64($0) } }
+        // Without this member, the pass began over the entries of another version.
+        let digests: [JSONValue]? =
+            json["inheritsVersion5"] == true ? json["inherited"]?.array : nil
         self.init(
-            listed.compactMap(ParameterSpec.init), version: version,
-            inherited: inherited.map(Set.init), inheritsWords: json["inheritsWords"] == true,
+            listed.compactMap(ParameterSpec.init),
+            inherited: digests.map { Set($0.compactMap { $0.string.flatMap { UInt64($0) } }) },
             zone: zone, changesZone: json["changesZone"] == true,
             unindexed: UnindexedParameters(
                 Set(json["unindexed"]?.array?.compactMap(\.string) ?? [])),
@@ -83,10 +69,11 @@ package struct IndexDefinition: Sendable {
 
     var encoded: Bytes {
         var json = JSONObject([
-            "version": .number("\(version)"), "parameters": .array(specs.map(\.json)),
+            "version": .number("\(Self.version)"), "parameters": .array(specs.map(\.json)),
             "inherited": inherited.map { .array($0.sorted().map { .string("\($0)") }) } ?? .null,
         ])
-        if inheritsWords { json["inheritsWords"] = true }
+        // Release 0.5.0 reads the first.
+        if inherited != nil { (json["inheritsWords"], json["inheritsVersion5"]) = (true, true) }
         json["zone"] = zone.json
         if changesZone { json["changesZone"] = true }
         if !unindexed.names.isEmpty {
@@ -96,30 +83,8 @@ package struct IndexDefinition: Sendable {
         return JSONValue.object(json).serialized()
     }
 
-    /// Whether the level allows a later extractor version.
-    package func isOutdated(at level: ClusterLevel) -> Bool {
-        version < Self.extractorVersion(at: level)
-    }
-
     func has(_ wanted: [ParameterSpec], _ omitted: UnindexedParameters) -> Bool {
-        wanted.map(\.digest) == specs.map(\.digest) && (version < 4 || omitted == unindexed)
-    }
-
-    private var writesWords: Bool { version >= 3 }
-
-    /// Whether every entry has its word terms.
-    func hasWords(in state: DerivedIndexState) -> Bool {
-        writesWords && (state.cursor == nil || inheritsWords)
-    }
-
-    /// Whether every Patient's entry has its `NamePairs`.
-    func hasNamePairs(in state: DerivedIndexState) -> Bool {
-        version >= 4 && (state.cursor == nil || !changes.addsNamePairs)
-    }
-
-    /// Whether every entry has the terms that version 5 adds.
-    package func hasVersion5Terms(in state: DerivedIndexState) -> Bool {
-        version >= 5 && (state.cursor == nil || changes.inheritsVersion5)
+        wanted.map(\.digest) == specs.map(\.digest) && omitted == unindexed
     }
 
     /// The types that the pass visits; nil for all records.
@@ -156,9 +121,9 @@ package struct IndexDefinition: Sendable {
                 parameter.findValues(in: node, zone: zone, &values)
                 let (valueCount, termCount) = (values.count, terms.count)
                 while let value = values.popLast() {
-                    Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)
+                    Term.add(value, id: parameter.id, withWords: true, to: &terms)
                 }
-                guard version >= 5, valueCount > 0 else { continue }
+                guard valueCount > 0 else { continue }
                 if terms.count == termCount { terms.append(Term.make(parameter.id, .present)) }
                 if valueCount > 1, parameter.marksRepeats {
                     terms.append(Term.make(parameter.id, .repeated))
@@ -167,12 +132,13 @@ package struct IndexDefinition: Sendable {
         }
         add(Parameter.standard(of: type))
         if let own = custom[type] { add(own) }
-        if type == "Patient", version >= 4 { terms += NamePairs.terms(joining: terms) }
-        if type == "Patient" { terms += TraceTerms.terms(of: resource, withAnyID: version >= 5) }
+        if type == "Patient" {
+            terms += NamePairs.terms(joining: terms) + TraceTerms.terms(of: resource)
+        }
         // The node of a Subscription is a masked copy.
         let scan = (type == "Subscription" ? nil : references) ?? ReferenceScan(node.json)
         for target in scan.keys { terms.append(Term.referring(to: target)) }
-        if version >= 3, scan.mayHaveOtherLinks || type == "Binary" {
+        if scan.mayHaveOtherLinks || type == "Binary" {
             terms += ResourceLink.terms(of: node.json)
         }
         guard terms.reduce(0, { $0 + $1.count }) <= Self.termBytesMax else {

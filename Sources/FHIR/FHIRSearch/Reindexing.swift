@@ -10,11 +10,11 @@ package enum Reindexing {
     package static let recordsMax = 500
     static let bytesMax = 4 << 20
 
-    /// The index that a restore builds for a cluster of this level.
+    /// The index that a restore builds.
     ///
     /// - Parameter parameters: the live SearchParameters.
     package static func index(
-        restoring parameters: [Record], zone: LocalZone = .utc, level: ClusterLevel = .latest
+        restoring parameters: [Record], zone: LocalZone = .utc
     )
         -> ShardLoader.Index
     {
@@ -22,8 +22,7 @@ package enum Reindexing {
             .filter { $0["status"]?.string == "active" }
         let definition = IndexDefinition(
             Array(ParameterSpec.all(in: active) { $0 }.prefix(Parameter.customIndexedMax)),
-            version: IndexDefinition.extractorVersion(at: level), inherited: nil,
-            inheritsWords: false, zone: zone, unindexed: UnindexedParameters(definedBy: active))
+            inherited: nil, zone: zone, unindexed: UnindexedParameters(definedBy: active))
         return index(of: definition)
     }
 
@@ -78,16 +77,15 @@ package enum Reindexing {
     /// nil if the index is complete, or a pass has to wait for `nextVerification`.
     ///
     /// - Parameters:
-    ///   - level: decides the extractor version of a new pass.
-    ///   - zone: with this node's version of its rules. Below level 3, the index stays in UTC.
+    ///   - zone: with this node's version of its rules.
     ///   - restart: begin a new pass even if the definition has not changed.
     package static func nextCommand(
-        _ view: SearchView, level: ClusterLevel, zone: LocalZone = .utc, restart: Bool = false,
+        _ view: SearchView, zone: LocalZone = .utc, restart: Bool = false,
         recordsMax: Int = recordsMax
     ) throws -> DerivedCommand? {
         // The rest of such an index may never arrive (docs/formats/ingestion.md, "Earlier restores").
         let restart: Bool = restart || view.indexState?.restoring?.isAbandoned == false
-        if let wanted = try newDefinition(view, level: level, zone: zone, restart: restart) {
+        if let wanted = try newDefinition(view, zone: zone, restart: restart) {
             return .begin(
                 generation: wanted.generation, definition: wanted.encoded,
                 replacing: view.indexState?.pass ?? 0)
@@ -145,7 +143,7 @@ package enum Reindexing {
 
     /// nil if no new pass is needed.
     private static func newDefinition(
-        _ view: SearchView, level: ClusterLevel, zone local: LocalZone, restart: Bool
+        _ view: SearchView, zone local: LocalZone, restart: Bool
     ) throws -> IndexDefinition? {
         var (specs, unindexed) = (
             view.definition?.specs ?? [], view.definition?.unindexed ?? UnindexedParameters()
@@ -155,35 +153,22 @@ package enum Reindexing {
         } catch let error as SearchError where error.kind == .indexing {
             // The SearchParameters are too many to read before they are indexed themselves.
         }
-        // A new leader may not have learned yet of the level at which the current pass began.
-        var version = max(
-            IndexDefinition.extractorVersion(at: level), view.definition?.version ?? 0)
-        var zone = version >= 3 ? local : .utc
-        if version < 4 { unindexed = UnindexedParameters() }
+        var zone: LocalZone = local
         guard let state = view.indexState, let current = view.definition else {
-            return IndexDefinition(
-                specs, version: version, inherited: nil, inheritsWords: false, zone: zone,
-                unindexed: unindexed)
+            return IndexDefinition(specs, inherited: nil, zone: zone, unindexed: unindexed)
         }
         // The verification derives the entries by the definition that they were made with.
         if state.verification?.cursor != nil {
-            (specs, unindexed) = (current.specs, current.unindexed)
-            (version, zone) = (current.version, current.zone)
+            (specs, unindexed, zone) = (current.specs, current.unindexed, current.zone)
         }
-        let visitsAll =
-            restart || current.zone.name != zone.name || current.version < 5 && version >= 5
-        guard visitsAll || current.version < version || !current.has(specs, unindexed) else {
-            return nil
-        }
-        let changes =
-            version < 4
-            ? IndexChanges()
-            : IndexChanges(from: current, in: state, to: specs, unindexed, visitsAll: visitsAll)
+        let visitsAll: Bool = restart || current.zone.name != zone.name
+        guard visitsAll || !current.has(specs, unindexed) else { return nil }
+        let changes = IndexChanges(
+            from: current, in: state, to: specs, unindexed, visitsAll: visitsAll)
         // Another version of the zone's rules would change the terms of every type.
         if changes.types != nil { zone = current.zone }
         return IndexDefinition(
-            specs, version: version, inherited: current.complete(in: state),
-            inheritsWords: view.hasWordTerms, zone: zone,
+            specs, inherited: current.complete(in: state), zone: zone,
             changesZone: current.zone != zone || current.changesZone && state.cursor != nil,
             unindexed: unindexed, changes: changes)
     }

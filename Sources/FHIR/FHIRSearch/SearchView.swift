@@ -75,11 +75,6 @@ package final class SearchView {
     package let zone: LocalZone
     /// Whether all date terms were computed in `zone`.
     package let hasLocalDateTerms: Bool
-    let hasWordTerms: Bool
-    /// Whether every entry has the terms that extractor version 5 adds.
-    package let hasVersion5Terms: Bool
-    /// Whether every search finds all matches by the words of names: with word terms, or with no index.
-    private let findsWords: Bool
     /// The digests of the custom parameters that are indexed; nil if the index cannot be used at all.
     var indexed: Set<UInt64>?
     package private(set) var work = 0
@@ -129,47 +124,29 @@ package final class SearchView {
                 try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
             })
         self.definition = current
-        let complete = state.flatMap { current?.complete(in: $0) }
-        let hasWords = state.flatMap { current?.hasWords(in: $0) } ?? false
-        indexed = complete
+        indexed = state.flatMap { current?.complete(in: $0) }
         // Members may have different versions of a zone's rules. All use those that the index was built with.
         let indexZone = current?.zone ?? zone
         self.zone = indexZone.name == zone.name ? indexZone : zone
         hasLocalDateTerms =
             indexZone.name == zone.name && (state?.cursor == nil || current?.changesZone != true)
-        hasWordTerms = hasWords
-        hasVersion5Terms = state.flatMap { current?.hasVersion5Terms(in: $0) } ?? false
-        findsWords = hasWords || complete == nil
     }
 
     /// A view of a partitioned base that has no partition of its own.
-    ///
-    /// - Parameter hasVersion5Terms: every member knows those terms, and disregards them while its index lacks some.
-    package init(
-        _ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone,
-        hasVersion5Terms: Bool = false
-    ) {
-        self.hasVersion5Terms = hasVersion5Terms
+    package init(_ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone) {
         (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
         (ownReader, revision, memo, definition) = (nil, .none, nil, nil)
         cut = RevisionCut(revision: .none)
-        (hasLocalDateTerms, hasWordTerms, findsWords) = (true, true, true)
+        hasLocalDateTerms = true
     }
 
     /// Whether its own records have not changed since its revision.
     var isCurrent: Bool { revision == ownReader?.revision ?? revision }
 
-    var nameMatching: NameMatching {
-        !findsWords ? .start : matchesWholeNames ? .wholeValue : .words
-    }
+    var nameMatching: NameMatching { matchesWholeNames ? .wholeValue : .words }
 
     /// Whether the standard parameters are indexed for all resources.
     package var isIndexed: Bool { indexed != nil }
-
-    /// Whether all indexed resources have the terms of `ResourceLink`, which came with the word terms.
-    var indexesAllLinks: Bool { hasWordTerms }
-
-    var hasNamePairs: Bool { indexState.flatMap { definition?.hasNamePairs(in: $0) } ?? false }
 
     /// Makes every search examine all resources of its type, to check the index against.
     package func ignoreIndex() { indexed = nil }
@@ -306,15 +283,10 @@ package final class SearchView {
     }
 
     private var indexing: SearchError {
-        guard let indexState else {
-            return SearchError(
-                .indexing,
-                "This search needs the search index, which is built once every member runs this release and the "
-                    + "cluster level has risen (spinectl upgrade status)")
-        }
+        let visited: UInt64 = definition == nil ? 0 : indexState?.visited ?? 0
         return SearchError(
             .indexing,
-            "This search needs the search index, which is being built: \(indexState.visited) records so far. "
+            "This search needs the search index, which is being built: \(visited) records so far. "
                 + "GET $reindex shows the progress")
     }
 

@@ -4,8 +4,6 @@ import Primitives
 /// How a string parameter without a modifier matches a name or an address part. The start of the
 /// whole value always matches, as for any other string.
 enum NameMatching {
-    /// Nothing else matches, because the index has no word terms yet.
-    case start
     /// The whole value also matches with other spaces and punctuation.
     case wholeValue
     /// So do its words.
@@ -31,7 +29,7 @@ extension ValueParser {
             matches: { $0.string.map { StringFolding.fold($0).starts(with: needle) } ?? false },
             filters: [.prefix(Term.make(id, .string, needle))])
         let query = NameWords(folded: needle)
-        guard names != .start, !query.letters.isEmpty else { return start }
+        guard !query.letters.isEmpty else { return start }
         let key = Bytes(query.letters.prefix(Term.wordBytesMax))
         // A word term is left out where the string term begins with the same bytes.
         let tags: [Term.Tag] = key == needle ? [.word] : [.word, .string]

@@ -34,7 +34,7 @@ struct ValueParser {
     var now: Int64
     var targets: [String] = []
     var isBoolean = false
-    var names = NameMatching.start
+    var names = NameMatching.words
     var zone = LocalZone.utc
     var hasLocalDateTerms = true
 

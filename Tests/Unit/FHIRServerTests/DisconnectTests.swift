@@ -30,11 +30,6 @@ import Testing
                 throw .unavailable(reason: "cancelled")
             }
         }
-
-        func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
-            try await wait()
-            return try await records.query(query)
-        }
         func history(
             of key: Bytes, limit: Int, before: Revision?
         ) async throws(RecordServiceError) -> [RecordVersion] {

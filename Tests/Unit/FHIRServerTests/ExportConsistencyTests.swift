@@ -190,10 +190,6 @@ private final class InterruptedService: RecordService {
         try await base.history(of: key, limit: limit, before: before)
     }
 
-    func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
-        try await base.query(query)
-    }
-
     func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {
         try await base.range(request)
     }

@@ -1,4 +1,4 @@
-import FHIRCore
+import FHIRSearch
 import JSON
 import RecordModel
 import Testing
@@ -7,9 +7,8 @@ import Testing
 @Suite struct ForeignRecordTests {
     /// Stores a value with the index terms of a patient `p` named Chalmers.
     private static func store(_ value: String, at key: String, _ fhir: FHIRClient) throws {
-        let terms = try SearchTerms.terms(of: patient("p"), type: "Patient", id: "p").map {
-            IndexTerm(name: $0.name, value: $0.value)
-        }
+        let terms = RecordTerms.of(
+            try #require(patient("p").object), type: "Patient", id: "p", level: .five)
         let put = PutRequest(key: Array(key.utf8), value: Array(value.utf8), terms: terms)
         try fhir.service.apply(TxnRequest(success: [.put(put)]))
     }

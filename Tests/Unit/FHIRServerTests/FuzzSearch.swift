@@ -114,7 +114,7 @@ enum SearchFuzzer {
             try apply(.operation(.txn(TxnRequest(success: [.put(put)]))))
         }
         while let command = try Reindexing.nextCommand(
-            SearchView(store.makeReader()), level: .latest)
+            SearchView(store.makeReader()))
         {
             try apply(.derived(command))
         }

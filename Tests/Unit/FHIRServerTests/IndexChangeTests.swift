@@ -93,29 +93,10 @@ import Testing
             try await fhir.store("Device/d\nPatient/a 'gender':'male'\nPatient/b\nTask/t")
             try await fhir.expect("201 " + Self.setting("Patient", "gender"))
             try await fhir.index(steps: 1)
-            let next = try Reindexing.nextCommand(SearchView(fhir.service.reader()), level: .four)
+            let next = try Reindexing.nextCommand(SearchView(fhir.service.reader()))
             var sent: [Bool] = []
             if case .step(_, let entries, _)? = next { sent = entries.map { $0.revision > .none } }
             #expect(sent == [true, false])
-        }
-    }
-
-    @Test func namePairsAndSwitchesWaitForLevelFour() async throws {
-        try await withFHIR { fhir in
-            fhir.service.setClusterLevel(.three)
-            for id in ["a", "b", "c"] {
-                try await fhir.store(
-                    "Patient/\(id) 'name':[{'family':'Ash','given':['Ada']}]\nTask/\(id)")
-            }
-            try await fhir.index()
-            try await fhir.expect("422 " + Self.setting("Patient", "gender"))
-            fhir.service.setClusterLevel(.four)
-            for _ in 0..<4 {
-                try await fhir.index(steps: 1, recordsMax: 1)
-                try await fhir.expect(rules: "Patient?family=ash&given=ada -> a b c")
-            }
-            let state = try fhir.service.reader().derivedState()
-            #expect(state?.cursor == nil && state?.visited == 3)
         }
     }
 

@@ -80,12 +80,12 @@ extension IndexOracleTests {
     {
         try await withFHIR { (fhir: FHIRClient) in
             var chance = Chance(generator: SeededGenerator(seed: seed))
-            fhir.service.setClusterLevel(.four)
+            fhir.service.setClusterLevel(.five)
             for _ in 0..<40 { try await fhir.store(chance.unusualResource()) }
             try await fhir.index()
             var (nonEmpty, packedSearches) = (0, 0)
             for step in 0..<30 {
-                if step == 3 { fhir.service.setClusterLevel(.five) }
+                if step == 3 { fhir.service.setClusterLevel(.six) }
                 let past: Revision? = try await Self.change(fhir, &chance)
                 let reader = try fhir.service.reader()
                 nonEmpty += try Self.compare(reader, at: chance.below(2) == 0 ? past : nil, &chance)

@@ -104,8 +104,6 @@ import Testing
         settings.validation = .off
         try await withFHIR(settings) { fhir in
             var chance = Chance(generator: SeededGenerator(seed: seed))
-            // Even seeds begin with the terms of version 2, and are searched while they are replaced.
-            if seed % 2 == 0 { fhir.service.setClusterLevel(.two) }
             for _ in 0..<30 { try await fhir.store(chance.resource()) }
             try await fhir.index(recordsMax: 7)
             var nonEmpty = 0
@@ -126,7 +124,8 @@ import Testing
                     }
                 }
                 if round == 1 {
-                    fhir.service.setClusterLevel(.three)
+                    // Even seeds are searched while an index of another extractor is replaced.
+                    if seed % 2 == 0 { try fhir.forgeIndex() }
                     try await fhir.index(steps: 3, recordsMax: 7)
                 } else if round == 3 || chance.below(2) == 0 {
                     try await fhir.index()

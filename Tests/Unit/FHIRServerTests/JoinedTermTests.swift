@@ -89,7 +89,7 @@ import Testing
                 expected += (details.phones + details.emails).map { term(5, $0.value, born) }
                 expected += details.practices.map { term(6, $0, born) }
             }
-            #expect(sorted(TraceTerms.terms(of: patient, withAnyID: true)) == sorted(expected))
+            #expect(sorted(TraceTerms.terms(of: patient)) == sorted(expected))
         }
     }
 

@@ -189,24 +189,6 @@ import Testing
         }
     }
 
-    /// Release 0.2.0 reads token version 3 for the order of writing, and 4 for other orders.
-    @Test(arguments: [("", 3), ("&_sort=date", 4)] as [(String, UInt8)])
-    func linksSuitTheEarlierReleaseDuringAnUpgrade(sort: String, version: UInt8) async throws {
-        try await withIndexedFHIR { fhir in
-            try await fhir.store(Self.observations(0..<5))
-            fhir.service.setClusterLevel(.two)
-            let query = "Observation?_count=1&_offset=1" + sort
-            let page = try await fhir.get(query)
-            let next = try #require(page.link("next"))
-            let token = try #require(next.split(separator: "_page=").last)
-            #expect(Base64.url.decode(token.utf8)?.first == version)
-            #expect(page.link("previous") == nil && !next.contains("_offset"))
-            #expect(try await fhir.ids(query) == "o1 o2 o3 o4")
-            fhir.service.setClusterLevel(.three)
-            #expect(try await fhir.ids(next) == "o2 o3 o4")
-        }
-    }
-
     @Test func aConfinedCallerLearnsNothingAboutOtherPatients() async throws {
         try await withAccess({ $0.limits.search.probeRows = 1 }) { admin, _ in
             #expect(try await Self.plan("Observation", admin).contains("Observation:"))

@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRDatabase
+import FHIRSearch
 import FHIRServer
 import HTTPTypes
 import JSON
@@ -79,7 +80,7 @@ import Testing
         ("_count=3", ["a", "b", "c"]),
     ])
     func findsWhatTheParametersSay(_ query: String, _ expected: [String]) async throws {
-        // By the records' own terms, and by the search index.
+        // By examining the resources, and by the search index.
         for isIndexed in [false, true] { try await find(query, expected, isIndexed: isIndexed) }
     }
 
@@ -204,54 +205,16 @@ import Testing
         }
     }
 
-    /// Release 0.2.0 reads only links without a revision.
-    @Test(arguments: [ClusterLevel.two, .three])
-    func pageLinkWithoutTheIndexFailsInAnotherBase(level: ClusterLevel) async throws {
+    @Test func aPageLinkFailsInAnotherBase() async throws {
         try await withFHIR { fhir in
-            fhir.service.setClusterLevel(level)
             try await load(fhir)
             let link = try #require(try await fhir.get("Patient?_count=1").link("next"))
             let second = try #require(try await fhir.get(link).link("next"))
             #expect(try await fhir.get(second).found == ["Patient/c"])
             try await withFHIR { other in
                 let status = try await other.get(second).status
-                #expect(status == (level == .three ? 410 : 200))
+                #expect(status == 410)
             }
-        }
-    }
-
-    /// A page reads the index rows and records that it shows, and one beyond. `keysRead` counts
-    /// both, so two for each.
-    @Test func keysReadAreBoundedByTheMatchesNotByTheStore() async throws {
-        try await withFHIR { fhir in
-            for number in 100..<400 {
-                _ = try await fhir.put(
-                    "Patient/n\(number)",
-                    patient(
-                        "n\(number)", family: number < 103 ? "Rare" : "Common",
-                        birthDate: number < 103 ? "1950-01-01" : "1980-01-01", gender: "male",
-                        identifier: ("urn:s", "v\(number)")))
-            }
-            let bounds = [
-                ("identifier=urn:s%7Cv200", 1, 2), ("identifier=v200", 1, 2), ("_id=n200", 1, 2),
-                ("family=rare", 3, 6), ("birthdate=1950", 3, 6),
-                ("gender=male&identifier=v200", 1, 2), ("gender=male&family=rare", 3, 6),
-                ("gender=male&birthdate=lt1960", 3, 6), ("birthdate=ge1900&family=rare", 3, 6),
-                ("_count=10", 10, 22), ("gender=male&_count=10", 10, 22),
-                ("family=common&_count=10", 10, 22), ("family=nobody", 0, 0),
-            ]
-            for (query, count, bound) in bounds {
-                _ = fhir.service.takeKeysRead()
-                let reply = try await fhir.get("Patient?\(query)")
-                #expect(reply.found.count == count, "\(query)")
-                let read = fhir.service.takeKeysRead()
-                #expect(read <= bound, "\(query) read \(read) keys")
-            }
-            // A later page costs what the first does.
-            let page = try await fhir.get("Patient?gender=male&_count=10")
-            _ = fhir.service.takeKeysRead()
-            #expect(try await fhir.get(try #require(page.link("next"))).found.count == 10)
-            #expect(fhir.service.takeKeysRead() <= 22)
         }
     }
 
@@ -263,40 +226,8 @@ import Testing
                 _ = try await fhir.put("Patient/n\(number)", patient("n\(number)"))
             }
             let page = try await fhir.get("Patient?_count=60")
-            #expect(page.found.count == 50)
-            #expect(try await fhir.get(try #require(page.link("next"))).found.count == 10)
-        }
-    }
-
-    @Test func pageEndsEarlyWhenItsTimeIsOver() async throws {
-        try await withFHIR { limits in
-            limits.searchSecondsMax = 0
-        } _: { fhir in
-            for id in ["a", "b", "c"] { _ = try await fhir.put("Patient/\(id)", patient(id)) }
-            fhir.service.limitQueries(toPlaces: 1)
-            var found: [[String]] = []
-            var next: String? = "Patient?family:exact=Chalmers"
-            while let path = next {
-                let page = try await fhir.get(path)
-                try #require(page.status == 200 && found.count < 9)
-                found.append(page.found)
-                next = page.link("next")
-            }
-            #expect(found == [["Patient/a"], ["Patient/b"], ["Patient/c"]])
-        }
-    }
-
-    /// What has not been looked at may match as well.
-    @Test func aConditionThatTakesTooLongIsRefused() async throws {
-        try await withFHIR { limits in
-            limits.searchSecondsMax = 0
-        } _: { fhir in
-            for id in ["a", "b", "c"] { _ = try await fhir.put("Patient/\(id)", patient(id)) }
-            fhir.service.limitQueries(toPlaces: 1)
-            let reply = try await fhir.post(
-                "Patient", patient(), ["If-None-Exist": "family=chalmers&given=nobody"])
-            #expect(reply.status == 503 && reply.issue.code == "too-costly")
-            #expect(fhir.service.executed == 3)
+            #expect(page.found == ["Patient/n100"])
+            #expect(try await fhir.get(try #require(page.link("next"))).found == ["Patient/n101"])
         }
     }
 
@@ -304,16 +235,16 @@ import Testing
         try await withFHIR { fhir in
             var searched = 0
             for type in ResourceType.all {
-                guard let parameter = SearchParameter.named("identifier", of: type) else {
-                    continue
-                }
-                for (number, path) in parameter.paths.enumerated() {
+                guard Parameter.standard("identifier", of: type) != nil else { continue }
+                let hasMaster: Bool = type == "DocumentManifest" || type == "DocumentReference"
+                for (number, path) in (["identifier"] + (hasMaster ? ["masterIdentifier"] : []))
+                    .enumerated()
+                {
                     let value = "\(type)-\(number)"
                     var resource = JSONObject([
                         "resourceType": .string(type), "id": .string("i\(number)"),
                     ])
-                    #expect(path.count == 1, "\(type)")
-                    resource[path[0]] = ["system": "urn:s", "value": .string(value)]
+                    resource[path] = ["system": "urn:s", "value": .string(value)]
                     let put = try await fhir.put("\(type)/i\(number)", .object(resource))
                     #expect(put.status == 201)
                     let reply = try await fhir.get("\(type)?identifier=urn:s%7C\(value)")
@@ -327,7 +258,7 @@ import Testing
 
     @Test func tokenThatCannotBeKeptWholeIsRefused() async throws {
         try await withFHIR { fhir in
-            let long = String(repeating: "9", count: SearchTermLayout.tokenBytesMax)
+            let long = String(repeating: "9", count: RecordTerms.tokenBytesMax)
             let reply = try await fhir.put("Patient/p", patient("p", identifier: ("s", long)))
             #expect(reply.status == 422)
             #expect(reply.issue.code == "too-long")

@@ -17,12 +17,10 @@ final class TestRecordService: RecordService {
     private struct State {
         var index = LogIndex.zero
         var executed = 0
-        var keysRead = 0
         var readRounds = 0
         var failures: [RecordServiceError] = []
         var interference: [@Sendable (TestRecordService) -> Void] = []
         var lastTxn: TxnRequest?
-        var queryLimits = QueryLimits()
         /// The operations that each command applied, for `expunge`.
         var journal: [[Operation]] = []
         var entries: [LogEntry] = []
@@ -115,17 +113,7 @@ final class TestRecordService: RecordService {
     var readRounds: Int { state.withLock { $0.readRounds } }
     /// Commands applied.
     var executed: Int { state.withLock { $0.executed } }
-    /// Index and record keys that queries looked at since the last call.
-    func takeKeysRead() -> Int {
-        state.withLock { state in
-            defer { state.keysRead = 0 }
-            return state.keysRead
-        }
-    }
     var lastTxn: TxnRequest? { state.withLock { $0.lastTxn } }
-
-    /// Pages of queries end early from now on.
-    func limitQueries(toPlaces count: Int) { state.withLock { $0.queryLimits.workMax = count } }
 
     func fail(_ error: RecordServiceError) { state.withLock { $0.failures.append(error) } }
     func interfere(_ action: @escaping @Sendable (TestRecordService) -> Void) {
@@ -311,15 +299,6 @@ final class TestRecordService: RecordService {
         try read { reader throws(RecordReadFailure) in
             try reader.history(of: key, limit: limit, before: before)
         }
-    }
-
-    func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
-        let limits = state.withLock(\.queryLimits)
-        let result = try read { reader throws(RecordReadFailure) in
-            try reader.query(query, limits)
-        }
-        state.withLock { $0.keysRead += result.keysRead }
-        return result
     }
 
     func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {

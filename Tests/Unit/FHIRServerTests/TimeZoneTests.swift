@@ -41,8 +41,10 @@ import TimeZones
             .off, try #require(LocalZone(named: "Europe/London"))
         )
         try await withFHIR(settings) { fhir in
-            fhir.service.setClusterLevel(.two)
-            try await fhir.index()
+            // The index begins in UTC.
+            var inUTC = fhir
+            inUTC.settings = FHIRServerSettings()
+            try await inUTC.index()
             try await fhir.store(
                 """
                 Observation/eve 'effectiveDateTime':'2024-05-31T23:30:00+01:00'
@@ -51,7 +53,6 @@ import TimeZones
                 Observation/next 'effectiveDateTime':'2024-06-01T23:30:00Z'
                 Observation/stay 'effectivePeriod':{'start':'2024-05-20','end':'2024-05-31'}
                 """)
-            fhir.service.setClusterLevel(.three)
             for _ in 0..<8 {
                 try await fhir.expect(
                     rules: """

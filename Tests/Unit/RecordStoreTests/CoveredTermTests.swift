@@ -124,23 +124,14 @@ struct PatientTerms {
 }
 
 extension Shard {
-    /// The keys of all pages.
-    func keys(
-        matching match: TermMatch, limit: Int = 1_000, workMax: Int = 20_000,
-        at past: Revision? = nil
-    )
-        throws -> [Bytes]
-    {
-        var query = RecordQuery(clauses: [.init(anyOf: [match])], limit: limit, revision: past)
-        var (limits, keys) = (QueryLimits(), [Bytes]())
-        limits.workMax = workMax
-        while true {
-            let page = try store.makeReader().query(query, limits)
-            keys += page.records.map(\.key)
-            guard let next = page.next else { return keys }
-            try #require(query.after.map { $0 < next } ?? true, "a page made no progress")
-            query.after = next
+    /// The keys that a condition or a check finds.
+    func keys(matching match: TermMatch) throws -> [Bytes] {
+        var keys: [Bytes] = []
+        try store.makeReader().shard().forEachHolder(of: match, within: nil) {
+            if !keys.contains($0) { keys.append($0) }
+            return true
         }
+        return keys
     }
 
     /// The same from the records alone.
@@ -157,6 +148,7 @@ extension Shard {
     func scrub() throws { _ = try store.checkRows(from: [], bytesTarget: .max) }
 }
 
+/// Log entries of release 0.5.0 may have conditions on terms without rows.
 @Suite struct CoveredTermTests {
     private static let begin = Command.Body.derived(
         .begin(generation: 7, definition: [1], replacing: 0))
@@ -174,7 +166,6 @@ extension Shard {
                 batch.append(entry(twin.store.appliedIndex.rawValue + 1, body))
                 expected.append(try twin.run(forTwin ?? body))
             }
-            let past = twin.store.revision
             if round == 3 { try add(Self.cover, forTwin: Self.begin) }
             if round > 8, let pack = try packing(lean) { try add(pack, forTwin: Self.begin) }
             for _ in 0..<(8 + keyCount / 10) {
@@ -188,7 +179,10 @@ extension Shard {
             }
             #expect(try lean.store.apply(batch).map(\.outcome) == expected)
             try lean.scrub()
-            for _ in 0..<6 { try compare(lean, twin, past: past, &patients) }
+            for _ in 0..<6 {
+                let match = patients.match()
+                #expect(try lean.keys(matching: match) == twin.scannedKeys(matching: match))
+            }
         }
         #expect(try lean.rows(.index).count < twin.rows(.index).count)
     }
@@ -211,28 +205,6 @@ extension Shard {
         return .write(batch, nil)
     }
 
-    private func compare(
-        _ lean: Shard, _ twin: Shard, past: Revision, _ patients: inout PatientTerms
-    ) throws {
-        let (match, limit) = (patients.match(), 1 + patients.below(2 + patients.keyCount / 8))
-        let workMax = 2 + patients.below(4 + patients.keyCount / 4)
-        #expect(
-            try lean.keys(matching: match, limit: limit, workMax: workMax)
-                == twin.scannedKeys(matching: match))
-        #expect(
-            try lean.keys(matching: match, workMax: workMax, at: past)
-                == twin.keys(matching: match, at: past))
-        var query = RecordQuery(
-            clauses: [.init(anyOf: [match, patients.match()]), .init(anyOf: [patients.match()])],
-            limit: limit)
-        if patients.below(2) == 0 { query.clauses.removeLast() }
-        for _ in 0..<3 {
-            let pages = try [lean, twin].map { try $0.store.makeReader().query(query) }
-            #expect(pages[0].records == pages[1].records && pages[0].next == pages[1].next)
-            query.after = pages[1].next
-        }
-    }
-
     private func patient(_ number: Int, family: String) throws -> (
         put: Operation, terms: DerivedTerms
     ) {
@@ -246,7 +218,7 @@ extension Shard {
         )
     }
 
-    @Test func aPassDeletesTheRowsAndTheScrubberMissesANeededOne() throws {
+    @Test func aPassDeletesTheCoveredRowsAndWritesTheOthers() throws {
         let shard = try Shard(.fhir)
         let (put, terms) = try patient(1, family: "ng")
         try shard.run(put)
@@ -263,10 +235,7 @@ extension Shard {
         try step(terms)
         #expect(try shard.rows(.index).isEmpty)
         try step(DerivedTerms(key: terms.key, terms: []))
-        var batch = WriteBatch()
-        batch.delete(try #require(try shard.rows(.index).first))
-        try shard.engine.commit(batch)
-        #expect(throws: RecordStoreError.self) { try shard.scrub() }
+        #expect(try shard.rows(.index).count == 1)
     }
 
     @Test func conditionsThatTakeTooManyStepsAreRefused() throws {
@@ -314,26 +283,5 @@ extension Shard {
         #expect(shard.store.revision == revision)
         #expect(try shard.refusal(batch([isOnly])) == nil)
         #expect(shard.store.revision == revision.next)
-    }
-
-    @Test func aPageCostsLittleWhetherItsValueIsRareOrCommon() throws {
-        let shard = try Shard(.fhir)
-        try shard.run(Self.begin)
-        try shard.run(Self.cover)
-        let all = try (0..<1_000).map {
-            try patient($0, family: $0 % 500 == 499 ? "rare" : "common")
-        }
-        try shard.run(
-            .derived(
-                .txn(
-                    TxnRequest(success: all.map(\.put)), generation: 7, terms: all.map(\.terms),
-                    guards: [])))
-        #expect(try shard.rows(.index).isEmpty)
-        for family in ["rare", "common"] {
-            let match = TermMatch(name: bytes("Patient.family"), values: .exact(bytes(family)))
-            let page = try shard.store.makeReader().query(
-                RecordQuery(clauses: [.init(anyOf: [match])], limit: 2))
-            #expect(page.records.count == 2 && page.keysRead < 10)
-        }
     }
 }

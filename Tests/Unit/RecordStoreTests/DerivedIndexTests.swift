@@ -109,6 +109,47 @@ import Testing
         #expect(try !holds { try shard.run(put("p/2", "without terms")) })
     }
 
+    @Test(arguments: 1...3 as ClosedRange<UInt64>) func aUnionDecidesLikeItsGuards(seed: UInt64)
+        throws
+    {
+        var random = SeededGenerator(seed: seed)
+        func word() -> String { String(Int.random(in: 0..<150, using: &random)) }
+        let shard = try begun()
+        var outcomes: Set<Bool> = []
+        for _ in 0..<100 {
+            let guards: [DerivedGuard] = (0..<5).map { number in
+                let ranges: [TermRange] = [
+                    .exact(bytes(word())), .prefix(bytes(word())),
+                    TermRange(lower: bytes(word()), upper: bytes("2")),
+                ]
+                return DerivedGuard(
+                    keyPrefix: bytes(number == 0 ? "q/" : "p/"),
+                    clauses: [Array(ranges.prefix(number == 1 ? 3 : 2))],
+                    since: shard.store.revision)
+            }
+            try write(shard, "p/1", [word(), word()])
+            let holds: Bool = try write(shard, "other", [], guards: guards)
+            #expect(try write(shard, "other", [], guards: DerivedGuard.united(guards)) == holds)
+            outcomes.insert(holds)
+        }
+        #expect(outcomes.count == 2)
+    }
+
+    @Test func aUnionNeedsLevelSixAndCostsLittleForEachChange() throws {
+        let shard = try begun()
+        let guards: [DerivedGuard] = (0..<1_000).map {
+            DerivedGuard(
+                keyPrefix: bytes("p/"), clauses: [[.exact(bytes("x\($0)"))]],
+                since: shard.store.revision)
+        }
+        for number in 0..<100 { try write(shard, "p/\(number)", ["y"]) }
+        #expect(try !write(shard, "other", [], guards: guards))
+        #expect(try write(shard, "other", [], guards: DerivedGuard.united(guards)))
+        let command = DerivedCommand.txn(
+            TxnRequest(), generation: 7, terms: [], guards: DerivedGuard.united(guards))
+        #expect(entry(1, .derived(command)).semantics == ClusterLevel.six.semantics)
+    }
+
     @Test func aRestoreRemovesIt() throws {
         let shard = try begun()
         try shard.run(.restoreBegin(restoreID: "r", revision: Revision(5), compactRevision: .none))

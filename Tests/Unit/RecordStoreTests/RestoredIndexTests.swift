@@ -180,9 +180,6 @@ import Testing
         let write = RecordWrite(
             key: [1], change: .delete, conditions: [.termUnused(term("Patient.family", "ng"))])
         #expect(try early.refusal(.write(RecordBatch([write]), nil)) == waiting)
-        #expect(throws: RecordReadFailure.refused(waiting)) {
-            try early.keys(matching: TermMatch(name: bytes("Patient.family"), values: .prefix([])))
-        }
         for (name, prefix) in [
             ("Patient._id", ""), ("Patient.identifier|", "https://fhir.nhs.uk/Id/nhs-number\0"),
         ] {

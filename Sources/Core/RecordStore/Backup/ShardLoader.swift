@@ -140,6 +140,8 @@ package struct ShardLoader: Sendable {
     let metadata: KeyspaceMetadata
     private let leases: Set<LeaseID>
     package var index: Index?
+    /// The terms that queries refuse get no rows. It needs cluster level 6.
+    package var omitsRetiredTerms = false
 
     package init(
         keyspace: KeyspaceID, point: RestoreCommand.Point,
@@ -251,11 +253,10 @@ package struct ShardLoader: Sendable {
     }
 
     private func addLive(_ record: Record, at position: VersionPosition, to rows: inout Output) {
-        let cover = cover(of: record.key)
-        var coverable = PackedRows()
-        if cover != nil { coverable.bytes.reserveCapacity(512) }
-        for term in record.terms where cover?.claim(of: term, listingIn: &coverable) ?? .row == .row
-        {
+        let cover: TermCover? =
+            omitsRetiredTerms && index != nil
+            ? TermCover(key: record.key, in: layout.keyspace) : nil
+        for term in record.terms where cover?.claim(of: term) ?? .row == .row {
             rows.tables.append(layout.index(term, record.key), StoredIndexEntry.value)
         }
         if record.lease != 0, leases.contains(LeaseID(record.lease)) {
@@ -267,13 +268,8 @@ package struct ShardLoader: Sendable {
             addEntry(of: record, at: position, index, to: &rows)
         } else if let sample = index.sample {
             addAwaiting(
-                record, at: position, coverable,
+                record, at: position,
                 expecting: sample.contains(position) ? index.terms(record) : nil, to: &rows)
         }
-    }
-
-    /// nil if every term of the record gets a row.
-    func cover(of key: Bytes) -> TermCover? {
-        index != nil ? TermCover(key: key, in: layout.keyspace) : nil
     }
 }

@@ -208,12 +208,20 @@ extension ShardView {
             guard work <= DerivedGuard.workMax else { return false }
             guard !concerned.isEmpty, let newest = try newest(key) else { continue }
             let terms = try derivedEntry(at: newest.position)?.terms.sorted { $0.precedes($1) }
-            work += terms?.count ?? 0
+            work += (terms?.count ?? 0) / (concerned.allSatisfy(\.isUnion) ? 8 : 1)
             for query in concerned where newest.record.modRevision > query.since {
-                work += query.clauses.reduce(0) { $0 + $1.count }
+                if !query.isUnion { work += query.clauses.reduce(0) { $0 + $1.count } }
                 guard let terms, work <= DerivedGuard.workMax else { return false }
                 let matches = query.clauses.allSatisfy { ranges in
-                    ranges.contains {
+                    if query.isUnion {
+                        return terms.contains { term in
+                            let next = binarySearch(from: 0, to: ranges.count) {
+                                term.precedes(ranges[$0].lower)
+                            }
+                            return next > 0 && ranges[next - 1].contains(term)
+                        }
+                    }
+                    return ranges.contains {
                         terms.dropFirst(terms.lowerBound($0.lower)).first.map($0.contains) ?? false
                     }
                 }

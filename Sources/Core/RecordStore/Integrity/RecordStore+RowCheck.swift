@@ -86,13 +86,6 @@ extension RecordStore {
         var terms = record.terms
         if let index, index.coversTerms, let cover = TermCover(key: key, in: layout.keyspace) {
             terms = terms.filter { cover.claim(of: $0) == .row }
-            if index.restoring == nil {
-                let row = layout.derived(entry: version.position)
-                let entry = try tables.value(for: row).map { value throws(RecordStoreError) in
-                    try DerivedEntry(decoding: value, under: row)
-                }
-                terms += cover.uncovered(record.terms, by: entry?.terms)
-            }
         }
         for term in terms where try tables.value(for: layout.index(term, key)) == nil {
             throw .inconsistent("a term of a live record is missing from table index")

@@ -18,9 +18,11 @@ extension RecordReader {
                     "a query needs a clause, an alternative in each clause, and a limit above zero")
             )
         }
+        for match in query.clauses.lazy.flatMap(\.alternatives) {
+            if let refusal = match.retirement(in: shard.layout.keyspace) { throw .refused(refusal) }
+        }
         try checkReadable(query.revision ?? revision)
         try checkPrepared(Footprint(query.clauses), at: query.revision)
-        try shard.checkIndexed(query.clauses[0].alternatives)
         let past = shard.cut(query.revision ?? revision)
         let changed = try PastMatches.find(query, at: past, limits, shard)
         return try reading { () throws(RecordStoreError) in
@@ -45,8 +47,6 @@ private struct QueryPage {
     private var bytes = 0
     private var work = 0
     private var position: QueryPosition?
-    /// The last place that has no term. Only a page that runs out of work ends at one.
-    private var passed: QueryPosition?
 
     init(_ query: RecordQuery, at past: RevisionCut, _ limits: QueryLimits, _ shard: ShardView) {
         self.query = query
@@ -62,46 +62,31 @@ private struct QueryPage {
         let alternatives = query.clauses[0].alternatives
         let first = Int(query.after?.alternative ?? 0)
         for number in alternatives.indices.dropFirst(first) {
-            var after: TermPlace?
+            var range = shard.layout.index(alternatives[number])
             if let last = query.after, number == first {
-                after = TermPlace(value: last.value, key: last.key, kind: .passed)
+                let term = IndexTerm(name: alternatives[number].name, value: last.value)
+                let behind: Bytes = shard.layout.index(term, last.key) + [0]
+                if range.lower.precedes(behind) { range.lower = behind }
             }
-            var places = try TermPlaces(alternatives[number], after: after, shard)
-            while let found = try places.next() {
-                let place = QueryPosition(
-                    alternative: UInt32(number), value: found.value, key: found.key)
-                guard try take(&changed, through: place), try pass(place, found.kind) else {
-                    return
-                }
+            let rows = try shard.tables.cursor(range)
+            while let row = rows.key {
+                let (value, key) = try shard.layout.parse(index: row)
+                let place = QueryPosition(alternative: UInt32(number), value: value, key: key)
+                guard try take(&changed, through: place), try pass(place) else { return }
+                try rows.advance()
             }
         }
         _ = try take(&changed, through: nil)
     }
 
     /// What the index names. False: the page ends before it.
-    private mutating func pass(_ place: QueryPosition, _ kind: TermPlace.Kind)
-        throws(RecordStoreError) -> Bool
-    {
-        guard work < limits.workMax, !isGivenUp else {
-            if let passed, position.map({ $0 < passed }) ?? true { position = passed }
-            return end()
-        }
-        guard kind != .passed else {
-            (result.keysRead, work, passed) = (result.keysRead + 1, work + 1, place)
-            return true
-        }
+    private mutating func pass(_ place: QueryPosition) throws(RecordStoreError) -> Bool {
+        guard work < limits.workMax, !isGivenUp else { return end() }
         guard let record = try shard.newest(place.key)?.record else {
             throw .inconsistent("an index row refers to a missing record")
         }
         result.keysRead += 2
         work += 1 + record.value.count / QueryLimits.valueBytesPerWork
-        if kind == .candidate {
-            let name = query.clauses[0].alternatives[Int(place.alternative)].name
-            guard record.terms.contains(IndexTerm(name: name, value: place.value)) else {
-                passed = place
-                return true
-            }
-        }
         if record.modRevision <= past.revision(of: place.key), query.place(of: record) == place,
             query.holds(for: record)
         {

@@ -2,6 +2,23 @@ import Primitives
 import RecordModel
 
 extension ShardView {
+    /// Visits the keys of the live records with a term that matches, by value and then by key, until `body` returns false
+    /// or the budget is exceeded.
+    func forEachHolder(
+        of match: TermMatch, within budget: LookupBudget?,
+        _ body: (Bytes) throws(RecordStoreError) -> Bool
+    ) throws(RecordStoreError) {
+        if let covered = try coveredTerms(of: match, within: budget) {
+            return try forEachHolder(of: match, covered, within: budget, body)
+        }
+        let rows = try tables.cursor(layout.index(match))
+        while let row = rows.key, budget?.isExceeded != true,
+            try body(layout.parse(index: row).key)
+        {
+            try rows.advance()
+        }
+    }
+
     /// A record that the check does not expect as it is, or expects in vain. It reads at most one record more than the
     /// check lists.
     func mismatch(of check: RecordCheck, within budget: LookupBudget?) throws(RecordStoreError)

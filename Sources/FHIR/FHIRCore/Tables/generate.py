@@ -16,10 +16,6 @@ import os
 import sys
 import unicodedata
 
-# The search parameters that are served. Adding a code here adds it for every type that has it,
-# as long as its elements are of a kind that `SearchParameter.Kind` knows.
-CODES = ["identifier", "family", "given", "birthdate", "gender"]
-
 # Parameters that the pages "Search" and "RESTful API" define without a SearchParameter resource.
 CONTROL_CODES = [
     "_at", "_contained", "_containedType", "_count", "_elements", "_format", "_has", "_include",
@@ -73,51 +69,6 @@ def elements(definitions):
     return found
 
 
-def element_kind(table, value_sets, path):
-    """What the element at a path is, following data types: (type, implied system or None)."""
-    parts = path.split(".")
-    here = parts[0]
-    for index, part in enumerate(parts[1:], 1):
-        element = table[f"{here}.{part}"]
-        types = [t["code"] for t in element.get("type", [])]
-        assert len(types) == 1, (path, types)
-        if index == len(parts) - 1:
-            system = None
-            if types[0] == "code":
-                value_set = value_sets[element["binding"]["valueSet"].split("|")[0]]
-                systems = {i["system"] for i in value_set["compose"]["include"]}
-                assert len(systems) == 1, (path, systems)
-                system = systems.pop()
-            return types[0], system
-        here = f"{here}.{part}" if types[0] in ("BackboneElement", "Element") else types[0]
-    raise AssertionError(path)
-
-
-def search_parameters(folder, types, table, value_sets):
-    rows = {}
-    for parameter in load(folder, "SearchParameter-*.json"):
-        if not parameter.get("base") or parameter["code"] not in CODES:
-            continue
-        for expression in parameter["expression"].split("|"):
-            path = expression.strip()
-            base = path.split(".")[0]
-            assert base in types and base in parameter["base"], path
-            kind, system = element_kind(table, value_sets, path)
-            label = {
-                ("token", "Identifier"): "identifier",
-                ("token", "code"): f"code={system}",
-                ("string", "string"): "string",
-                ("date", "date"): "date",
-            }[(parameter["type"], kind)]
-            key = (base, parameter["code"])
-            before = rows.setdefault(key, (label, []))
-            assert before[0] == label, key
-            before[1].append(path[len(base) + 1:])
-    return [
-        f"{base} {code} {label} {','.join(paths)}"
-        for (base, code), (label, paths) in sorted(rows.items())]
-
-
 def is_accent(character):
     return any(low <= ord(character) <= high for low, high in ACCENT_BLOCKS)
 
@@ -154,18 +105,12 @@ def main():
     types = sorted(
         d["type"] for d in definitions if d["kind"] == "resource" and not d["abstract"])
     table = elements(definitions)
-    value_sets = {v["url"]: v for v in load(folder, "ValueSet-*.json")}
 
     write_table(
         out, "ResourceTypeTable.swift",
         ["The concrete resource types of FHIR R4 4.0.1: its 148 less the abstract `Resource` and",
          "`DomainResource`."],
         "ResourceTypeTable", wrapped(types))
-    write_table(
-        out, "SearchParameterTable.swift",
-        ["One search parameter of one type a line: type, code, kind, elements. Order is that of",
-         "type and code. From the R4 4.0.1 SearchParameters."],
-        "SearchParameterTable", search_parameters(folder, set(types), table, value_sets))
     codes = {p["code"] for p in load(folder, "SearchParameter-*.json") if p.get("base")}
     write_table(
         out, "SearchCodeTable.swift",

@@ -101,10 +101,6 @@ package struct Partition: Sendable {
         do { return try await records.record(key, at: revision) } catch { throw FHIRFailure(error) }
     }
 
-    package func query(_ query: RecordQuery) async throws(FHIRFailure) -> QueryResult {
-        do { return try await records.query(query) } catch { throw FHIRFailure(error) }
-    }
-
     /// The server's own records are sent with their empty terms. Each would otherwise cost a step of the indexer, and
     /// leave a tombstone in the range of unindexed records, which searches scan.
     package func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
@@ -141,8 +137,7 @@ package struct Partition: Sendable {
                 return (given.map(view.widened), 0)
             }
         }
-        guard let definition = caches.definition, records.status.supportsDerivedIndex
-        else {
+        guard let definition = caches.definition else {
             guard guards.isEmpty else {
                 throw FHIRFailure(.unavailable(reason: "the search index is being replaced"))
             }
@@ -150,6 +145,7 @@ package struct Partition: Sendable {
         }
         // A parameter may have been switched off since the criteria were evaluated.
         guards = guards.map(definition.unindexed.removed)
+        if !guards.isEmpty, db.clusterLevel >= .six { guards = DerivedGuard.united(guards) }
         func send(_ terms: [DerivedTerms]) async throws(FHIRFailure) -> Result {
             try await submit(
                 .indexed(txn, generation: definition.generation, terms: terms, guards: guards))

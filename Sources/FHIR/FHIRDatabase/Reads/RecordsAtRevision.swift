@@ -58,14 +58,6 @@ final class RecordsAtRevision: RecordService {
         }
     }
 
-    func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
-        try await read(linearizable: false) {
-            reader throws(RecordReadFailure) -> (QueryResult, bytes: Int) in
-            let found: QueryResult = try reader.query(query)
-            return (found, found.records.reduce(0) { $0 + $1.value.count })
-        }
-    }
-
     func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {
         try await read(linearizable: false) {
             reader throws(RecordReadFailure) -> (RangeResult, bytes: Int) in

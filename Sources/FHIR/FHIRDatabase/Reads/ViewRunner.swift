@@ -75,8 +75,7 @@ struct ViewRunner: Sendable {
         func runByLookups() throws(FHIRFailure) {
             let reads = PartitionReads(db.layout, own: nil, known)
             let view = SearchView(
-                reads, limits: db.limits.search, zone: db.settings.zone,
-                hasVersion5Terms: db.clusterLevel >= .five)
+                reads, limits: db.limits.search, zone: db.settings.zone)
             do { _ = try run(view, now: wallClockMicroseconds()) } catch {
                 throw FHIRFailure(wrapping: error)
             }

@@ -54,7 +54,7 @@ package struct FHIRIndexer: Sendable {
             let status = records.status
             // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
             let definitions = lease?.latest(db, ageMax: Self.definitionInterval)
-            let pause = status.supportsDerivedIndex ? await pauseAfterStep() : nil
+            let pause = await pauseAfterStep()
             (held, reviewed) = marks.found.withLock { ($0.ofRecovery ? 1 : 0, $0.ofReview ? 1 : 0) }
             if let pause {
                 try? await Task.sleep(for: pause)
@@ -136,12 +136,8 @@ package struct FHIRIndexer: Sendable {
                 report(faults: count, in: generation)
             }
             guard status.isLeader else { return nil }
-            // It precedes the pass of extractor version 5, whose steps then delete the rows of covered terms.
-            if status.clusterLevel >= .five, $0.indexState?.coversTerms == false {
-                return .pack(epoch: 0, rows: 0)
-            }
             return try Reindexing.nextCommand(
-                $0, level: status.clusterLevel, zone: partition.db.settings.zone,
+                $0, zone: partition.db.settings.zone,
                 recordsMax: recordsMax)
         }
         guard let command else {
@@ -151,7 +147,7 @@ package struct FHIRIndexer: Sendable {
                 }
                 try await partition.tidyHoldMarker()
             }
-            guard status.isLeader, status.clusterLevel >= .five else { return false }
+            guard status.isLeader else { return false }
             if try await pack() { return true }
             return try await verify(recordsMax: recordsMax)
         }

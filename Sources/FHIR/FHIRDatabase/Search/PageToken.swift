@@ -27,10 +27,6 @@ struct PageToken: Sendable {
     }
 
     enum Position: Sendable {
-        /// `since` is the revision of the first page. Release 0.2.0 neither writes nor reads it.
-        case search(QueryPosition, since: Revision?)
-        /// The same place, as the index of a term in a version. It needs cluster level 4.
-        case term(UInt32, of: VersionPosition, alternative: UInt32, since: Revision)
         case history(before: Revision)
         case snapshot(PagePosition)
     }
@@ -38,18 +34,10 @@ struct PageToken: Sendable {
     let binding: Binding
     let position: Position
 
-    private static let searchVersion: UInt8 = 1
     private static let historyVersion: UInt8 = 2
     private static let afterVersion: UInt8 = 3
     private static let offsetVersion: UInt8 = 4
-    private static let searchSinceVersion: UInt8 = 5
     private static let afterWithOffsetVersion: UInt8 = 6
-    private static let termVersion: UInt8 = 7
-
-    static func isOfTermSearch(_ text: String) -> Bool {
-        [searchVersion, searchSinceVersion, termVersion].contains(
-            Base64.url.decode(text.utf8)?.first)
-    }
 
     init(binding: Binding, position: Position) {
         (self.binding, self.position) = (binding, position)
@@ -114,19 +102,6 @@ struct PageToken: Sendable {
     private func bytes(fingerprint: UInt32) -> Bytes {
         var writer = ByteWriter()
         switch position {
-        case .search(let position, let since):
-            writer.write(since == nil ? Self.searchVersion : Self.searchSinceVersion)
-            writer.write(fingerprint)
-            writer.write(position.alternative)
-            writer.writeLengthPrefixed(position.value)
-            writer.writeLengthPrefixed(position.key)
-            if let since { writer.write(since.rawValue) }
-        case .term(let term, let version, let alternative, let since):
-            writer.write(Self.termVersion)
-            writer.write(fingerprint)
-            writer.write(term)
-            writer.write(alternative)
-            writer.put(version, since)
         case .history(let before):
             writer.write(Self.historyVersion)
             writer.write(fingerprint)
@@ -171,25 +146,6 @@ struct PageToken: Sendable {
         guard try reader.read(UInt32.self, "fingerprint") == fingerprint else { throw failure }
         let position: Position
         switch version {
-        case searchVersion, searchSinceVersion:
-            let after = QueryPosition(
-                alternative: try reader.read(UInt32.self, "alternative"),
-                value: Bytes(try reader.readLengthPrefixed("value")),
-                key: Bytes(try reader.readLengthPrefixed("key")))
-            let since =
-                version == searchVersion
-                ? nil : Revision(try reader.read(Int64.self, "since"))
-            if let since, since <= .none { throw failure }
-            position = .search(after, since: since)
-        case termVersion:
-            let (term, alternative) = try (
-                reader.read(UInt32.self, "term"), reader.read(UInt32.self, "alternative")
-            )
-            let (last, since): (VersionPosition, Revision) = try (reader.take(), reader.take())
-            guard since > .none, last.revision > .none, last.subRevision < .max else {
-                throw failure
-            }
-            position = .term(term, of: last, alternative: alternative, since: since)
         case historyVersion:
             position = .history(before: Revision(try reader.read(Int64.self, "before")))
         case afterVersion, offsetVersion, afterWithOffsetVersion:
@@ -226,28 +182,4 @@ struct PageToken: Sendable {
         400, .value,
         "_page is not from a next link of this request. Follow the link unchanged, or repeat the search without _page"
     )
-
-    /// Of what a search looks for: the same parameters give the same order of results.
-    static func fingerprint(of query: RecordQuery) -> UInt32 {
-        var writer = ByteWriter()
-        for clause in query.clauses {
-            writer.writeVarint(UInt64(clause.alternatives.count))
-            for match in clause.alternatives {
-                writer.writeLengthPrefixed(match.name)
-                switch match.values {
-                case .exact(let value):
-                    writer.write(UInt8(0))
-                    writer.writeLengthPrefixed(value)
-                case .prefix(let prefix):
-                    writer.write(UInt8(1))
-                    writer.writeLengthPrefixed(prefix)
-                case .range(let from, let to):
-                    writer.write(UInt8(2 + (from == nil ? 0 : 1) + (to == nil ? 0 : 2)))
-                    writer.writeLengthPrefixed(from ?? [])
-                    writer.writeLengthPrefixed(to ?? [])
-                }
-            }
-        }
-        return CRC32C.checksum(writer.bytes)
-    }
 }

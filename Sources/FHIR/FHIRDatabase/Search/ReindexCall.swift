@@ -14,16 +14,10 @@ struct ReindexCall: PartitionCall {
     var restarts: Bool
 
     func run(on partition: Partition) async throws(FHIRFailure) -> IndexProgress {
-        let level = partition.records.status.clusterLevel
         if restarts {
-            guard partition.records.status.supportsDerivedIndex else {
-                throw FHIRFailure(
-                    503, .transient,
-                    "The search index needs cluster level 2 (spinectl upgrade status)")
-            }
             let begin = try await partition.withView {
                 try Reindexing.nextCommand(
-                    $0, level: level, zone: partition.db.settings.zone, restart: true)
+                    $0, zone: partition.db.settings.zone, restart: true)
             }
             if let begin { _ = try await partition.submit(begin) }
         }
@@ -35,24 +29,22 @@ struct ReindexCall: PartitionCall {
                 try view.isIndexed && pending.isEmpty && view.indexesCurrentParameters()
                 && view.hasCompleteDirectory()
             let isComplete: Bool =
-                isCurrent && view.indexState != nil && view.indexState?.cursor == nil
-                && view.definition?.isOutdated(at: level) != true
-                && (view.hasLocalDateTerms || level < .three)
+                isCurrent && view.indexState?.cursor == nil && view.hasLocalDateTerms
             let ranges: [KeyRange] =
                 view.definition?.visitedTypes?.map { .prefix(Bytes("\($0)/".utf8)) } ?? [
                     .everything
                 ]
             let counts = try ranges.map {
-                try Self.count($0, in: reader, stepsMax: level >= .four ? steps : .max)
+                try Self.count($0, in: reader, stepsMax: steps)
             }
-            let visited = Int(view.indexState?.visited ?? 0)
+            let visited = view.definition == nil ? 0 : Int(view.indexState?.visited ?? 0)
             let (counted, isPartial) = (
                 counts.map(\.records).reduce(0, +), counts.contains(where: \.isPartial)
             )
             // Clients divide `visited` by `records`, so an unfinished pass must not read as 100%.
             let least = visited + (view.indexState?.cursor == nil ? 0 : 1)
             return IndexProgress(
-                isStarted: view.indexState != nil, isComplete: isComplete,
+                isStarted: view.definition != nil, isComplete: isComplete,
                 isSearchable: view.isIndexed, visited: visited,
                 records: isPartial ? max(counted, least) : counted, isCounting: isPartial,
                 verification: view.indexState?.verification.map {
@@ -108,9 +100,9 @@ package struct IndexProgress: WireValue {
     package var visited: Int
     /// Of the types that the current or last pass visits.
     package var records: Int
-    /// `records` may be too low. From cluster level 4.
+    /// `records` may be too low.
     package var isCounting: Bool
-    /// Of an index that a restore took from a recovery point. From cluster level 5.
+    /// Of an index that a restore took from a recovery point.
     package var verification: Verification?
 
     package struct Verification: Sendable {

@@ -17,7 +17,7 @@ struct Searcher: Sendable {
         var page = try await db.router.page(withAdditions(asked), by: self)
         page.notices += notices
         if page.metHolds { page.marks = await db.marks(for: page) }
-        page.caveat = page.caveat ?? WithheldProbe.caveat(for: asked.target, in: db)
+        page.caveat = WithheldProbe.caveat(for: asked.target, in: db)
         return page
     }
 
@@ -29,54 +29,6 @@ struct Searcher: Sendable {
         asked.additions = Everything(db: db, type: type, id: id).additions(
             given.items, showing: asked.shownTypes)
         return asked
-    }
-
-    /// Finds the matches and the included resources in one view of the database's replica.
-    func pageFromReplica(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
-        let (items, paging, terms) = (asked.items, asked.paging, TermSearch(db: db))
-        guard case .resources(let scope) = asked.target else { return try await indexedPage(asked) }
-        // While the index is being built, the records' own terms answer the searches that they can.
-        let others = items.filter { !Paging.names.contains($0.name) }
-        var fallback: (type: String, ignored: IgnoredParameters)?
-        if let type = scope.type, scope.compartment == nil, paging.count > 0,
-            db.seesAll(of: type),
-            (try? terms.clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
-                != nil,
-            let ignored = try? IgnoredParameters(
-                others.filter { !SearchClause.implements($0.name, of: type) },
-                isStrict: asked.isStrict, type: type)
-        {
-            fallback = (type, ignored)
-        }
-        let isTermPage = paging.token.map(PageToken.isOfTermSearch)
-        // Record terms miss the later words of a name, so they are the last resort for one.
-        let needsWords = others.contains { SearchClause.needsWords($0.name, of: scope.type ?? "") }
-        let prefersTerms =
-            !db.settings.caches.isIndexReady && fallback?.ignored.warning == nil && !needsWords
-            && !asked.explains
-        if !(isTermPage ?? prefersTerms) || fallback == nil {
-            do {
-                return try await indexedPage(asked)
-            } catch
-                where error.status == 503 && fallback != nil && paging.token == nil
-                && !db.settings.caches.isIndexReady
-            {
-                // A parameter that a SearchParameter defines must not be ignored as unknown.
-                let type = scope.type ?? ""
-                let hasCustom = try await db.withView { view in
-                    try others.contains {
-                        try view.parameter(
-                            String($0.name.prefix { $0 != ":" && $0 != "." }), of: type)?.isCustom
-                            == true
-                    }
-                }
-                if hasCustom { throw error }
-            }
-        }
-        guard let fallback else { preconditionFailure("a search was neither run nor refused") }
-        var page = try await terms.page(fallback.type, asked, warning: fallback.ignored.warning)
-        if needsWords { page.caveat = TermSearch.nameStartsWarning }
-        return page
     }
 
     private func checkCount(of items: [QueryItem]) throws(FHIRFailure) {
@@ -183,7 +135,8 @@ struct Searcher: Sendable {
         )
     }
 
-    private func indexedPage(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
+    /// Finds the matches and the included resources in one view of the database's replica.
+    func pageFromReplica(_ asked: SearchsetRequest) async throws(FHIRFailure) -> SearchsetPage {
         try asked.checkTotal()
         let probe = try WithheldProbe(asked, in: db)
         let start: PagePosition? = try asked.paging.token.map { token throws(FHIRFailure) in

@@ -15,6 +15,7 @@ package struct KeptResource: Sendable {
         get { filing.tree }
         set { filing = Filing(newValue) }
     }
+    /// `put(at:)` derives those of `RecordTerms` again.
     package var terms: [IndexTerm]
     /// The number of the bundle entry that writes it.
     package var entry: Int?
@@ -47,7 +48,10 @@ package struct KeptResource: Sendable {
         return key
     }
 
-    package var put: PutRequest {
+    package func put(at level: ClusterLevel) -> PutRequest {
+        let terms: [IndexTerm] =
+            (terms.filter { !RecordTerms.isDerived($0, of: key) }
+            + RecordTerms.of(tree, type: type, id: id, level: level)).sortedWithoutDuplicates()
         let value = JSONValue.object(tree).serialized()
         return PutRequest(
             key: key, value: value, wantsPrevious: true, terms: terms,
@@ -97,17 +101,12 @@ package struct KeptResource: Sendable {
             }
         }
         filing = Filing(tree)
-        do {
-            terms = try SearchTerms.terms(of: .object(tree), type: type, id: id).map {
-                IndexTerm(name: $0.name, value: $0.value)
-            }
-        } catch {
-            throw Self.failure(error)
+        if let token = RecordTerms.identifiers(of: tree, type: type).first(where: { !$0.isValid }) {
+            throw Self.failure(token)
         }
-        if method != .put {
-            terms.append(IndexTerm(name: Self.methodTerm, value: Bytes(method.rawValue.utf8)))
-        }
-        terms = terms.sortedWithoutDuplicates()
+        terms =
+            method == .put
+            ? [] : [IndexTerm(name: Self.methodTerm, value: Bytes(method.rawValue.utf8))]
     }
 
     private static let originURL: JSONValue = "urn:spine:migration"
@@ -149,18 +148,16 @@ package struct KeptResource: Sendable {
         return tree
     }
 
-    private static func failure(_ error: SearchTermError) -> FHIRFailure {
-        switch error {
-        case .tokenTooLong(let code, let bytes):
-            FHIRFailure(
+    private static func failure(_ token: RecordTerms.Token) -> FHIRFailure {
+        token.bytes > RecordTerms.tokenBytesMax
+            ? FHIRFailure(
                 422, .tooLong,
-                "System and value of search parameter '\(code)' have \(bytes) bytes, the limit is "
-                    + "\(SearchTermLayout.tokenBytesMax)")
-        case .nulInToken(let code):
-            FHIRFailure(
+                "System and value of search parameter 'identifier' have \(token.bytes) bytes, the limit is "
+                    + "\(RecordTerms.tokenBytesMax)")
+            : FHIRFailure(
                 422, .value,
-                "The value for search parameter '\(code)' contains the character U+0000. Remove it")
-        }
+                "The value for search parameter 'identifier' contains the character U+0000. Remove it"
+            )
     }
 
     /// The resource as clients get it.

@@ -31,13 +31,10 @@ package protocol RecordService: Sendable {
         of key: Bytes, limit: Int, before: Revision?
     ) async throws(RecordServiceError) -> [RecordVersion]
 
-    /// Records by their index terms.
-    func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult
-
     /// Records by their keys.
     func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult
 
-    /// Proposes a command for the derived index. Only allowed if `status.supportsDerivedIndex`.
+    /// Proposes a command for the derived index.
     ///
     /// - Returns: the result, if the command is a transaction.
     func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn?
@@ -109,9 +106,6 @@ package struct RecordServiceStatus: Equatable, Sendable {
     package var clusterLevel: ClusterLevel
 
     package var isLeader: Bool { ledTerm != nil }
-
-    /// Every member runs a release that has the derived index.
-    package var supportsDerivedIndex: Bool { clusterLevel >= .two }
 
     package init(ledTerm: Term?, appliedIndex: LogIndex, clusterLevel: ClusterLevel) {
         self.ledTerm = ledTerm

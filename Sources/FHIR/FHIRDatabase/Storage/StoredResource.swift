@@ -39,16 +39,6 @@ package struct StoredResource: Sendable {
             terms: record.terms)
     }
 
-    /// Whether the content satisfies the query. The record's own terms may not be the FHIR layer's.
-    func satisfies(_ query: RecordQuery) -> Bool {
-        guard let derived = try? SearchTerms.terms(of: .object(tree), type: key.type, id: key.id)
-        else { return false }
-        let terms = derived.map { IndexTerm(name: $0.name, value: $0.value) }
-        return query.clauses.allSatisfy { clause in
-            clause.alternatives.contains { terms.contains(where: $0.matches) }
-        }
-    }
-
     /// A version that is not a resource has replaced the resource, so it is shown as a deletion.
     package static func overwritten(_ record: Record) -> FHIRFailure {
         let key = String(decoding: record.key, as: UTF8.self)

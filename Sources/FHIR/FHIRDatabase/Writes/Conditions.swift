@@ -70,12 +70,7 @@ package struct Conditions: Sendable {
     func matchesInReplica(_ type: String, _ items: [QueryItem], identity: Set<QueryItem>)
         async throws(FHIRFailure) -> Matches
     {
-        if !db.settings.caches.isIndexReady, db.seesAll(of: type),
-            let clauses = try? TermSearch(db: db).clauses(type, items)
-        {
-            return try await matchesByRecordTerms(type, clauses, identity)
-        }
-        return try await db.withView(base: base) { view in
+        try await db.withView(base: base) { view in
             let search = try view.condition(items, on: type)
             let page = try search.page(from: nil, count: 2, bytesMax: .max)
             return Matches(
@@ -119,48 +114,6 @@ package struct Conditions: Sendable {
         return matches.first?.record
     }
 
-    private func matchesByRecordTerms(
-        _ type: String, _ clauses: [SearchClause], _ identity: Set<QueryItem>
-    ) async throws(FHIRFailure) -> Matches {
-        var query = RecordQuery(clauses, limit: 2)
-        var records: [Record] = []
-        var since: Revision?
-        let end = db.searchEnd
-        repeat {
-            let page = try await db.replica.query(query)
-            records += page.records.filter { Self.isMatch($0, type, query) }
-            // A write between two pages is news to the guard.
-            since = since ?? page.revision
-            query.after = page.next
-            // Or a record that is written meanwhile could be found twice.
-            query.revision = page.revision
-        } while records.count < 2 && query.after != nil && ContinuousClock.now < end
-            && !Task.isCancelled
-        if records.count > 1 { throw Self.multipleMatches(type) }
-        // Another may match among those that have not been looked at.
-        if query.after != nil {
-            throw FHIRFailure(
-                503, .tooCostly,
-                "The request was not applied: the search for its criteria took longer than "
-                    + "\(db.limits.searchSecondsMax) seconds. Add a parameter that few resources match"
-            )
-        }
-        return Matches(
-            record: records.first,
-            stillAll: WriteGuard(
-                since: since ?? .none, criteria: identity,
-                query: QueryGuard(query.clauses, since: since ?? .none)))
-    }
-
-    private static func isMatch(_ record: Record, _ type: String, _ query: RecordQuery) -> Bool {
-        do {
-            return try StoredResource(record)?.satisfies(query) == true
-        } catch {
-            // A damaged resource matches by its terms, so that it is replaced and not duplicated.
-            return ResourceKey(record.key)?.type == type
-        }
-    }
-
     package static func multipleMatches(_ type: String) -> FHIRFailure {
         FHIRFailure(412, .multipleMatches, "More than one \(type) matches the criteria")
     }
@@ -171,7 +124,9 @@ extension SearchView {
         matchesWholeNames = true
         var search = Search(self, types: [type])
         for item in items where try !search.addFilter(item.name, item.value) {
-            throw SearchParameterError.unknown(parameter: item.name)
+            throw FHIRFailure(
+                400, .notSupported,
+                "Search parameter '\(item.name)' is not known or not supported for this type")
         }
         return search
     }
@@ -211,16 +166,18 @@ extension WriteGuard {
         derived: [DerivedGuard]
     ) {
         self.init(since: since, criteria: identity)
-        // A guard on an identifier or id is checked by hash, so a bundle can have thousands.
-        let exact = items.compactMap {
-            try? SearchClause.parse(type: type, name: $0.name, value: $0.value)
-        }.filter { $0.selectivity <= .token }
-        if exact.isEmpty, !derived.isEmpty {
-            self.derived = derived
+        if derived.isEmpty {
+            // Any put counts as a possible match.
+            query = QueryGuard([], since: since)
+        } else if let ids = items.first(where: { $0.name == "_id" }) {
+            // An id has no term, so the search's guard would fail at any write of the type.
+            self.derived = SearchValue.split(ids.value, at: ",").map {
+                DerivedGuard(
+                    keyPrefix: KeptResource.key(type, SearchValue.unescape($0)), clauses: [],
+                    since: since)
+            }
         } else {
-            query = QueryGuard(
-                RecordQuery(exact.isEmpty ? [.all(of: type)] : exact, limit: 1).clauses,
-                since: since)
+            self.derived = derived
         }
     }
 }

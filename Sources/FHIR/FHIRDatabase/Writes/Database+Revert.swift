@@ -54,13 +54,18 @@ package struct Reversion: Sendable {
                 throw FHIRFailure(
                     400, .structure, "The version is not the resource that its key names")
             }
-            writes.records = [PutRequest(key: key, value: earlier.value, terms: earlier.terms)]
+            writes.records = [
+                PutRequest(
+                    key: key, value: earlier.value, terms: earlier.terms,
+                    checksum: RecordChecksum.of(
+                        key: key, value: earlier.value, contentType: [], terms: earlier.terms))
+            ]
             return
         }
         var resource = try KeptResource(.object(tree), type: name.type, id: name.id, method: .put)
         resource.tree = tree
         // They include a Subscription's grants.
-        if !earlier.terms.isEmpty { resource.terms = earlier.terms.sortedWithoutDuplicates() }
+        resource.terms = earlier.terms
         writes.resources = [resource]
     }
 

@@ -43,13 +43,15 @@ package struct LoadRules: Sendable {
     private let mount: String
     private let links: LocalLinks
     private let now: Int64
+    private let level: ClusterLevel
     private let profiles = ProfileCache()
     private let refused: [RecordOwner]
     private let patientWarnings: PatientWarnings
 
     /// - Parameter refused: the services whose records need side records. A refusal names the first that claims one.
     package init(
-        _ member: Spine_V1_LoadRules, base: String, refusing refused: [RecordOwner],
+        _ member: Spine_V1_LoadRules, base: String, level: ClusterLevel,
+        refusing refused: [RecordOwner],
         patientWarnings: @escaping PatientWarnings
     ) {
         (self.refused, self.patientWarnings) = (refused, patientWarnings)
@@ -57,7 +59,7 @@ package struct LoadRules: Sendable {
         let url = member.baseURL.isEmpty ? nil : "\(FHIRBase.root(of: member.baseURL))/\(base)"
         let atMembers: [String] = member.origins.map { "\($0)/\(base)" }
         links = LocalLinks(bases: (url.map { [$0] } ?? []) + atMembers, configured: url)
-        (mount, now) = (base, Int64(clamping: member.microseconds))
+        (mount, now, self.level) = (base, Int64(clamping: member.microseconds), level)
     }
 
     /// The record that a PUT would store.
@@ -89,7 +91,7 @@ package struct LoadRules: Sendable {
         if type == "Patient" {
             for text in patientWarnings(id, resource.tree) { warn(Warning(text: text)) }
         }
-        let (put, bytesMax) = (resource.put, RecordLimits().valueBytesMax)
+        let (put, bytesMax) = (resource.put(at: level), RecordLimits().valueBytesMax)
         guard put.terms.reduce(put.value.count, { $0 + $1.name.count + $1.value.count }) <= bytesMax
         else { throw Self.refusal("a resource of more than \(bytesMax >> 20) MiB") }
         return (put, resource.filing)

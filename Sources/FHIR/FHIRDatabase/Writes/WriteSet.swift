@@ -89,7 +89,7 @@ package struct WriteSet: Sendable {
         let txn = TxnRequest(
             compares: allCompares + holdCompares,
             success: deletions.map { .deleteRange($0) }
-                + resources.map { .put($0.put) }
+                + resources.map { .put($0.put(at: db.clusterLevel)) }
                 + cursorOperations(base: base, starts: subscriptionStarts)
                 + records.map { .put($0) },
             failure: guards.isEmpty ? [] : [Self.probe],

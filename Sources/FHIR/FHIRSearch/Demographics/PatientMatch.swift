@@ -158,8 +158,7 @@ package struct PatientMatch: Sendable {
         let born = try view.criterion("birthdate", dates.joined(separator: ","), of: "Patient")
         let days: [Int] = dates.compactMap(Demographics.day)
         let filters: [TermFilter] =
-            view.hasVersion5Terms
-            ? traces.flatMap { TraceTerms.soundFilters(for: $0, days: days) } : []
+            traces.flatMap { TraceTerms.soundFilters(for: $0, days: days) }
         let sounding: Criterion? =
             (1...Self.soundFiltersMax).contains(filters.count)
             ? Criterion(matches: { _ in true }, filters: filters) : nil

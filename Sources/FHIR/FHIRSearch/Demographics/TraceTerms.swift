@@ -21,10 +21,10 @@ enum TraceTerms {
     static let namePairID: Bytes = id + [Kind.namePair.rawValue]
     static let otherSoundID: Bytes = id + [Kind.otherSound.rawValue]
 
-    /// - Parameter withAnyID: a Patient whose id is no NHS number gets sound terms.
-    static func terms(of patient: JSONObject, withAnyID: Bool) -> [Bytes] {
+    /// A Patient whose id is no NHS number gets only sound terms.
+    static func terms(of patient: JSONObject) -> [Bytes] {
         guard patient["id"]?.string.map(NHSNumber.isValid) == true else {
-            return withAnyID ? otherSounds(of: patient) : []
+            return otherSounds(of: patient)
         }
         let details = Demographics(patient)
         var terms: [Bytes] =

@@ -228,10 +228,6 @@ extension SearchView {
             return false
         }
         let tag: UInt8? = term.dropFirst(isCustom ? 10 : 2).first
-        if term.starts(with: TraceTerms.otherSoundID) || tag == Term.Tag.present.rawValue {
-            return hasVersion5Terms
-        }
-        if tag == Term.Tag.word.rawValue { return hasWordTerms }
         return hasLocalDateTerms || !Term.dateTags.contains { $0.tag.rawValue == tag }
     }
 

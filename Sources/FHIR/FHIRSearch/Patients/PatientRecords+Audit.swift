@@ -30,22 +30,12 @@ extension PatientRecords {
     /// A larger record is not listed, so that the response fits in a message.
     private static let auditedKeysMax = 20_000
 
-    /// The term of the NHS number 0. That of any other number differs only in the digits at its end.
-    private static let numberTerm: SearchTermMatch? = try? SearchClause.parse(
-        type: "Patient", name: "identifier", value: NHSNumber.system + "|0"
-    ).alternatives.first
-
     /// The ids of the Patients that have a valid NHS number among their identifiers, apart from the number itself. The
     /// Patient with that id, which is usually the only one, is not parsed.
     func otherPatients(withNumber number: String) throws -> [String] {
-        if view.traits.isAllLocal, view.state == nil, let reader = view.ownReader,
-            let term = Self.numberTerm, case .exact(var value) = term.values
-        {
-            value.removeLast()
-            value += number.utf8
-            let match = TermMatch(name: term.name, values: .exact(value))
+        if view.traits.isAllLocal, view.state == nil, let reader = view.ownReader {
             let found: [Record] = try reader.query(
-                RecordQuery(clauses: [RecordQuery.Clause(anyOf: [match])], limit: 2)
+                Self.query(for: [RecordTerms.nhsNumber(number)], limit: 2)
             ).records
             guard let first = found.first else { return [] }
             if found.count == 1, first.key == LocalReference(type: "Patient", id: number).key,

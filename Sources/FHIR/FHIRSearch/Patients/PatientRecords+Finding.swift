@@ -224,7 +224,7 @@ extension PatientRecords {
 
     /// The keys that a resource links to. Its index entry lists them, unless some are absolute URLs or attachments.
     private func targets(of hit: Hit, in view: SearchView) throws -> [Bytes] {
-        if view.indexesAllLinks, let terms = hit.entry?.terms,
+        if let terms = hit.entry?.terms,
             !terms.contains(where: { $0.starts(with: ResourceLink.termPrefix) })
         {
             return terms.filter { $0.first == Term.anyReference }.map { Bytes($0.dropFirst()) }
@@ -326,13 +326,7 @@ extension SearchView {
 
     /// An indexed resource that links to the key has one of these.
     func terms(linkingTo key: Bytes) -> [Bytes] {
-        var terms = [Term.referring(to: key), ResourceLink.term(key)]
-        // Until the index has all links, a letter is found by its DocumentReference's `location`.
-        if !indexesAllLinks, let location = Parameter.standard("location", of: "DocumentReference")
-        {
-            terms.append(Term.make(location.id, .url, key, ""))
-        }
-        return terms
+        [Term.referring(to: key), ResourceLink.term(key)]
     }
 
     /// The indexed resources that may link to a key, up to `limit` for each kind of link.

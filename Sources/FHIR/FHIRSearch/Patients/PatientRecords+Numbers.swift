@@ -75,29 +75,65 @@ extension PatientRecords {
             })
     }
 
-    /// Reads the record terms, which exist even while the search index is being built.
-    ///
-    /// - Parameter token: as in a search. A malformed one matches nothing.
-    func patients(withIdentifier token: String) throws -> [Resource] {
-        guard
-            let clause = try? SearchClause.parse(type: "Patient", name: "identifier", value: token),
-            clause.selectivity <= .token
-        else { return [] }
-        let query = RecordQuery([clause], limit: Self.claimantsMax)
+    static func query(for terms: [IndexTerm], limit: Int) -> RecordQuery {
+        let matches: [TermMatch] = terms.map { TermMatch(name: $0.name, values: .exact($0.value)) }
+        return RecordQuery(clauses: [RecordQuery.Clause(anyOf: matches)], limit: limit)
+    }
+
+    /// In the view's own partition. It reads the record terms, which exist even while the search index is being built.
+    private func ownPatients(withNumbers numbers: [String]) throws -> [Bytes] {
+        let terms: [IndexTerm] = numbers.map(RecordTerms.nhsNumber)
         try view.state?.watch(prefix: Bytes("Patient/".utf8)) { patient in
-            query.clauses[0].alternatives.contains {
-                patient.record.terms.contains(where: $0.matches)
-            }
+            patient.record.terms.contains(where: terms.contains)
         }
-        var (own, rest): ([Record], RecordQuery) = ([], query)
-        // A page can end early if very many records have the value.
+        var (own, rest): ([Record], RecordQuery) = (
+            [], Self.query(for: terms, limit: Self.claimantsMax)
+        )
+        // A page can end early if the records are very large.
         while let page = try view.presentReader?.query(rest) {
             own += page.records
             (rest.after, rest.limit) = (page.next, Self.claimantsMax - own.count)
             guard page.next != nil, rest.limit > 0 else { break }
             try view.charge(page.keysRead)
         }
-        let found = try own.compactMap { try current($0.key) }.filter { $0.key.type == "Patient" }
+        return own.map(\.key)
+    }
+
+    /// In the view's own partition, by the search index.
+    private func ownPatients(withIdentifier token: String) throws -> [Bytes] {
+        try newest { view in
+            guard let reader = view.ownReader,
+                let criterion = try view.criterion("identifier", token, of: "Patient")
+            else { return [] }
+            var hits: [Hit] = try view.unindexed(prefix: Bytes("Patient/".utf8))
+            let most: Int = hits.count + Self.claimantsMax
+            for filter in criterion.filters ?? [] where view.isIndexed {
+                try view.chargeSeek()
+                let postings = try reader.postings(in: filter.range)
+                while hits.count < most, let position = try postings.next()?.position {
+                    hits.append(Hit(try reader.derivedEntry(at: position), at: position))
+                }
+            }
+            let matches: [Hit] = try hits.filter {
+                try criterion.matches(Subject($0.stored(in: view)))
+            }
+            return Set(matches.map(\.key)).sorted { $0.lexicographicallyPrecedes($1) }
+        }
+    }
+
+    /// - Parameter token: as in a search. A malformed one matches nothing, and so does one without a value.
+    func patients(withIdentifier token: String) throws -> [Resource] {
+        let tokens: [[String]] = SearchValue.split(token, at: ",").map {
+            SearchValue.split($0, at: "|").map(SearchValue.unescape)
+        }
+        guard tokens.count <= view.limits.valuesMax, !token.utf8.contains(0),
+            tokens.allSatisfy({ $0.count <= 2 && $0.last != "" })
+        else { return [] }
+        let own: [Bytes] =
+            try tokens.allSatisfy { $0.dropLast() == [NHSNumber.system] }
+            ? ownPatients(withNumbers: tokens.compactMap(\.last))
+            : ownPatients(withIdentifier: token)
+        let found = try own.compactMap { try current($0) }.filter { $0.key.type == "Patient" }
         guard !view.traits.isAllLocal else { return found }
         let number = String(token.trimmingPrefix(NHSNumber.system + "|"))
         let names: Set<String>? = number != token && ResourceID.isValid(number) ? [number] : nil

@@ -49,11 +49,11 @@ struct Candidates {
             if let filters = criterion.filters { lists += [filters] + criterion.implied }
         }
         criterionCount = lists.count
-        if type == "Patient", view.hasNamePairs, let paired = NamePairs.joining(lists) {
+        if type == "Patient", let paired = NamePairs.joining(lists) {
             lists = paired
             view.plan.note("name-pairs", on: type)
         }
-        while view.hasVersion5Terms, let joined = JoinedBounds.joining(lists, of: type) {
+        while let joined = JoinedBounds.joining(lists, of: type) {
             lists = joined
         }
         isJoined = lists.count < criterionCount

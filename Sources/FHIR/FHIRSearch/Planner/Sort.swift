@@ -169,7 +169,7 @@ extension SearchView {
 
     /// The sort value of a resource whose entry shows that it has at most one number, and no range; nil otherwise.
     private func numberInEntry(of hit: Hit, _ parameter: Parameter) -> Bytes?? {
-        guard parameter.kind != .date, parameter.marksRepeats, hasVersion5Terms,
+        guard parameter.kind != .date, parameter.marksRepeats,
             isIndexed(parameter), screen?.mayAlter(parameter) != true, !hit.isRedacted,
             let terms = hit.entry?.terms(in: .prefix(parameter.id))
         else { return nil }

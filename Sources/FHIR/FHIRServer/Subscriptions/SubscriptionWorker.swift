@@ -491,7 +491,7 @@ package struct SubscriptionWorker: Sendable {
             .sortedWithoutDuplicates()
         var txn = TxnRequest(
             compares: Precondition.version(subscription.record.modRevision).compares(resource.key),
-            success: [.put(resource.put)])
+            success: [.put(resource.put(at: replica.db.clusterLevel))])
         if tree["status"] == "off" {
             txn.success.append(.deleteRange(SubscriptionCursor.deletion(id)))
         }

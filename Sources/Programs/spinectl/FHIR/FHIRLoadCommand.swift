@@ -94,7 +94,9 @@ struct FHIRLoadCommand: AsyncParsableCommand {
             start: (discardInterrupted ? nil : begun) ?? member.microseconds, rules: member,
             workspace: workspace)
         let rules = LoadRules(
-            member, base: base, refusing: [NHSService.nrl, NHSService.eps, NHSService.scr],
+            member, base: base,
+            level: ClusterLevel(UInt16(clamping: try await client.upgradeStatus().level)),
+            refusing: [NHSService.nrl, NHSService.eps, NHSService.scr],
             patientWarnings: LoadedPatient.warnings)
         let report = FHIRReport()
         do {

@@ -1,3 +1,5 @@
+import FHIRCore
+import FHIRSearch
 import BackupRepository
 import Primitives
 import RecordModel
@@ -119,7 +121,7 @@ package struct StateDiff: Sendable {
                     let (before, after) =
                         left?.encoded == right?.encoded
                         ? (nil, nil) : (try left?.record(), try right?.record())
-                    if haveSameContents(before, after) {
+                    if haveSameContents(before, after, in: keyspace) {
                         group.unchanged += 1
                         continue
                     }
@@ -207,8 +209,14 @@ package struct RecordScope: Sendable {
 /// The FHIR layer's note of the HTTP method describes a version, and is no part of the contents.
 package let fhirMethodTerm = Bytes("_method".utf8)
 
-package func haveSameContents(_ a: Record?, _ b: Record?) -> Bool {
-    a?.value == b?.value && a?.contentType == b?.contentType
-        && a?.terms.filter { $0.name != fhirMethodTerm }
-            == b?.terms.filter { $0.name != fhirMethodTerm }
+package /// A resource's derived terms depend on the cluster level at which its version was written.
+    func haveSameContents(_ a: Record?, _ b: Record?, in keyspace: KeyspaceID) -> Bool
+{
+    func terms(_ record: Record) -> [IndexTerm] {
+        let isResource: Bool = keyspace.isFHIR && ResourceKey(record.key) != nil
+        return record.terms.filter {
+            $0.name != fhirMethodTerm && !(isResource && RecordTerms.isDerived($0, of: record.key))
+        }
+    }
+    return a?.value == b?.value && a?.contentType == b?.contentType && a.map(terms) == b.map(terms)
 }

@@ -43,8 +43,7 @@ extension GroupBuild {
                 try await run(in: jobs) {
                     [loader, digestHash, isCopying] lane -> (ShardLoader.Join, ShardLoader.Entries?)
                     in
-                    let (found, uncovered) = try loader.join(slice)
-                    try lane.uncovered.add(uncovered)
+                    let found = try loader.join(slice)
                     guard isCopying, found.isExact else { return (found, nil) }
                     let entries = try loader.entryRows(
                         IndexSlice(

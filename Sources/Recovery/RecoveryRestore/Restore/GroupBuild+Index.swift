@@ -33,11 +33,6 @@ extension GroupBuild {
                     dropped: audit.join.dropped, entryPacks: audit.entryPacks,
                     blockPacks: audit.blockPacks, copiedDigest: audit.copiedDigest)
                 missing = audit.join.missing.map { ($0.lower, $0.upper) }
-            } else {
-                for lane in lanes.indices {
-                    lanes[lane].uncovered = ExternalSorter(
-                        scratch: workspace.scratch, memoryBytes: runBytes)
-                }
             }
         }
         if let missing {
@@ -73,7 +68,7 @@ extension GroupBuild {
             while let batch = try await batches.next() {
                 try await run(in: jobs) { [loader] lane in
                     try loader.deriveTerms(of: batch, at: positions) {
-                        try lane.add($0, isFirstPass: false)
+                        try lane.add($0)
                     }
                 }
                 if let upper, !batch.upper.lexicographicallyPrecedes(upper) { break }

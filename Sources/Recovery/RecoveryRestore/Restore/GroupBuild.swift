@@ -21,13 +21,11 @@ package final class GroupBuild: @unchecked Sendable {
     struct Lane: Sendable {
         var tables: ExternalSorter
         let awaiting, entries, oversized: ExternalSorter
-        /// Rows of table `index` that are found after the pass over the records.
-        var uncovered: ExternalSorter
         /// Only stores the runs of `ShardLoader.entryRows`.
         let postings: ExternalSorter
 
-        func add(_ output: ShardLoader.Output, isFirstPass: Bool) throws {
-            try (isFirstPass ? tables : uncovered).add(output.tables)
+        func add(_ output: ShardLoader.Output) throws {
+            try tables.add(output.tables)
             try awaiting.add(output.awaiting)
             try entries.add(output.entries)
             try oversized.add(output.oversized)
@@ -69,7 +67,7 @@ package final class GroupBuild: @unchecked Sendable {
         lanes = (0..<Self.jobsMax).map { _ in
             Lane(
                 tables: sorter(loader.index == nil ? 2 * bytes : bytes), awaiting: sorter(bytes),
-                entries: sorter(bytes), oversized: sorter(bytes), uncovered: sorter(bytes),
+                entries: sorter(bytes), oversized: sorter(bytes),
                 postings: sorter(0))
         }
     }
@@ -95,7 +93,7 @@ package final class GroupBuild: @unchecked Sendable {
     ) async throws {
         try await run(in: jobs) { [loader, meter] lane -> (ShardLoader.Tally, Value) in
             let found = try loader.derive(batch, progress: meter.add) {
-                try lane.add($0, isFirstPass: true)
+                try lane.add($0)
             }
             return (found, try store(lane.tables))
         } then: { [self] found, value in
@@ -141,7 +139,7 @@ package final class GroupBuild: @unchecked Sendable {
     ) async throws -> UInt64 {
         for (key, value) in rows { try lanes[0].tables.add(key: key[...], value: value[...]) }
         let plan = try await prepareIndex()
-        let sorted = try await cursor(of: lanes.flatMap { [$0.tables, $0.uncovered] })
+        let sorted = try await cursor(of: lanes.map(\.tables))
         try await drain(sorted, through: loader.keyBeforeEntries, to: emit)
         let digest: UInt64
         if let copied = plan.copiedDigest {

@@ -43,7 +43,7 @@ package final class GroupBuilder {
         var archive: ArchivedIndex?
         if keyspace.id.isFHIR, keyspace.rowCount > 0 {
             let (index, use) = try await index(of: keyspace)
-            loader.index = index
+            (loader.index, loader.omitsRetiredTerms) = (index, level >= .six)
             if use == .usable { archive = keyspace.index }
             loader.index?.derivedAfter = archive?.revision ?? .none
             // A run that lacks the first pack must give the same state as one that has it.
@@ -108,18 +108,17 @@ package final class GroupBuilder {
             )
         }
         return (
-            Reindexing.index(restoring: parameters ?? [], zone: zone ?? .utc, level: level), use
+            Reindexing.index(restoring: parameters ?? [], zone: zone ?? .utc), use
         )
     }
 
     /// nil unless the archived definition gives the terms that the restored base needs.
     private func index(matching definition: Bytes, _ parameters: [Record]?) -> ShardLoader.Index? {
-        guard let archived = IndexDefinition(decoding: definition), archived.zone.name == zoneName,
-            !archived.isOutdated(at: level)
+        guard let archived = IndexDefinition(decoding: definition), archived.zone.name == zoneName
         else { return nil }
         // With the point's rules for the zone, machines with different zone databases build the same rows.
         let index =
-            parameters.map { Reindexing.index(restoring: $0, zone: archived.zone, level: level) }
+            parameters.map { Reindexing.index(restoring: $0, zone: archived.zone) }
             ?? Reindexing.index(of: archived)
         return index.generation == archived.generation ? index : nil
     }

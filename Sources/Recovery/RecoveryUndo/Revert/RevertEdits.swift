@@ -135,8 +135,7 @@ extension RevertPlan.Step {
         if let meta = task["meta"] { tree.set("meta", to: meta, after: "id") }
         var record = record
         (record.value, record.checksum) = (JSONValue.object(tree).serialized(), nil)
-        record.terms = try SearchTerms.terms(of: .object(tree), type: "Task", id: id)
-            .map { IndexTerm(name: $0.name, value: $0.value) }.sortedWithoutDuplicates()
+        record.terms = []
         return record
     }
 }

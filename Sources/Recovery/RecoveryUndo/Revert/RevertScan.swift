@@ -324,16 +324,11 @@ final class RevertScan {
     /// A reference to a version from the same transaction is stored relative to the record's own revision
     /// (docs/formats/fhir-records.md).
     static func asNewFHIRVersion(_ record: Record) -> Record {
-        guard let resource = ResourceKey(record.key) else { return record }
+        guard ResourceKey(record.key) != nil else { return record }
         var record = record
         record.terms.removeAll { $0.name == fhirMethodTerm }
         // Release 0.1.0 let the key-value APIs put a resource.
         record.contentType = []
-        if record.terms.isEmpty {
-            record.terms = [
-                IndexTerm(name: Bytes("\(resource.type)._id".utf8), value: Bytes(resource.id.utf8))
-            ]
-        }
         if ReferenceResolver.mayHaveOwnVersion(record.value),
             var tree = (try? JSONParser.parse(record.value))?.object
         {

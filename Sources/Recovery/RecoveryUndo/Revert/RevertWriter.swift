@@ -70,7 +70,7 @@ final class RevertWriter: Sendable {
         }
         if step.action == .keepLeased || step.action == .keepExpunged {
             // Only a Subscription gets here, which may still have to be switched off.
-        } else if haveSameContents(settled, step.earlier), !hasUndoneLease {
+        } else if haveSameContents(settled, step.earlier, in: step.keyspace), !hasUndoneLease {
             step.action = .none
         } else if live == nil, step.action == .restore, step.expected == step.leasedPut {
             // The lease has ended since. Compaction may have removed the versions that show it.

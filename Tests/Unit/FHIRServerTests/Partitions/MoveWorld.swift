@@ -71,8 +71,9 @@ final class MoveWorld {
     /// The partitions' indexers, without shared definitions.
     func index(on event: PartitionMove.Event) throws {
         for store in targets where event == .awaitingIndex {
-            while let step = try Reindexing.nextCommand(SearchView(store.reader()), level: .latest)
-            { try store.apply(.derived(step), nil) }
+            while let step = try Reindexing.nextCommand(SearchView(store.reader())) {
+                try store.apply(.derived(step), nil)
+            }
         }
     }
 

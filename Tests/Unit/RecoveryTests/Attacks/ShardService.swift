@@ -101,10 +101,6 @@ struct ShardService: RecordService {
         try await reading { try $0.history(of: key, limit: limit, before: before) }
     }
 
-    func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
-        try await reading { try $0.query(query, QueryLimits()) }
-    }
-
     func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {
         try await reading { try $0.range(request) }
     }

@@ -60,13 +60,10 @@ extension ShardLoader {
     private static let oversizedSample: Bytes = [0xFF]
 
     /// Matches archived entries with the rows of `Output.awaiting`.
-    ///
-    /// - Returns: also the rows of table `index` for record terms that their entries do not cover.
-    package func join(_ slice: IndexSlice) throws -> (Join, uncovered: PackedRows) {
-        var (join, uncovered, isInGap) = (Join(), PackedRows(), false)
-        var terms: [PackedRows.Raw] = []
+    package func join(_ slice: IndexSlice) throws -> Join {
+        var (join, isInGap) = (Join(), false)
         try slice.forEach { archived, live in
-            guard let archived, let live, try describes(archived, live, terms: &terms) else {
+            guard let archived, let live, try describes(archived, live) else {
                 if let live { join.miss(Bytes(live.key)) }
                 if let position = (archived ?? live)?.position {
                     join.drop(position, extending: isInGap)
@@ -81,27 +78,16 @@ extension ShardLoader {
                 join.compared += 1
                 if PackedRows.compare(expected, archived.terms) != 0 { join.differing += 1 }
             }
-            guard offset < live.terms.count else { return }
-            let list = PackedRows.Raw(rebasing: live.terms[offset...])
-            let key = Bytes(live.key.bytes(from: 0))
-            for term in try cover(of: key)?.uncovered(listed: list, by: terms) ?? [] {
-                uncovered.append(layout.index(term, key), StoredIndexEntry.value)
-            }
         }
-        return (join, uncovered)
+        return join
     }
 
-    /// - Parameter terms: receives those of the entry.
-    private func describes(_ entry: RawEntry, _ live: RawEntry, terms: inout [PackedRows.Raw])
-        throws -> Bool
-    {
+    private func describes(_ entry: RawEntry, _ live: RawEntry) throws -> Bool {
         guard let isTransient = index?.isTransient, entry.microseconds == live.microseconds,
             PackedRows.compare(entry.key, live.key) == 0
         else { return false }
         var (last, isUsable) = (PackedRows.Raw(start: nil, count: 0), true)
-        terms.removeAll(keepingCapacity: true)
         try entry.forEachTerm { term in
-            terms.append(term)
             if PackedRows.compare(last, term) >= 0 || isTransient(term) { isUsable = false }
             last = term
         }
@@ -172,11 +158,7 @@ extension ShardLoader {
     func addEntry(
         of record: Record, at position: VersionPosition, _ index: Index, to rows: inout Output
     ) {
-        let terms = index.terms(record).terms
-        for term in cover(of: record.key)?.uncovered(record.terms, by: terms) ?? [] {
-            rows.tables.append(layout.index(term, record.key), StoredIndexEntry.value)
-        }
-        guard let terms else {
+        guard let terms = index.terms(record).terms else {
             return rows.oversized.append(
                 layout.derived(.oversized, key: record.key), StoredIndexEntry.value)
         }
@@ -185,10 +167,9 @@ extension ShardLoader {
         rows.entries.append(position.sortKey, value.bytes)
     }
 
-    /// - Parameter coverable: the record terms that need rows unless the entry covers them, as `TermCover` lists them.
     /// - Parameter expected: set for a version of the sample.
     func addAwaiting(
-        _ record: Record, at position: VersionPosition, _ coverable: PackedRows,
+        _ record: Record, at position: VersionPosition,
         expecting expected: DerivedTerms?, to rows: inout Output
     ) {
         var (value, list) = (Self.head(of: record), ByteWriter())
@@ -198,7 +179,6 @@ extension ShardLoader {
             list.writeRaw(Self.oversizedSample)
         }
         value.writeLengthPrefixed(list.bytes)
-        value.writeRaw(coverable.bytes)
         rows.awaiting.append(position.sortKey, value.bytes)
     }
 

@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-/// Finds the terms of one name that may have no rows, in the order of `TermPlaces`
+/// Finds the terms of one name that may have no rows, by value and then by key
 /// (docs/formats/fhir-records.md, "Terms without rows").
 ///
 /// Invariant: each place that `next` returns follows the one before it, and every covered term that matches is returned as a
@@ -24,17 +24,16 @@ final class CoveredTerms {
     private var holders: ValueHolders?
 
     init(
-        _ name: CoveredName, _ values: TermMatch.Values, after: TermPlace?, _ shard: ShardView,
+        _ name: CoveredName, _ values: TermMatch.Values, _ shard: ShardView,
         _ packing: DerivedIndexState.Packing?, _ budget: LookupBudget?
     ) {
         self.budget = budget
-        (self.name, self.shard, self.packing, last) = (name, shard, packing, after)
+        (self.name, self.shard, self.packing) = (name, shard, packing)
         switch values {
         case .exact(let value): (lower, upper, isExact) = (value, value + [0], true)
         case .prefix(let value): (lower, upper, isExact) = (value, value.prefixSuccessor, false)
         case .range(let from, let to): (lower, upper, isExact) = (from ?? [], to, false)
         }
-        if let after, lower.precedes(after.value) { lower = after.value }
     }
 
     /// Must not be called again after it has returned nil.
@@ -68,7 +67,7 @@ final class CoveredTerms {
         if let place = try holders?.next() { return place }
         holders = nil
         if postings == nil { try begin() }
-        while let walk = postings, shard.isAwaited?() != false {
+        while let walk = postings {
             guard let term = walk.head?.term else {
                 guard try beginNextSystem() else { return nil }
                 continue
@@ -113,14 +112,13 @@ final class CoveredTerms {
     private func beginSystem(from least: Bytes) throws(RecordStoreError) {
         guard !isBeyond(least) else { return }
         let all = try walk(name.terms(from: []))
-        var (found, passed): (Bytes?, Int) = (nil, 0)
-        while let term = all.head?.term, !shard.isGivenUp(after: passed) {
+        var found: Bytes?
+        while let term = all.head?.term {
             if let zero = term.dropFirst(name.head.count).firstIndex(of: 0) {
                 let own = Bytes(term[(zero + 1)...])
                 if !own.precedes(least), found.map(own.precedes) ?? true { found = own }
             }
             try all.skip(to: term + [0])
-            passed += 1
         }
         guard let found, !isBeyond(found + [0]) else { return }
         (system, postings) = (found, try walk(name.terms(from: [])))

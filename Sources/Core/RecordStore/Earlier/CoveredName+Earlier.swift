@@ -93,54 +93,6 @@ final class CoveredName: Sendable {
         }
     }
 
-    /// Whether one of the terms is in `terms(for:)`. It allocates nothing.
-    ///
-    /// - Parameters:
-    ///   - value: one that the form admits.
-    ///   - terms: ascending.
-    ///   - bound: scratch memory.
-    func isCovered(_ value: PackedRows.Raw, by terms: [PackedRows.Raw], _ bound: PostingBuffer)
-        -> Bool
-    {
-        func append(time: Int64) {
-            let ordered = (UInt64(bitPattern: time) ^ (1 << 63)).bigEndian
-            withUnsafeBytes(of: ordered) { bound.append($0) }
-        }
-        var start: Int64 = 0
-        head.withUnsafeBytes { bound.replace(from: 0, with: $0) }
-        switch form {
-        case .id: return false
-        case .token:
-            bound.append(value)
-            bound.append(0)
-        case .systemToken:
-            guard let zero = value.firstIndex(of: 0) else { return false }
-            bound.append(PackedRows.Raw(rebasing: value[(zero + 1)...]))
-            bound.append(0)
-            bound.append(PackedRows.Raw(rebasing: value[..<zero]))
-        case .folded: bound.append(value)
-        case .capitalised:
-            bound.append(value[0] | Self.caseBit)
-            bound.append(PackedRows.Raw(rebasing: value[1...]))
-        case .day, .dayEnd:
-            start = Self.time(in: value, at: 0) - (form == .day ? 0 : Self.day)
-            append(time: start - Self.day / 2)
-        }
-        let lower = bound.bytes
-        let at = binarySearch(from: 0, to: terms.count) {
-            PackedRows.compare(terms[$0], lower) >= 0
-        }
-        guard at < terms.count else { return false }
-        switch form {
-        case .token: return PostingBlock.commonPrefix(terms[at], lower) == lower.count
-        case .day, .dayEnd:
-            bound.count = Self.headBytes
-            append(time: start + Self.day / 2)
-            return PackedRows.compare(terms[at], bound.bytes) < 0
-        default: return PackedRows.compare(terms[at], lower) == 0
-        }
-    }
-
     /// The only value that a derived term can cover. `terms(for:)` tells whether it does.
     ///
     /// - Parameter system: replaces the system of a `systemToken`.

@@ -1,20 +1,26 @@
 import Primitives
+import RecordModel
 
 extension Command.Body {
     /// Refuses a key-value write that puts a FHIR resource's key. It would bypass the FHIR layer's
-    /// checks, and leave the resource without its index terms or with wrong ones.
+    /// checks, and leave the resource without its index terms or with wrong ones. It also refuses a
+    /// condition on a term that resources no longer have.
     ///
     /// Deletions are allowed: they remove the terms with the record, exactly like a FHIR delete.
-    /// The FHIR layer's own puts are recognised by their terms: each has at least `Type._id`, and
-    /// etcd's API cannot send any.
+    /// The FHIR layer's own puts are recognised by their checksums or terms, which etcd's API
+    /// cannot send.
     ///
     /// Call this before proposing, never in apply: older replicas apply such commands.
     package func resourceWriteRefusal(
         in keyspace: KeyspaceID, isResourceKey: (Bytes) -> Bool
     ) -> CommandRefusal? {
-        guard keyspace.isFHIR, let key = firstKeyValuePut(where: isResourceKey) else {
-            return nil
+        guard keyspace.isFHIR else { return nil }
+        if case .write(let batch, _) = self {
+            for match in Footprint(.batch(batch)).queries.joined().flatMap(\.alternatives) {
+                if let refusal = match.retirement(in: keyspace) { return refusal }
+            }
         }
+        guard let key = firstKeyValuePut(where: isResourceKey) else { return nil }
         let name = String(decoding: key, as: UTF8.self)
         return .malformed(
             "key \(name) in keyspace fhir names a FHIR resource and cannot be put through the "
@@ -33,7 +39,8 @@ extension Operation {
     fileprivate func firstEtcdPut(where matches: (Bytes) -> Bool) -> Bytes? {
         switch self {
         case .range, .deleteRange: return nil
-        case .put(let put): return put.terms.isEmpty && matches(put.key) ? put.key : nil
+        case .put(let put):
+            return put.terms.isEmpty && put.checksum == nil && matches(put.key) ? put.key : nil
         case .txn(let txn):
             for operation in txn.success + txn.failure {
                 if let key = operation.firstEtcdPut(where: matches) { return key }
