@@ -7,7 +7,7 @@ package struct DirectoryReader: Sendable {
     fileprivate let db: Database
 
     package var source: any OrganisationSource { db.services.rules.organisations }
-    package var exists: Bool { db.settings.directoryBase != nil && db.clusterLevel >= .four }
+    package var exists: Bool { db.settings.directoryBase != nil }
 
     /// One linearizable read.
     package func records(under prefix: Bytes) async throws(FHIRFailure) -> [Record] {
