@@ -101,7 +101,9 @@ struct PolicyCheck: Sendable {
         var facts = RecordPolicy.Facts(
             label: max(filing.label, latest.map { Filing($0.tree).label } ?? .unrestricted))
         // A document cannot be shown without one of its entries. People are redacted instead.
-        var entries = filing.type == "Bundle" ? filing.tree["entry"]?.array ?? [] : []
+        var entries: [JSONValue] =
+            filing.type == "Bundle"
+            ? [filing.tree, latest?.tree].flatMap { $0?["entry"]?.array ?? [] } : []
         while let entry = entries.popLast() {
             guard let inner = entry["resource"]?.object.map(Filing.init),
                 !Filing.personTypes.contains(inner.type)

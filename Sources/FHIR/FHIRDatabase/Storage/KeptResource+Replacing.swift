@@ -54,9 +54,13 @@ extension KeptResource {
         }
         let sent: [JSONValue] = tree["meta"]?["security"]?.array ?? []
         for name in Self.labelNames { tree = Self.merging(name, of: stored, into: tree) }
-        guard wasRead || !sent.isEmpty,
-            tree["meta"]?["security"]?.array?.allSatisfy(sent.contains) == false
-        else { return nil }
+        let hasKept: Bool = tree["meta"]?["security"]?.array?.allSatisfy(sent.contains) == false
+        if case let whole = NestedLabels(of: stored).added(to: tree), whole != tree {
+            tree = whole
+            return
+                "The security labels of the resources within this one were kept. To remove one, patch it, or send meta.versionId and If-Match"
+        }
+        guard hasKept, wasRead || !sent.isEmpty else { return nil }
         return
             "The stored security labels were kept. To remove one, use $meta-delete, or update the resource with If-Match"
     }

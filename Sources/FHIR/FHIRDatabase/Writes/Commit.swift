@@ -193,10 +193,12 @@ final class Commit: Sendable {
                 }
                 // A record that is damaged or is no resource can still be replaced.
                 let json = record.matchesChecksum ? try? JSONParser.parse(record.value) : nil
+                lazy var mayHaveLabels: Bool = record.value.firstRange(of: "security".utf8) != nil
                 // An update needs only these elements, and may replace a much larger resource.
                 let members = json?.object?.members.filter {
                     isEdit || $0.name == "meta" || $0.name == "channel" || $0.name == "link"
                         || $0.name == "securityContext" || $0.name.hasPrefix("deceased")
+                        || Filing.nesting.contains($0.name) && mayHaveLabels
                 }
                 versions[key] = (record.modRevision, members.map { JSONObject($0) })
             }
@@ -213,7 +215,7 @@ final class Commit: Sendable {
                 guard let last = try view.lastContent(of: key) else { return }
                 var kept = JSONObject()
                 kept["meta"] = last["meta"]?["security"].map { ["security": $0] }
-                kept["securityContext"] = last["securityContext"]
+                for name in Filing.nesting + ["securityContext"] { kept[name] = last[name] }
                 found[key] = kept
             }
         }

@@ -73,7 +73,8 @@ struct ResourcePatch: Sendable {
         guard !mayRemoveLabels, let old = before.object, let new = after.object else {
             return after
         }
-        return .object(KeptResource.merging("security", of: old, into: new))
+        return .object(
+            NestedLabels(of: old).added(to: KeptResource.merging("security", of: old, into: new)))
     }
 
     /// The patch finds a stand-in in each `data` whose content is in the bucket, so it can replace, move or remove that.
