@@ -2,6 +2,7 @@ import FHIRCore
 import FHIRDatabase
 import FHIRPath
 import FHIRSchema
+import FHIRSearch
 import Glibc
 import JSON
 import Primitives
@@ -55,15 +56,21 @@ struct Table: Sendable {
         while !needsLines, !isFull, text.count < Self.sliceBytes, steps < Self.sliceSteps {
             let end: Int = lineEnd
             let resource: JSONValue = try JSONParser.parse(lines[offset..<end])
-            do throws(ViewError) {
-                let rows = try view.rows(of: resource, base: base, now: now)
-                try writer.write(rows, limit: limit, into: &text)
-                steps += rows.steps
-            } catch {
-                let name: String =
-                    namesResources
+            var name: String {
+                namesResources
                     ? "\(view.resource.name)/\(resource["id"]?.string ?? "")"
                     : "resource[\(resourceCount)]"
+            }
+            do {
+                let rows = try view.rows(of: resource, base: base, now: now)
+                if namesResources, rows.count > 0, let plain = Self.withoutMarks(resource) {
+                    let same = try view.rows(of: plain, base: base, now: now)
+                    guard same.cells != rows.cells else { throw Self.hiddenMark(on: name) }
+                    steps += same.steps
+                }
+                try writer.write(rows, limit: limit, into: &text)
+                steps += rows.steps
+            } catch let error as ViewError {
                 throw FHIRFailure(
                     422, error.isLimit ? .tooCostly : .processing,
                     "The view failed on \(name): \(error)")
@@ -72,5 +79,25 @@ struct Table: Sendable {
             (offset, resourceCount) = (end + 1, resourceCount + 1)
         }
         return text
+    }
+
+    /// nil unless a read has tagged the resource as doubtful.
+    private static func withoutMarks(_ resource: JSONValue) -> JSONValue? {
+        guard let meta = resource["meta"], let tags = meta["tag"]?.array else { return nil }
+        let others: [JSONValue] = tags.filter { $0["system"]?.string != RecoveryHold.tagSystem }
+        guard others.count < tags.count, var tree = resource.object, var kept = meta.object else {
+            return nil
+        }
+        kept["tag"] = others.isEmpty ? .none : .some(.array(others))
+        tree["meta"] = .object(kept)
+        return .object(tree)
+    }
+
+    private static func hiddenMark(on name: String) -> FHIRFailure {
+        FHIRFailure(
+            422, .businessRule,
+            "\(name) may be out of date or about another person, and its rows would not show that. Add a column with the path "
+                + "meta.tag.where(system = '\(RecoveryHold.tagSystem)').code.join(' '), or leave such resources out with where"
+        )
     }
 }
