@@ -2,6 +2,7 @@ import FHIRCore
 import FHIRSearch
 import JSON
 import Primitives
+import RecordModel
 
 /// Decides whether the Patients that a write joins look like one person (docs/reference/patient-record.md, "Merging").
 ///
@@ -124,20 +125,32 @@ extension MergeComparison {
             $0.method == .put && !$0.hasNewID && stored[$0.key] == nil
         }
         let written: [String: JSONObject] = Dictionary(patients.map { ($0.id, $0.tree) }) { $1 }
-        var found: [(KeptResource, MergeComparison)] = []
-        if !linking.isEmpty {
-            found = try await db.anonymous.withView { view in
-                try linking.map { ($0, try MergeComparison(linking: $0, written, in: view)) }
-            }
-        }
+        var earlier: [String: [[JSONObject]]] = [:]
         do throws(FHIRFailure) {
-            found += try await earlierLinks(to: created, written, in: db)
+            earlier = try await earlierLinks(to: created, written, in: db)
         } catch {
             // Nearly no new Patient has such a link, so a failed lookup must not stop a registration.
             for patient in created {
                 writes.warnings[patient.key] =
                     "The Patients that may be merged into this one were not compared with it"
             }
+        }
+        var found: [(KeptResource, MergeComparison)] = created.flatMap { target in
+            let people: [[JSONObject]] = earlier[target.id] ?? []
+            return people.indices.map {
+                (target, MergeComparison(people[$0], [target.tree] + beside(people[..<$0])))
+            }
+        }
+        if !linking.isEmpty {
+            let (compared, fence) = try await db.anonymous.withView { [earlier] view in
+                try (
+                    comparisons(of: linking, written, earlier, in: view),
+                    view.record(PatientMerge.fenceKey)
+                )
+            }
+            found += zip(linking, compared)
+            writes.compares += Precondition(unchanged: fence).compares(PatientMerge.fenceKey)
+            writes.records.append(PutRequest(key: PatientMerge.fenceKey, value: []))
         }
         for (patient, comparison) in found where !comparison.differences.isEmpty {
             do {
@@ -149,45 +162,70 @@ extension MergeComparison {
         }
     }
 
-    /// The stored versions count too, because a write may replace a record's details with only its link.
-    private init(linking source: KeptResource, _ written: [String: JSONObject], in view: SearchView)
-        throws
-    {
-        var (targets, last): ([JSONObject], JSONObject?) = ([], source.tree)
-        var survivor: String?
-        for _ in 0..<PatientIdentity.linksMax {
-            guard let id = last.flatMap(PatientIdentity.successor), id != source.id else { break }
-            let versions: [JSONObject?] = [
-                try view.lastContent(of: KeptResource.key("Patient", id)), written[id],
-            ]
-            targets += versions.compactMap(\.self)
-            (last, survivor) = (versions[1] ?? versions[0], id)
+    /// Other records that join the same survivor. Only the survivor's death is compared, so they count as dead.
+    private static func beside(_ people: some Sequence<[JSONObject]>) -> [JSONObject] {
+        people.joined().map {
+            var tree: JSONObject = $0
+            tree["deceasedBoolean"] = true
+            return tree
         }
-        if let survivor, let last { targets += try Self.merged(with: survivor, last, in: view) }
-        var sources: [JSONObject] = [source.tree]
-        if let stored = try view.lastContent(of: source.key) {
-            sources.append(stored)
-            // A source that changes its link leaves its former survivor behind.
-            if PatientIdentity.successor(of: stored) == nil {
-                sources += try Self.merged(with: source.id, stored, in: view)
-            }
-        }
-        self.init(sources, targets)
     }
 
+    /// Compares each source with all the records that it joins, also those that the same write brings.
+    ///
+    /// The stored versions count too, because a write may replace a record's details with only its link.
+    private static func comparisons(
+        of linking: [KeptResource], _ written: [String: JSONObject],
+        _ earlier: [String: [[JSONObject]]], in view: SearchView
+    ) throws -> [MergeComparison] {
+        var joining: [String?: [[JSONObject]]] = [:]
+        return try linking.map { source in
+            var (targets, last): ([JSONObject], JSONObject?) = ([], source.tree)
+            var survivor: String?
+            for _ in 0..<PatientIdentity.linksMax {
+                guard let id = last.flatMap(PatientIdentity.successor), id != source.id else {
+                    break
+                }
+                let versions: [JSONObject?] = [
+                    try view.lastContent(of: KeptResource.key("Patient", id)), written[id],
+                ]
+                targets += versions.compactMap(\.self) + beside(earlier[id] ?? [])
+                (last, survivor) = (versions[1] ?? versions[0], id)
+            }
+            if let survivor, let last { targets += try merged(with: survivor, last, in: view) }
+            var sources: [JSONObject] = [source.tree] + (earlier[source.id] ?? []).joined()
+            if let stored = try view.lastContent(of: source.key) {
+                sources.append(stored)
+                // A source that changes its link leaves its former survivor behind.
+                if PatientIdentity.successor(of: stored) == nil {
+                    sources += try merged(with: source.id, stored, in: view)
+                }
+            }
+            let others: [[JSONObject]] = joining[survivor] ?? []
+            guard others.count < PatientIdentity.recordsMax else {
+                throw PatientMerge.tooManyRecords
+            }
+            joining[survivor] = others + [sources]
+            return MergeComparison(sources, targets + beside(others))
+        }
+    }
+
+    /// By the id of a created Patient: the records of each person who has a stored link to it.
     private static func earlierLinks(
         to created: [KeptResource], _ written: [String: JSONObject], in db: Database
-    ) async throws(FHIRFailure) -> [(KeptResource, MergeComparison)] {
-        guard !created.isEmpty else { return [] }
+    ) async throws(FHIRFailure) -> [String: [[JSONObject]]] {
+        guard !created.isEmpty else { return [:] }
         return try await db.anonymous.withView(linearizable: false) { view in
             // Without the index, each new Patient would cost a read of all others.
-            guard view.isIndexed || !view.traits.isAllLocal else { return [] }
-            return try created.map { target in
-                let sources: [Resource] = try view.patientRecords.predecessors(of: target.id)
-                let kept: [JSONObject] = sources.filter {
+            guard view.isIndexed || !view.traits.isAllLocal else { return [:] }
+            return try created.reduce(into: [:]) { found, target in
+                let kept: [Resource] = try view.patientRecords.predecessors(of: target.id).filter {
                     PatientIdentity.successor(of: written[$0.key.id] ?? $0.tree) == target.id
-                }.map(\.tree)
-                return (target, MergeComparison(kept, [target.tree]))
+                }
+                // With more, the person has too many records to be read.
+                found[target.id] = try kept.prefix(PatientIdentity.recordsMax).map {
+                    try [$0.tree] + merged(with: $0.key.id, $0.tree, in: view)
+                }
             }
         }
     }

@@ -8,8 +8,8 @@ import RecordModel
 
 /// Merges one Patient into another by a `replaced-by` link. It writes only the source.
 package struct PatientMerge: Sendable {
-    /// Each merge compares and puts it, so that two cannot exceed a limit together.
-    private static let fenceKey = Bytes("$fence/merge".utf8)
+    /// Each write of a new link compares and puts it, so that two cannot exceed a limit or join strangers together.
+    static let fenceKey = Bytes("$fence/merge".utf8)
 
     package let source: String
     package let target: String
