@@ -51,7 +51,7 @@ package struct Conditions: Sendable {
     }
 
     /// A search takes `system|` for any value in that system. In criteria it is a value that the client lacked.
-    static func checkNotBlank(_ item: QueryItem) throws(FHIRFailure) {
+    package static func checkNotBlank(_ item: QueryItem) throws(FHIRFailure) {
         let isBlank: Bool = SearchValue.split(item.value, at: ",").contains { alternative in
             let components: [String] = SearchValue.split(alternative, at: "$")
             return alternative.allSatisfy(\.isWhitespace)

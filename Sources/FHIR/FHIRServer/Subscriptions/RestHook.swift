@@ -71,6 +71,7 @@ struct RestHook: Sendable {
         }
         do {
             filters = try RequestTarget.items(criteria.drop { $0 != "?" }.dropFirst())
+            for item in filters { try Conditions.checkNotBlank(item) }
         } catch {
             throw Self.failure("criteria", error.diagnostics)
         }
