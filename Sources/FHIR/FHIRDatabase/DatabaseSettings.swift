@@ -22,6 +22,8 @@ package struct DatabaseSettings: Sendable {
     package var partitioned: PartitionedBase?
     /// For background work: the partition whose records and caches these are.
     package var partition: Int?
+    /// For a call from another base, which access control does not stop if this one is closed.
+    var isCalled = false
     package var limits = FHIRLimits()
     /// Holds request bodies and unread responses. Shared with the other servers of the process.
     package var memory = MemoryBudget()
@@ -53,8 +55,9 @@ package struct DatabaseSettings: Sendable {
     package init(rules: any ServiceRules) { self.rules = rules }
 
     /// The settings of one base, from those of the built-in base.
-    package func of(_ base: FHIRBase) -> DatabaseSettings {
+    package func of(_ base: FHIRBase, isCalled: Bool = false) -> DatabaseSettings {
         var settings = self
+        settings.isCalled = isCalled
         (settings.mount, settings.gatekeeper, settings.caches) = (
             base.name, base.gatekeeper, base.caches
         )

@@ -58,7 +58,9 @@ extension Database {
                 switch await settings.bases?.locate(name, confirming: confirming) ?? .unknown {
                 case .here(let base):
                     return try await here(
-                        Database(records: base.directRecords, settings: settings.of(base)))
+                        Database(
+                            records: base.directRecords, settings: settings.of(base, isCalled: true)
+                        ))
                 case .elsewhere(let members):
                     let remote = RemotePartition(
                         base: name, incarnation: 0, number: PartitionLayout.first,

@@ -68,7 +68,8 @@ package struct Partition: Sendable {
         linearizable: Bool, whileClosed: Bool = false, on loop: (any EventLoop)?,
         _ body: @escaping @Sendable (RecordReader) throws -> Int
     ) async throws(FHIRFailure) {
-        let mustServe = linearizable && !whileClosed && db.router.refusesClosedReads
+        let mustServe =
+            linearizable && !whileClosed && (db.router.refusesClosedReads || db.settings.isCalled)
         let attempt: BriefRead = { reader throws(RecordReadFailure) in
             if mustServe, reader.transfer.phase != .serving { throw .refused(.closed) }
             do {

@@ -1,4 +1,5 @@
 import FHIRSearch
+import Synchronization
 
 /// The services as one base sees them. It is worked out once, because most requests consult it.
 package final class BaseServices: Sendable {
@@ -11,10 +12,13 @@ package final class BaseServices: Sendable {
     init(_ settings: borrowing DatabaseSettings) {
         var owners: [RecordOwner] = []
         var registry: (owner: RecordOwner, base: String)?
+        // Moved records keep their protection until the setting names this base.
+        let former: String? = settings.partitioned?.movedFrom.withLock { $0 }
+        let isNamed: Bool = settings.serviceBases.values.contains(settings.mount)
         for (owner, base) in settings.serviceBases {
-            if base == settings.mount {
-                owners.append(owner)
-            } else if owner.role == .registry {
+            if base == settings.mount || base == former { owners.append(owner) }
+            // A service that is bound to this base asks the registry that the setting names, which may have another copy.
+            if owner.role == .registry, base != settings.mount, base != former || isNamed {
                 registry = (owner, base)
             }
         }

@@ -38,7 +38,8 @@ struct ScanCall: PartitionCall {
     var prefixes: [Bytes]
 
     func run(on partition: Partition) async throws -> [Record] {
-        try await partition.withReader { reader in
+        // Another base reads only the directory in this way. Nobody can change that until its setting follows the move.
+        try await partition.withReader(whileClosed: partition.db.router.hasWholeViews) { reader in
             (try prefixes.flatMap { try reader.range(RangeRequest(range: .prefix($0))).records }, 0)
         }
     }

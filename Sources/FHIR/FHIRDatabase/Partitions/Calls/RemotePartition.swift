@@ -65,7 +65,7 @@ package func servePartitionCall(
         wire.take(), wire.take(), wire.take()
     )
     guard case .here(let base) = await bases.locate(name, confirming: true) else { return nil }
-    let whole = Database(records: base.directRecords, settings: settings.of(base))
+    let whole = Database(records: base.directRecords, settings: settings.of(base, isCalled: true))
     guard whole.router.incarnation == UInt64(truncatingIfNeeded: incarnation) else { return nil }
     let db = whole.acting(for: try wire.take())
     guard db.layout.all.contains(partition),
