@@ -211,6 +211,8 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
             (subscription(channel: ["header": ["Transfer-Encoding: chunked"]]), "reserved"),
             (subscription(criteria: "Patients?gender=male"), "resource type"),
             (subscription(criteria: "Patient?gendre=male"), "'gendre'"),
+            (subscription(criteria: "Patient?identifier=urn:ward|"), "blank value"),
+            (subscription(criteria: "Flag?status=active&patient="), "blank value"),
             (subscription(criteria: "Patient?_count=1"), "'_count'"),
             (subscription(criteria: "Patient?_include=Patient:link"), "'_include'"),
             (subscription(status: "active", criteria: "Patient?birthdate=soon"), "birthdate"),
