@@ -102,7 +102,7 @@ let package = Package(
         pure(
             "Simulation",
             [
-                "Primitives", "Consensus", "ReplicatedLog", "MultiRaft", "RecordModel",
+                "JSON", "Primitives", "Consensus", "ReplicatedLog", "MultiRaft", "RecordModel",
                 "StorageEngine", "RecordStore", "Transactions", "Transfers", heap,
             ]),
         .target(
@@ -162,7 +162,8 @@ let package = Package(
             dependencies: ["Primitives", "StorageEngine", "CRocksDB", "RocksDBShim"],
             swiftSettings: strict),
         .target(
-            name: "Cryptography", dependencies: ["Primitives", "COpenSSL"], swiftSettings: strict),
+            name: "Cryptography", dependencies: ["TextFiles", "Primitives", "COpenSSL"],
+            swiftSettings: strict),
         .target(
             name: "SnapshotArchive",
             dependencies: ["Primitives", "RecordModel", "JSON", "Cryptography", "CZstd"],
@@ -170,7 +171,7 @@ let package = Package(
         .target(
             name: "ObjectStorage",
             dependencies: [
-                "Cryptography", "JSON", "Primitives", "Threading", "TransportSecurity",
+                "TextFiles", "Cryptography", "JSON", "Primitives", "Threading", "TransportSecurity",
                 "XMLReading", "OutgoingHTTP", "RecordModel", nioHTTP1,
             ],
             swiftSettings: strict),
@@ -202,11 +203,13 @@ let package = Package(
             exclude: ["stamp.sh"]),
         .target(name: "ProductVersion", swiftSettings: strict, plugins: ["StampCommit"]),
         .target(name: "Threading", swiftSettings: strict),
+        .target(name: "TextFiles", swiftSettings: strict),
         .target(name: "TimeZones", dependencies: ["FHIRCore"], swiftSettings: strict),
         .target(
             name: "Telemetry", dependencies: ["Primitives", nioCore, log], swiftSettings: strict),
         .target(
-            name: "TransportSecurity", dependencies: [asn1, nioCore, nioPosix, nioSSL, log],
+            name: "TransportSecurity",
+            dependencies: ["TextFiles", asn1, nioCore, nioPosix, nioSSL, log],
             swiftSettings: strict),
         .target(
             name: "RPC",
@@ -326,7 +329,8 @@ let package = Package(
         .target(
             name: "FHIRTools",
             dependencies: [
-                "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
+                "TextFiles", "Primitives", "FHIRCore", "FHIRProfiles", "FHIRSchema",
+                "FHIRTerminology", "FHIRValidation",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "NHSRecords", "RocksDBEngine", "StorageEngine", nioCore, nioHTTP1,
                 "FHIRSearch", "SpineClient", log,
@@ -342,20 +346,23 @@ let package = Package(
         .target(
             name: "SpineClient",
             dependencies: [
-                "Primitives", "RecordModel", "WireProtocol", "RPC", "TransportSecurity", nioCore,
+                "TextFiles", "Primitives", "RecordModel", "WireProtocol", "RPC",
+                "TransportSecurity", nioCore,
                 nioPosix, protobuf, log, metrics, tracing, lifecycle, "JSON",
             ],
             swiftSettings: strict),
         .target(
             name: "SpineFHIR",
             dependencies: [
-                "JSON", "OutgoingHTTP", "RPC", "SpineClient", "TransportSecurity", httpClient,
+                "Primitives", "JSON", "OutgoingHTTP", "RPC", "SpineClient", "TransportSecurity",
+                httpClient,
                 nioCore, nioHTTP1, tracing,
             ],
             swiftSettings: strict),
         // Apart from SpineFHIR, whose users need no OpenSSL.
         .target(
-            name: "SpineSigning", dependencies: ["Cryptography", "SpineFHIR"], swiftSettings: strict
+            name: "SpineSigning", dependencies: ["TextFiles", "Cryptography", "SpineFHIR"],
+            swiftSettings: strict
         ),
         .target(
             name: "FHIRDatabase",
@@ -488,7 +495,7 @@ let package = Package(
         .executableTarget(
             name: "spinectl",
             dependencies: [
-                "StoreAPI", "MultiRaft",
+                "TextFiles", "StoreAPI", "MultiRaft",
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryAnalysis", "RecoveryDrill", "RecoveryReconciliation", "RecoveryRepository",
@@ -586,7 +593,7 @@ let package = Package(
         test("FHIRPatchTests", ["FHIRPath", "FHIRValidation", "JSON"]),
         test("FHIRTerminologyTests", ["FHIRSchema", "FHIRTerminology", "JSON"]),
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
-        test("FHIRToolsTests", ["FHIRTools", "JSON", "NHSRecords", "Primitives"]),
+        test("FHIRToolsTests", ["TextFiles", "FHIRTools", "JSON", "NHSRecords", "Primitives"]),
         test("XMLReadingTests", ["XMLReading"]),
         test("YAMLReadingTests", ["YAMLReading", "Primitives"]),
         test("FHIRCoreTests", ["FHIRCore", "JSON"]),
@@ -663,7 +670,7 @@ let folders: [String: Set<String>] = [
         "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
-        "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion",
+        "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", "TextFiles",
     ],
     "Server": [
         "AccessControl", "AccessModel", "AdminAPI", "AuditTrail", "EtcdAPI", "NodeRuntime",

@@ -5,7 +5,7 @@ import Primitives
 import SnapshotArchive
 
 /// `{"content": …, "signer": …, "signature": …}`. The Ed25519 signature covers the content as compact JSON, so a copy
-/// with other white space, line ends, a byte order mark or in UTF-16 is still valid.
+/// with other white space, line ends or a byte order mark is still valid.
 package struct SignedDocument: Sendable {
     package typealias Signing =
         @Sendable (Bytes) async throws -> (
@@ -33,7 +33,7 @@ package struct SignedDocument: Sendable {
     package init(verifying file: Bytes, named object: String) throws(BackupProblem) {
         let json: JSONValue
         do throws(JSONParseError) {
-            json = try JSONParser.parse(Self.utf8(file), valuesMax: Self.valuesMax)
+            json = try JSONParser.parse(file.withoutByteOrderMark, valuesMax: Self.valuesMax)
         } catch {
             throw BackupProblem(
                 .altered, object: object, "altered or truncated: it is not JSON (\(error))")
@@ -74,7 +74,7 @@ package struct SignedDocument: Sendable {
         func invalid(_ cause: String) -> BackupProblem {
             BackupProblem(.malformed, object: object, "is not a valid \(format): \(cause)")
         }
-        let text: ArraySlice<UInt8> = utf8(content)
+        let text: ArraySlice<UInt8> = content.withoutByteOrderMark
         let data = Data(text)
         let header: Header
         do { header = try JSONDecoder().decode(Header.self, from: data) } catch {
@@ -102,12 +102,6 @@ package struct SignedDocument: Sendable {
         return (failure as? DecodingError)?.fieldAndCause ?? "\(failure)"
     }
 
-    /// Without a byte order mark. UTF-8 is not repaired, so that the parser reports a damaged byte.
-    private static func utf8(_ file: Bytes) -> ArraySlice<UInt8> {
-        let isWide: Bool = file.count >= 2 && (file[0] >= 0xFE || file[0] == 0 || file[1] == 0)
-        let text: Bytes = isWide ? Bytes(KeyText.decoded(file).utf8) : file
-        return text.starts(with: [0xEF, 0xBB, 0xBF]) ? Bytes(text.dropFirst(3))[...] : text[...]
-    }
 }
 
 extension SigningKey {

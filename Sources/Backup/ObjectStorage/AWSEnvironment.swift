@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 
 /// The environment variables and shared files from which AWS tools take their settings.
@@ -19,21 +20,26 @@ package struct AWSEnvironment: Sendable {
     /// A profile's settings; those of the credentials file take precedence. Reads both files.
     ///
     /// - Parameter name: nil for the selected one.
-    func profile(_ name: String? = nil) -> [String: String] {
+    func profile(_ name: String? = nil) throws(ObjectStoreError) -> [String: String] {
         let profileName = name ?? profileName
-        func section(_ variable: String, _ file: String, _ names: [String]) -> [String: String] {
+        func section(_ variable: String, _ file: String, _ names: [String]) throws(ObjectStoreError)
+            -> [String: String]
+        {
             guard let path = self[variable] ?? self["HOME"].map({ "\($0)/.aws/\(file)" }),
-                let data = FileManager.default.contents(atPath: path)
+                FileManager.default.isReadableFile(atPath: path)
             else { return [:] }
-            return Self.section(names, in: String(decoding: data, as: UTF8.self))
+            do { return Self.section(names, in: try TextFile.read(path, bytesMax: 16 << 20)) } catch
+            {
+                throw ObjectStoreError("\(error)")
+            }
         }
         let names = ["profile \(profileName)"] + (profileName == "default" ? ["default"] : [])
-        return section("AWS_CONFIG_FILE", "config", names)
+        return try section("AWS_CONFIG_FILE", "config", names)
             .merging(section("AWS_SHARED_CREDENTIALS_FILE", "credentials", [profileName])) { $1 }
     }
 
     static func section(_ names: [String], in text: String) -> [String: String] {
-        let blank = CharacterSet.whitespaces.union(["\u{FEFF}"])
+        let blank = CharacterSet.whitespaces
         var (settings, isWanted) = ([String: String](), false)
         for raw in text.split(whereSeparator: \.isNewline) {
             let line = raw.trimmingCharacters(in: blank)
@@ -50,12 +56,14 @@ package struct AWSEnvironment: Sendable {
         return settings
     }
 
-    func region() -> String? {
-        self["AWS_REGION"] ?? self["AWS_DEFAULT_REGION"] ?? profile()["region"]
+    func region() throws(ObjectStoreError) -> String? {
+        if let region = self["AWS_REGION"] ?? self["AWS_DEFAULT_REGION"] { return region }
+        return try profile()["region"]
     }
 
     /// - Parameter service: `S3` or `STS`.
-    func endpoint(of service: String) -> String? {
-        self["AWS_ENDPOINT_URL_\(service)"] ?? self["AWS_ENDPOINT_URL"] ?? profile()["endpoint_url"]
+    func endpoint(of service: String) throws(ObjectStoreError) -> String? {
+        if let url = self["AWS_ENDPOINT_URL_\(service)"] ?? self["AWS_ENDPOINT_URL"] { return url }
+        return try profile()["endpoint_url"]
     }
 }

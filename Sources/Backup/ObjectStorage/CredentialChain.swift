@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 import JSON
 import NIOHTTP1
@@ -92,7 +93,7 @@ actor CredentialChain {
     /// - Parameter dependants: the profiles that lead to this one through `source_profile`.
     private func profile(_ name: String, dependants: [String] = []) async throws -> AWSCredentials?
     {
-        let settings = try await offload { [environment] in environment.profile(name) }
+        let settings = try await offload { [environment] in try environment.profile(name) }
         // As in botocore, a source's keys come before its role, so that a profile can be its own source.
         if settings["role_arn"] == nil || !dependants.isEmpty,
             let accessKey = settings["aws_access_key_id"],
@@ -211,10 +212,12 @@ actor CredentialChain {
     }
 
     private func token(in file: String) async throws -> String {
-        guard let data = try await offload({ FileManager.default.contents(atPath: file) }) else {
-            throw ObjectStoreError("cannot read the token file \(file)")
+        do {
+            return try await offload { try TextFile.read(file, bytesMax: 1 << 20) }
+                .trimmingCharacters(in: .whitespacesAndNewlines)
+        } catch let error as TextError {
+            throw ObjectStoreError("cannot read the token file: \(error)")
         }
-        return String(decoding: data, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
     }
 
     private static func credentials(json response: HTTPExchange.Response) -> AWSCredentials? {

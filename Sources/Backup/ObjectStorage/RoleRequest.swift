@@ -36,7 +36,7 @@ struct RoleRequest {
         }
         form["Action"] = action
         let body = Bytes(RequestSigner.canonical(query: form).utf8)
-        let url = environment.endpoint(of: "STS") ?? "https://sts.\(region).amazonaws.com/"
+        let url = try environment.endpoint(of: "STS") ?? "https://sts.\(region).amazonaws.com/"
         let response = try await HTTPExchange(
             .credentials, method: .POST, url: url, headers: try headers(url, body, region: region),
             body: body,

@@ -41,10 +41,10 @@ struct S3Client: Sendable {
     private let credentials: CredentialChain
 
     init(_ location: S3Location, _ environment: AWSEnvironment) throws(ObjectStoreError) {
-        let endpoint = location.endpoint ?? environment.endpoint(of: "S3")
-        guard
-            let region = location.region ?? environment.region()
-                ?? endpoint.map({ _ in "us-east-1" })
+        var (endpoint, named): (String?, String?) = (location.endpoint, location.region)
+        if endpoint == nil { endpoint = try environment.endpoint(of: "S3") }
+        if named == nil { named = try environment.region() }
+        guard let region = named ?? endpoint.map({ _ in "us-east-1" })
         else {
             throw ObjectStoreError("\(location) has no region: set AWS_REGION, or add ?region=NAME")
         }

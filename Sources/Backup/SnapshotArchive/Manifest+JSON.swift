@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 import RecordModel
 
@@ -22,7 +23,7 @@ extension Manifest {
             ("previous", .null),
             ("keyspaces", .array(keyspaces.map(json))),
             ("totals", json(totals)),
-        ]).text
+        ]).serialized(.pretty) + [0x0A]
     }
 
     /// Upper bound of what one pack adds to the manifest.
@@ -48,28 +49,28 @@ extension Manifest {
             uncompressedBytes: keyspaces.reduce(0) { $0 + $1.uncompressedBytes })
     }
 
-    private func object(_ fields: [(String, JSONText)]) -> JSONText {
-        .object(fields.map { JSONText.Field(name: $0.0, value: $0.1) })
+    private func object(_ fields: [(String, JSONValue)]) -> JSONValue {
+        .object(JSONObject(fields.map { JSONObject.Member($0.0, $0.1) }))
     }
 
-    private func json(_ timestamp: HybridTimestamp) -> JSONText {
+    private func json(_ timestamp: HybridTimestamp) -> JSONValue {
         object([
             ("microseconds", .integer(timestamp.microseconds)),
-            ("logical", .integer(UInt64(timestamp.logical))),
+            ("logical", .integer(timestamp.logical)),
         ])
     }
 
-    private func json(_ keyspace: Keyspace) -> JSONText {
-        var fields: [(String, JSONText)] = [
+    private func json(_ keyspace: Keyspace) -> JSONValue {
+        var fields: [(String, JSONValue)] = [
             ("name", .string(keyspace.name)),
-            ("revision", .integer(UInt64(keyspace.revision.rawValue))),
-            ("compactRevision", .integer(UInt64(keyspace.compactRevision.rawValue))),
+            ("revision", .integer(keyspace.revision.rawValue)),
+            ("compactRevision", .integer(keyspace.compactRevision.rawValue)),
         ]
         if let replicas = keyspace.replicas {
-            fields.append(("replicas", .integer(UInt64(replicas))))
+            fields.append(("replicas", .integer(replicas)))
         }
         if let floor = keyspace.historyFloor {
-            fields.append(("historyFloor", .integer(UInt64(floor.rawValue))))
+            fields.append(("historyFloor", .integer(floor.rawValue)))
         }
         if !keyspace.skippedRevisions.isEmpty {
             fields.append(("skippedRevisions", .array(keyspace.skippedRevisions.gaps.map(json))))
@@ -89,14 +90,14 @@ extension Manifest {
         return object(fields)
     }
 
-    private func json(_ gap: SkippedRevisions.Gap) -> JSONText {
+    private func json(_ gap: SkippedRevisions.Gap) -> JSONValue {
         object([
-            ("point", .integer(UInt64(gap.point.rawValue))),
-            ("resumed", .integer(UInt64(gap.resumed.rawValue))),
+            ("point", .integer(gap.point.rawValue)),
+            ("resumed", .integer(gap.resumed.rawValue)),
         ])
     }
 
-    private func json(_ pack: Pack) -> JSONText {
+    private func json(_ pack: Pack) -> JSONValue {
         object([
             ("sha256", .string(pack.digest.description)),
             ("bytes", .integer(pack.bytes)),
@@ -107,7 +108,7 @@ extension Manifest {
         ])
     }
 
-    private func json(_ totals: Totals) -> JSONText {
+    private func json(_ totals: Totals) -> JSONValue {
         object([
             ("keyspaces", .integer(totals.keyspaces)),
             ("packs", .integer(totals.packs)),
@@ -119,13 +120,16 @@ extension Manifest {
 
     // MARK: Reading
 
+    /// Half as many again as the largest manifest has. A hostile text cannot take a hundred times its size in memory.
+    private static let valuesMax: Int = 8_000_000
+
     /// Strict: every field once, none unknown, every value within the limits, sums that agree.
     init(decoding bytes: Bytes) throws(ManifestProblem) {
-        let text: JSONText
+        let text: JSONValue
         do {
-            text = try JSONText(bytes)
+            text = try JSONParser.parse(bytes, valuesMax: Self.valuesMax)
         } catch {
-            throw .malformed("not JSON of this format: \(error.reason)")
+            throw .malformed("not JSON of this format: \(error)")
         }
         // Only what says that this is a manifest, and of which version, is read before the
         // version is known: later ones may have other fields.
@@ -167,7 +171,7 @@ extension Manifest {
     }
 
     private static func timestamp(
-        _ value: JSONText, _ place: String
+        _ value: JSONValue, _ place: String
     ) throws(ManifestProblem) -> HybridTimestamp {
         var fields = try ManifestFields(value, place)
         let microseconds = try fields.integer("microseconds")
@@ -176,7 +180,7 @@ extension Manifest {
         return HybridTimestamp(microseconds: microseconds, logical: UInt32(logical))
     }
 
-    private static func keyspace(_ value: JSONText) throws(ManifestProblem) -> Keyspace {
+    private static func keyspace(_ value: JSONValue) throws(ManifestProblem) -> Keyspace {
         var fields = try ManifestFields(value, "keyspace")
         let name = try fields.string("name")
         guard isKeyspaceName(name) else { throw .malformed("a keyspace's name is invalid") }
@@ -248,7 +252,7 @@ extension Manifest {
     }
 
     private static func pack(
-        _ value: JSONText, _ place: String
+        _ value: JSONValue, _ place: String
     ) throws(ManifestProblem) -> Pack {
         var fields = try ManifestFields(value, place)
         guard let digest = SHA256Digest(hex: try fields.string("sha256")) else {
@@ -267,7 +271,7 @@ extension Manifest {
             rowCount: rowCount, firstKey: firstKey, lastKey: lastKey)
     }
 
-    private static func totals(_ value: JSONText) throws(ManifestProblem) -> Totals {
+    private static func totals(_ value: JSONValue) throws(ManifestProblem) -> Totals {
         var fields = try ManifestFields(value, "totals")
         let totals = Totals(
             keyspaces: try fields.integer("keyspaces"), packs: try fields.integer("packs"),

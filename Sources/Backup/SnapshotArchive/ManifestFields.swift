@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// The fields of one JSON object, each to be taken once; what is left over is unknown to the
@@ -5,18 +6,18 @@ import Primitives
 struct ManifestFields {
     /// Where in the manifest, for messages.
     var place: String
-    private var fields: [JSONText.Field]
+    private var fields: [JSONObject.Member]
 
-    init(_ value: JSONText, _ place: String) throws(ManifestProblem) {
+    init(_ value: JSONValue, _ place: String) throws(ManifestProblem) {
         guard case .object(let fields) = value else {
             throw .malformed("\(place) is not an object")
         }
-        self.fields = fields
+        self.fields = fields.members
         self.place = place
     }
 
     /// Whatever other fields the manifest has.
-    static func formatAndVersion(_ text: JSONText) throws(ManifestProblem) -> (String, UInt64) {
+    static func formatAndVersion(_ text: JSONValue) throws(ManifestProblem) -> (String, UInt64) {
         var fields = try ManifestFields(text, "manifest")
         return (try fields.string("format"), try fields.integer("formatVersion"))
     }
@@ -24,7 +25,7 @@ struct ManifestFields {
     /// Of a field that need not be there.
     func has(_ name: String) -> Bool { fields.contains { $0.name == name } }
 
-    mutating func value(_ name: String) throws(ManifestProblem) -> JSONText {
+    mutating func value(_ name: String) throws(ManifestProblem) -> JSONValue {
         guard let found = fields.firstIndex(where: { $0.name == name }) else {
             throw .malformed("\(place): \(name) is missing")
         }
@@ -38,7 +39,7 @@ struct ManifestFields {
         return value
     }
 
-    mutating func array(_ name: String) throws(ManifestProblem) -> [JSONText] {
+    mutating func array(_ name: String) throws(ManifestProblem) -> [JSONValue] {
         guard case .array(let value) = try value(name) else {
             throw .malformed("\(place): \(name) is not an array")
         }
@@ -48,8 +49,10 @@ struct ManifestFields {
     mutating func integer(
         _ name: String, min: UInt64 = 0, max: UInt64 = .max
     ) throws(ManifestProblem) -> UInt64 {
-        guard case .integer(let value) = try value(name) else {
-            throw .malformed("\(place): \(name) is not an integer")
+        guard case .number(let text) = try value(name), !text.hasPrefix("-"),
+            let value = UInt64(text)
+        else {
+            throw .malformed("\(place): \(name) is not an unsigned integer of 64 bits")
         }
         guard value >= min, value <= max else {
             throw .malformed("\(place): \(name) is \(value), not within \(min) to \(max)")

@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// `manifest.json` as it is on disk, with its SHA-256 and what `manifest.sha256` says of it.
@@ -6,8 +7,6 @@ struct ManifestFile {
     var digest: SHA256Digest
     /// True if the file on disk has a byte order mark or CRLF line ends, which `bytes` does not.
     private(set) var wasConverted = false
-
-    private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
 
     /// - Throws: `noManifest` when there is none.
     init(in directory: ArchiveDirectory) throws(ArchiveError) {
@@ -27,11 +26,10 @@ struct ManifestFile {
 
     private static func withoutTextConversion(_ bytes: Bytes) -> Bytes {
         let (carriageReturn, lineFeed) = (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
-        let hasMark = bytes.starts(with: byteOrderMark)
-        guard hasMark || bytes.contains(carriageReturn) else { return bytes }
+
         var original = Bytes()
         original.reserveCapacity(bytes.count)
-        for byte in bytes.dropFirst(hasMark ? byteOrderMark.count : 0) {
+        for byte in bytes.withoutByteOrderMark {
             if byte == lineFeed, original.last == carriageReturn { original.removeLast() }
             original.append(byte)
         }

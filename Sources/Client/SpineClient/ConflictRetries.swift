@@ -1,3 +1,5 @@
+import Primitives
+
 /// Paces the runs of a transaction that conflicts with other writers.
 struct ConflictRetries {
     private let deadline: ContinuousClock.Instant
@@ -10,8 +12,8 @@ struct ConflictRetries {
     /// - Throws: `unavailable` once the timeout has passed, or `CancellationError`.
     mutating func backOff() async throws {
         conflicts += 1
-        let longest = min(200.0, Double(1 << min(conflicts, 8)))
-        try await Task.sleep(for: .milliseconds(Double.random(in: 0...longest)))
+        let backoff = Backoff(from: .milliseconds(2), to: .milliseconds(200))
+        try await Task.sleep(for: backoff.pause(afterFailures: conflicts) * .random(in: 0...1.0))
         guard ContinuousClock.now < deadline else {
             throw SpineError(
                 code: .unavailable,

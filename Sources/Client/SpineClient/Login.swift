@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import NIOPosix
 import RPC
@@ -41,8 +42,7 @@ final class Login: Sendable {
             return try await call()
         } catch {
             guard
-                [EtcdError.invalidAuthToken.message, EtcdError.userEmpty.message].contains(
-                    error.status.message)
+                [.invalidToken, .userMissing].contains(error.status.cause)
             else { throw error }
         }
         // Of the calls that were refused together, only the first logs in.
@@ -78,7 +78,7 @@ final class Login: Sendable {
                 ByteBuffer(bytes: try request.serializedBytes() as [UInt8]), timeout: timeout)
             next = .done(token: try Etcdserverpb_AuthenticateResponse(answer: response).token)
         } catch let error as RPCClientError
-            where error.status.message == EtcdError.authNotEnabled.message
+            where error.status.cause == .authenticationOff
         {
             next = .done(token: nil)
         } catch let error as RPCClientError {

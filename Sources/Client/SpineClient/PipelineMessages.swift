@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import RPC
 import SwiftProtobuf
@@ -74,7 +75,9 @@ enum PipelineMessages {
                 serializedBytes: Array(bytes.readableBytesView)),
             let code = RPCStatusCode(rawValue: Int(error.code)), code != .ok
         else { return RPCStatus(.unknown, "the server returned an unknown error code") }
-        return RPCStatus(code, error.message, detail: error.detail.isEmpty ? nil : error.detail)
+        return RPCStatus(
+            code, error.message, detail: error.detail.isEmpty ? nil : error.detail,
+            cause: ErrorCause(received: error.cause, message: error.message))
     }
 
     private static func varintBytes(_ value: UInt64) -> Int {

@@ -1,3 +1,4 @@
+import Primitives
 import struct Foundation.Data
 import SwiftProtobuf
 import WireProtocol
@@ -36,7 +37,9 @@ extension SpineClient {
     /// Logs in with the client's credentials.
     package func token() async throws(SpineError) -> String {
         guard let credentials else {
-            throw SpineError(code: .invalidArgument, message: EtcdError.userEmpty.message)
+            var error = SpineError(code: .invalidArgument, message: EtcdError.userEmpty.message)
+            error.cause = .userMissing
+            throw error
         }
         return try await token(for: credentials)
     }
@@ -48,7 +51,7 @@ extension SpineClient {
         do {
             return try await token(for: credentials)
         } catch {
-            guard error.message == EtcdError.authNotEnabled.message else { throw error }
+            guard error.cause == .authenticationOff else { throw error }
             return nil
         }
     }

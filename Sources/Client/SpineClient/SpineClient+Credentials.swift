@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 
 extension SpineClient {
@@ -89,20 +90,9 @@ extension SpineClient {
             func refusal(_ reason: String) -> SpineError {
                 SpineError(code: .invalidArgument, message: "\(path) \(reason)")
             }
-            guard let file = fopen(path, "rbe") else {
-                throw refusal("cannot be read: \(String(cString: strerror(errno)))")
-            }
-            defer { fclose(file) }
-            var bytes = [UInt8](repeating: 0, count: bytesMax + 1)
-            let count = fread(&bytes, 1, bytes.count, file)
-            guard ferror(file) == 0 else {
-                throw refusal("cannot be read: \(String(cString: strerror(errno)))")
-            }
-            guard count <= bytesMax else {
-                throw refusal("is larger than \(bytesMax) bytes")
-            }
-            guard let text = text(of: Array(bytes[..<count])) else {
-                throw refusal("is neither UTF-8 nor UTF-16")
+            let text: String
+            do { text = try TextFile.read(path, bytesMax: bytesMax) } catch {
+                throw SpineError(code: .invalidArgument, message: "\(error)")
             }
             let lines = text.split(whereSeparator: \.isNewline).filter {
                 !$0.allSatisfy { $0.isWhitespace || $0 == "\u{1A}" }
@@ -111,18 +101,5 @@ extension SpineClient {
             return lines[0].trimmingCharacters(in: .whitespaces)
         }
 
-        private static func text(of bytes: [UInt8]) -> String? {
-            let isBigEndian = bytes.starts(with: [0xFE, 0xFF])
-            guard isBigEndian || bytes.starts(with: [0xFF, 0xFE]) else {
-                let hasMark = bytes.starts(with: [0xEF, 0xBB, 0xBF])
-                return bytes.contains(0)
-                    ? nil : String(validating: bytes.dropFirst(hasMark ? 3 : 0), as: UTF8.self)
-            }
-            let high = isBigEndian ? 0 : 1
-            let units = stride(from: 2, to: bytes.count - 1, by: 2).map {
-                UInt16(bytes[$0 + high]) << 8 | UInt16(bytes[$0 + 1 - high])
-            }
-            return String(validating: units, as: UTF16.self)
-        }
     }
 }

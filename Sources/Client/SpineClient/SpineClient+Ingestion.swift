@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import RPC
 import WireProtocol
@@ -35,5 +36,5 @@ extension SpineClient {
 
 extension SpineError {
     /// The user's rate limit has refused the request. A restore brings the backup's default limits with it.
-    var isOverLimit: Bool { grpcStatus == 8 && message.hasPrefix(EtcdError.notAppliedText) }
+    var isOverLimit: Bool { grpcStatus == 8 && (cause == .notApplied || cause == .userLimit) }
 }

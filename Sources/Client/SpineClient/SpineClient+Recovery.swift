@@ -90,8 +90,7 @@ extension SpineClient {
             }
             // A node that lost its leader says so, or lets the linearizable read time out.
             mayRecover =
-                mayRecover || SpineError.passes(failure.message)
-                || failure.message == EtcdError.timedOut.message
+                mayRecover || failure.cause?.isPassing == true || failure.cause == .timedOut
             untried -= 1
             if untried > 0 { continue }
             guard mayRecover, ContinuousClock.now < deadline else { throw failure }

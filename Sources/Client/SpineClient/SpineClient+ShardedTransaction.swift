@@ -1,3 +1,4 @@
+import Primitives
 import RecordModel
 import WireProtocol
 
@@ -8,7 +9,7 @@ extension SpineClient {
         -> TransactionResult
     {
         do { return try await self.transaction(transaction) } catch {
-            guard error.code == .refused, error.message.contains(EtcdError.acrossShardsText) else {
+            guard error.code == .refused, error.cause == .acrossShards else {
                 throw error
             }
         }

@@ -1,3 +1,4 @@
+import Primitives
 import Foundation
 import Logging
 import WireProtocol
@@ -167,7 +168,7 @@ extension SpineClient {
             // Shards have no common revision for later pages, but one response shows one moment.
             if page.more, page.revision == 0, entries.isEmpty {
                 do throws(SpineError) { page = try await get(rest) } catch {
-                    guard error.message.contains(EtcdError.answerTooLargeText) else { throw error }
+                    guard error.cause == .responseTooLarge else { throw error }
                     Logger(label: "spine.client").warning(
                         "the entries of several shards exceed one response, so their pages may show different moments",
                         metadata: ["keyspace": "\(keyspace)"])

@@ -1,3 +1,4 @@
+import Primitives
 import struct Foundation.Data
 import RPC
 import WireProtocol
@@ -75,7 +76,7 @@ extension SpineClient {
                     firstWithin: .seconds(1))
                 return nil
             } catch {
-                guard error.status.message == EtcdError.noLeader.message else { continue }
+                guard error.status.cause == .noLeader else { continue }
                 refusal = SpineError(error, endpoint: endpoints[index], .harmless)
             }
         }
@@ -140,12 +141,14 @@ public struct SpineWatch: AsyncSequence, Sendable {
                     grpcStatus: RPCStatusCode.outOfRange.rawValue)
             }
             let reason = response.cancelReason
-            let isPassing = reason.isEmpty || reason == "etcdserver: no leader"
+            let cause = ErrorCause(received: nil, message: reason)
+            let isPassing = reason.isEmpty || cause == .noLeader
             var error = SpineError(
                 code: isPassing ? .unavailable : .refused,
                 message: reason.isEmpty ? "the server has ended the watch" : reason)
+            error.cause = cause
             // etcd's WatchResponse has no field for a detail, but a watch needs only one right.
-            if reason.hasSuffix(EtcdError.permissionDenied.message) {
+            if cause == .permissionDenied {
                 error.detail = "the user needs read permission on the watched keys"
             }
             return error

@@ -1,3 +1,4 @@
+import Primitives
 import Logging
 import NIOCore
 import NIOPosix
@@ -305,8 +306,7 @@ public final class SpineClient: Sendable {
         var refusedAfter: Duration?
         while true {
             if offset > 0, offset % connections.count == 0 {
-                let pause = Duration.milliseconds(
-                    min(500, 25 << min(offset / connections.count, 6)))
+                let pause = Self.backoff.pause(afterFailures: offset / connections.count)
                 // A write that gets no answer in time ends as one that may have been made, though it was refused all
                 // along: there must be time for another answer behind the pause, be it far slower than those before.
                 let before =
@@ -342,7 +342,8 @@ public final class SpineClient: Sendable {
                     nearest.withLock { $0.answered() }
                 }
                 guard mayAskNext else { throw error }
-                if SpineError.passes(error.message) || settings.waitsAtLimits && error.isAtUserLimit
+                if error.cause?.isPassing == true
+                    || settings.waitsAtLimits && error.cause == .userLimit
                 {
                     refusedAfter = max(refusedAfter ?? .zero, .now - asked)
                 }
@@ -390,7 +391,7 @@ public final class SpineClient: Sendable {
         } catch {
             let failure = SpineError(error, endpoint: connection.endpoint, question.repetition)
             // The call is refused, too, in the words that etcd has for it.
-            if failure.code == .refused, failure.message != EtcdError.authFailed.message {
+            if failure.code == .refused, failure.cause != .authenticationFailed {
                 return nil
             }
             throw failure
@@ -474,6 +475,9 @@ public final class SpineClient: Sendable {
         }
     }
 
+    /// Between two rounds of all endpoints.
+    package static let backoff = Backoff(from: .milliseconds(50), to: .milliseconds(500))
+
     var timeout: Duration { settings.timeout }
     var credentials: Credentials? { settings.credentials }
 
@@ -511,39 +515,20 @@ extension SwiftProtobuf.Message {
 }
 
 extension SpineError {
-    /// Messages with which a server says that it has certainly not done what was asked.
-    private static let certainlyNotDone: Set<String> = [
-        "etcdserver: no leader", "etcdserver: too many requests", EtcdError.closed.message,
-    ]
-
-    /// Whether it may be otherwise soon.
-    static func passes(_ message: String) -> Bool { certainlyNotDone.contains(message) }
-
-    fileprivate var isAtUserLimit: Bool {
-        message.hasPrefix(EtcdError.notAppliedText)
-            && ["requests per second", "bytes in flight"].contains {
-                message.hasSuffix("\($0) on this member")
-            }
-    }
-
-    static func isCertainlyNotDone(_ message: String) -> Bool {
-        certainlyNotDone.contains(message) || message.hasPrefix(EtcdError.notAppliedText)
-            || message == EtcdError.untrusted.message
-    }
 
     init(_ error: RPCClientError, endpoint: Endpoint, _ repetition: SpineClient.Repetition) {
         let status = error.status
         let code: Code
         switch status.code {
-        case .resourceExhausted where status.message.hasPrefix(EtcdError.answerTooLargeText):
+        case .resourceExhausted where status.cause == .responseTooLarge:
             code = .refused
         // Not done, and not to be done before somebody has made room.
-        case .resourceExhausted where status.message == EtcdError.noSpace.message: code = .refused
+        case .resourceExhausted where status.cause == .noSpace: code = .refused
         // A change of members that the cluster could not bear.
-        case .unavailable where status.message == "etcdserver: unhealthy cluster": code = .refused
+        case .unavailable where status.cause == .unhealthyCluster: code = .refused
         case .unavailable, .deadlineExceeded, .cancelled, .unknown, .internalError, .dataLoss,
             .aborted, .resourceExhausted:
-            let isCertain = !error.wasSent || Self.isCertainlyNotDone(status.message)
+            let isCertain = !error.wasSent || status.cause?.isCertainlyNotDone == true
             code = isCertain || repetition == .harmless ? .unavailable : .outcomeUnknown
         case .ok, .invalidArgument, .notFound, .alreadyExists, .permissionDenied,
             .failedPrecondition, .outOfRange, .unimplemented, .unauthenticated:
@@ -554,6 +539,6 @@ extension SpineError {
             code: code,
             message: code == .outcomeUnknown ? "outcome unknown: \(text)" : text,
             grpcStatus: status.code.rawValue, endpoint: endpoint.description)
-        detail = status.detail
+        (detail, cause) = (status.detail, code == .outcomeUnknown ? nil : status.cause)
     }
 }

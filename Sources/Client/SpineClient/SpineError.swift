@@ -1,3 +1,5 @@
+import Primitives
+
 /// Why a call failed, and what may be done about it.
 public struct SpineError: Error, Sendable, CustomStringConvertible {
     public enum Code: Sendable, Hashable {
@@ -30,6 +32,8 @@ public struct SpineError: Error, Sendable, CustomStringConvertible {
     public var grpcStatus: Int?
     /// The endpoint that was asked last.
     public var endpoint: String?
+    /// What callers compare, in place of `message`.
+    package var cause: ErrorCause?
 
     public init(
         code: Code, message: String, grpcStatus: Int? = nil, endpoint: String? = nil
@@ -38,6 +42,12 @@ public struct SpineError: Error, Sendable, CustomStringConvertible {
         self.message = message
         self.grpcStatus = grpcStatus
         self.endpoint = endpoint
+    }
+
+    /// What `approval sign` takes. It is sent once, at the end of the message, because two copies could exceed the
+    /// 8 KiB of trailers that gRPC's clients accept.
+    package var approvalRequest: String? {
+        cause == .approvalRequired ? message.split(separator: " ").last.map(String.init) : nil
     }
 
     public var description: String {

@@ -1,3 +1,4 @@
+import Primitives
 import struct Foundation.Data
 import WireProtocol
 
@@ -158,7 +159,8 @@ public actor SpineSession {
         until deadline: ContinuousClock.Instant, _ attempts: inout WriteAttempts
     ) async throws(SpineError) -> Claim {
         // Room comes when another write ends, which needs this actor meanwhile.
-        var wait = Duration.milliseconds(1)
+        let backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
+        var waits: Int = 0
         while true {
             if isClosed { throw Self.closed }
             if deadline <= .now { throw attempts.givenUp("no response before the timeout") }
@@ -175,8 +177,9 @@ public actor SpineSession {
                 self.seat = seat
                 return claim
             }
-            try await pause(until: deadline, atLeast: wait, &attempts)
-            wait = min(wait * 2, .milliseconds(100))
+            waits += 1
+            try await pause(
+                until: deadline, atLeast: backoff.pause(afterFailures: waits), &attempts)
         }
     }
 

@@ -1,3 +1,4 @@
+import Primitives
 import struct Foundation.Data
 import SwiftProtobuf
 import WireProtocol
@@ -150,5 +151,5 @@ extension SpineClient {
 
 extension SpineError {
     /// The snapshot has expired or been closed, or a revert or restore has ended it. Open another, and repeat its reads.
-    public var isSnapshotEnded: Bool { message.hasPrefix(EtcdError.snapshotEndedText) }
+    public var isSnapshotEnded: Bool { cause == .snapshotEnded }
 }

@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import RPC
 import SwiftProtobuf
@@ -52,22 +53,22 @@ struct WriteAttempts {
             return .tryAgain
         }
         switch status.code {
-        case .aborted where status.message.hasPrefix(EtcdError.outcomeUnknownText):
+        case .aborted where status.cause == .outcomeUnknown:
             return mayBeApplied ? .failed(unknown(failure)) : .sessionEnded
         case .invalidArgument, .failedPrecondition, .permissionDenied, .unauthenticated, .notFound,
             .alreadyExists,
             .outOfRange:
             // Limits may differ between nodes: another may have applied what this one refuses.
             return .failed(mayBeApplied ? unknown(failure) : refusal(status, endpoint))
-        case .resourceExhausted where !SpineError.isCertainlyNotDone(status.message):
+        case .resourceExhausted where status.cause?.isCertainlyNotDone != true:
             // A limit that another attempt will not find higher, such as that on a message.
             return .failed(mayBeApplied ? unknown(failure) : refusal(status, endpoint))
-        case .dataLoss where status.message == EtcdError.corrupt.message:
+        case .dataLoss where status.cause == .corrupt:
             return .failed(mayBeApplied ? unknown(failure) : refusal(status, endpoint))
         case .unimplemented, .resourceExhausted: break
         case .ok, .cancelled, .unknown, .deadlineExceeded, .aborted, .internalError, .unavailable,
             .dataLoss:
-            if writes > 0, !SpineError.isCertainlyNotDone(status.message) { mayBeApplied = true }
+            if writes > 0, status.cause?.isCertainlyNotDone != true { mayBeApplied = true }
         }
         lastError = failure
         return .tryAgain
@@ -77,7 +78,7 @@ struct WriteAttempts {
         var error = SpineError(
             code: .refused, message: status.message.isEmpty ? "\(status.code)" : status.message,
             grpcStatus: status.code.rawValue, endpoint: endpoint.description)
-        error.detail = status.detail
+        (error.detail, error.cause) = (status.detail, status.cause)
         return error
     }
 
@@ -89,15 +90,16 @@ struct WriteAttempts {
 
     /// None until all endpoints were asked; then longer each time, up to half a second.
     func pause(endpoints: Int) -> Duration {
-        let rounds = count / max(1, endpoints)
-        return rounds == 0 ? .zero : .milliseconds(min(500, 25 << min(rounds, 6)))
+        SpineClient.backoff.pause(afterFailures: count / max(1, endpoints))
     }
 
     func givenUp(_ why: String) -> SpineError {
         let detail = lastError.map { ": \($0.message)" } ?? ""
-        return SpineError(
+        var error = SpineError(
             code: mayBeApplied ? .outcomeUnknown : .unavailable,
             message: (mayBeApplied ? "outcome unknown: " : "") + why + detail,
             grpcStatus: lastError?.grpcStatus, endpoint: lastError?.endpoint)
+        error.cause = mayBeApplied ? nil : lastError?.cause
+        return error
     }
 }

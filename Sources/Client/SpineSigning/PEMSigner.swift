@@ -1,3 +1,4 @@
+import TextFiles
 import Cryptography
 import Foundation
 import SpineFHIR
@@ -58,18 +59,8 @@ public struct PEMSigner: PrescriptionSigner {
     }
 
     private static func text(of path: String) throws(FHIRError) -> String {
-        let data: Data
-        do {
-            data =
-                try FileHandle(forReadingFrom: URL(filePath: path)).read(
-                    upToCount: fileBytesMax + 1) ?? Data()
-        } catch {
-            throw FHIRError(.invalidArgument, "cannot read \(path): \(error.localizedDescription)")
+        do { return try TextFile.read(path, bytesMax: fileBytesMax) } catch {
+            throw FHIRError(.invalidArgument, "\(error)")
         }
-        guard data.count <= fileBytesMax else {
-            throw FHIRError(.invalidArgument, "\(path) is larger than \(fileBytesMax) bytes")
-        }
-        // PEM is ASCII, so this removes a byte order mark and narrows UTF-16.
-        return String(decoding: data.filter { (1..<0x80).contains($0) }, as: UTF8.self)
     }
 }

@@ -65,6 +65,8 @@ package struct JSONParseError: Error, Equatable, Sendable, CustomStringConvertib
         let what: String =
             switch reason {
             case .unexpectedEnd: "expected \(expected.rawValue), but the text ends"
+            case .unexpectedByte(let byte) where offset < 4 && (byte == 0 || byte >= 0xFE):
+                "expected UTF-8 text, but found UTF-16 or binary data"
             case .unexpectedByte(let byte): "expected \(expected.rawValue)\(found(byte))"
             case .trailingBytes: "expected the end of the text after one value"
             case .invalidLiteral: "expected true, false, null or a string in double quotes"

@@ -27,6 +27,8 @@ extension JSONValue {
         return nil
     }
 
+    package static func integer(_ value: some BinaryInteger) -> JSONValue { .number(String(value)) }
+
     /// The member of an object; nil for what is no object.
     @inlinable package subscript(name: String) -> JSONValue? { object?[name] }
 

@@ -102,7 +102,8 @@ package struct PointPlanner<Part: Sendable>: Sendable {
         jobs[index].failures += upload.group.holders
         let extra = jobs[index].failures.count - jobs[index].group.candidates.count
         guard extra >= 0 else { return }
-        jobs[index].notBefore = now + min(retryDelay * (1 << min(extra, 12)), .seconds(3_600))
+        jobs[index].notBefore =
+            now + Backoff(from: retryDelay, to: .seconds(3_600)).pause(afterFailures: extra + 1)
     }
 
     /// Why a group that no holder could upload has failed last.

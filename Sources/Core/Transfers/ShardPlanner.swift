@@ -1,3 +1,4 @@
+import Primitives
 import RecordModel
 
 /// Decides the next step for one sharded keyspace from its shard map. It remembers only when to try again, so a new
@@ -14,17 +15,17 @@ package struct ShardPlanner: Sendable {
 
     private static let inspectionInterval: Duration = .seconds(2)
     /// After an aborted change, before a split by size. It doubles with each further abort.
-    private static let backOff: ClosedRange<Duration> = .seconds(60) ... .seconds(3_600)
+    private static let backoff = Backoff(from: .seconds(60), to: .seconds(3_600))
     /// After a split by size that could not begin.
     private static let refusalPause: Duration = .seconds(15)
 
     private var nextInspection = Duration.zero
     private var nextSplit: Duration
-    private var backOff = Self.backOff.lowerBound
+    private var aborts: Int = 0
 
     package init(_ map: ShardMap) {
         // An earlier leader may just have aborted a change.
-        nextSplit = map.failure.isEmpty ? .zero : Self.backOff.lowerBound
+        nextSplit = map.failure.isEmpty ? .zero : Self.backoff.pause(afterFailures: 1)
     }
 
     /// nil if nothing is due.
@@ -37,12 +38,8 @@ package struct ShardPlanner: Sendable {
 
     package mutating func transferEnded(isCommitted: Bool, at now: Duration) {
         nextInspection = now
-        if isCommitted {
-            backOff = Self.backOff.lowerBound
-        } else {
-            nextSplit = now + backOff
-            backOff = min(backOff * 2, Self.backOff.upperBound)
-        }
+        aborts = isCommitted ? 0 : aborts + 1
+        if !isCommitted { nextSplit = now + Self.backoff.pause(afterFailures: aborts) }
     }
 
     /// - Parameter isRefused: it ended with `ShardInspection.SplitStep.refuse`.

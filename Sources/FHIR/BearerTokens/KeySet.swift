@@ -33,7 +33,7 @@ struct KeySet: Sendable {
         let json: JSONValue
         do {
             json = try JSONParser.parse(
-                bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0))
+                bytes.withoutByteOrderMark)
         } catch {
             throw BearerError(
                 #"it is not JSON (\#(error)); expected a JSON Web Key Set, {"keys": [...]}"#

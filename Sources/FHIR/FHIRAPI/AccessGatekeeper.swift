@@ -323,7 +323,7 @@ extension FHIRDenial {
             self.init(.unauthenticated, "Send an access token as Authorization: Bearer TOKEN")
         case .invalidToken: self.init(.unauthenticated, "The token is invalid or has expired")
         case .permissionDenied(let right): self.init(.forbidden, "Permission denied: \(right)")
-        case .throttled(let limit): self.init(.throttled(retryAfterSeconds: 1), limit)
+        case .throttled(let limit, _): self.init(.throttled(retryAfterSeconds: 1), limit)
         case .approvalRequired, .secretKeys: self.init(.forbidden, EtcdError(denial).message)
         case .auditUnavailable: self.init(.unavailable, "The audit log cannot be written")
         case .policyUnconfirmed:

@@ -1,3 +1,4 @@
+import Primitives
 import AccessModel
 import FHIRCore
 import FHIRSearch
@@ -203,10 +204,10 @@ package struct Database: Sendable {
         }
         let retries = retries ?? limits.conflictRetriesMax
         for number in 0...retries {
-            let pauseMax = min(200, (1 << min(number - 1, 8)) - 1)
-            if pauseMax > 0 {
-                try? await Task.sleep(for: .milliseconds(Int.random(in: 0...pauseMax)))
-            }
+            // The first retry follows at once.
+            let pause: Duration = Backoff(from: .milliseconds(1), to: .milliseconds(200)).pause(
+                afterFailures: number - 1)
+            if pause > .zero { try? await Task.sleep(for: pause * .random(in: 0...1.0)) }
             do {
                 if let value = try await rechecking(attempt) { return value }
             } catch {

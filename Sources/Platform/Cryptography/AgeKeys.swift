@@ -47,7 +47,7 @@ package struct AgeIdentity: Sendable, CustomStringConvertible {
     /// The identities in a file that `age-keygen` wrote.
     package static func parse(file: Bytes) throws(KeyError) -> [AgeIdentity] {
         var identities: [AgeIdentity] = []
-        for (number, line) in KeyText.lines(file) {
+        for (number, line) in try KeyText.lines(file) {
             if line.hasPrefix("age-encryption.org/") || line.hasPrefix("-----BEGIN AGE") {
                 throw KeyError("it is encrypted; decrypt it first, as in --identity <(age -d FILE)")
             }

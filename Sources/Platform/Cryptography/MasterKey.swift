@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 import Primitives
 
@@ -52,7 +53,12 @@ package struct MasterKey: Sendable, CustomStringConvertible, CustomReflectable {
         {
             return head
         }
-        let lines = KeyText.lines(file).map(\.text)
+        let form: String =
+            "a key is 32 bytes: raw, as 64 hexadecimal digits or in base64 (openssl rand -hex 32)"
+        if let fault = TextFile.fault(in: file) {
+            throw KeyError("has \(file.count) bytes, and \(fault); \(form)")
+        }
+        let lines = try KeyText.lines(file).map(\.text)
         let decoded = decode(lines.joined())
         if let decoded, decoded.count == keyBytes { return decoded }
         let found =
@@ -63,9 +69,7 @@ package struct MasterKey: Sendable, CustomStringConvertible, CustomReflectable {
             } else {
                 "has \(file.count) bytes that are neither hexadecimal nor base64"
             }
-        throw KeyError(
-            "\(found); a key is 32 bytes: raw, as 64 hexadecimal digits or in base64 "
-                + "(openssl rand -hex 32)")
+        throw KeyError("\(found); \(form)")
     }
 
     private static func decode(_ text: String) -> Bytes? {

@@ -1,3 +1,4 @@
+import TextFiles
 import COpenSSL
 import Primitives
 
@@ -17,11 +18,11 @@ enum PEM {
         }
     }
 
-    /// The DER of every block with this label, or the file itself if it is DER. Accepts what `KeyText.decoded` does.
+    /// The DER of every block with this label, or the file itself if it is DER.
     static func objects(_ label: String, in file: Bytes) throws(KeyError) -> [Bytes] {
         // A SEQUENCE with a length of several bytes, which no text starts with.
         if file.count > 1, file[0] == 0x30, 0x81...0x84 ~= file[1] { return [file] }
-        let parts = Bytes(KeyText.decoded(file).utf8).split(separator: UInt8(ascii: "-"))
+        let parts = file.split(separator: UInt8(ascii: "-"))
         var objects: [Bytes] = []
         for index in parts.indices where parts[index].elementsEqual("BEGIN \(label)".utf8) {
             guard index + 2 < parts.count, parts[index + 2].elementsEqual("END \(label)".utf8),
@@ -30,7 +31,10 @@ enum PEM {
             else { throw KeyError("\(label) \(objects.count + 1) is cut short or not base64") }
             objects.append(der)
         }
-        guard !objects.isEmpty else { throw KeyError("it has no \(label) in PEM or DER") }
+        guard !objects.isEmpty else {
+            let fault: String = TextFile.fault(in: file).map { ", and \($0)" } ?? ""
+            throw KeyError("it has no \(label) in PEM or DER\(fault)")
+        }
         return objects
     }
 

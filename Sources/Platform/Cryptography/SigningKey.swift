@@ -21,14 +21,14 @@ package struct Signer: Hashable, Sendable, CustomStringConvertible {
 
     /// The keys in a file: one per line, or one in PEM as `openssl pkey -pubout` writes it.
     package static func parse(file: Bytes) throws(KeyError) -> [Signer] {
-        if let der = KeyText.pem("PUBLIC KEY", in: file) {
+        if let der = try KeyText.pem("PUBLIC KEY", in: file) {
             guard der.count == derPrefix.count + 32, der.starts(with: derPrefix) else {
                 throw KeyError("its public key is not an Ed25519 key")
             }
             return [Signer(bytes: Bytes(der.suffix(32)))]
         }
         var signers: [Signer] = []
-        for (number, line) in KeyText.lines(file) {
+        for (number, line) in try KeyText.lines(file) {
             guard let signer = Signer(parsing: line) else {
                 throw KeyError("line \(number) is not a public key (ed25519: and 64 hex digits)")
             }
@@ -70,7 +70,7 @@ package struct SigningKey: Sendable, CustomStringConvertible {
     }
 
     package static func parse(file: Bytes) throws(KeyError) -> SigningKey {
-        guard let der = KeyText.pem("PRIVATE KEY", in: file), der.count == derPrefix.count + 32,
+        guard let der = try KeyText.pem("PRIVATE KEY", in: file), der.count == derPrefix.count + 32,
             der.starts(with: derPrefix), let key = try? SigningKey(seed: Bytes(der.suffix(32)))
         else {
             throw KeyError(

@@ -1,3 +1,5 @@
+import Primitives
+
 /// How long an outgoing request is repeated.
 package struct RetryPolicy: Sendable {
     package enum Failure: Sendable {
@@ -19,7 +21,7 @@ package struct RetryPolicy: Sendable {
 
     /// By default every failure gets these, with pauses of up to 3.1 seconds in total.
     package static let attemptsMin = 6
-    private static let pauseMax: Duration = .seconds(5)
+    private static let backoff = Backoff(from: .milliseconds(100), to: .seconds(5))
     /// Every policy has time for a `Retry-After` of this length.
     private static let requestedWaitMin: Duration = .seconds(2)
 
@@ -38,7 +40,7 @@ package struct RetryPolicy: Sendable {
         guard attempts < attemptsMin || failure == .outage && elapsed < outageMax else {
             return nil
         }
-        return min(.milliseconds(50 << min(attempts, 10)), Self.pauseMax)
+        return Self.backoff.pause(afterFailures: attempts)
     }
 
     /// Whether there is time for the wait that a service asks for.

@@ -1,3 +1,5 @@
+import Primitives
+
 /// The seventeen status codes of gRPC (grpc.io, "Status codes and their use in gRPC").
 package enum RPCStatusCode: Int, Sendable, CaseIterable {
     case ok = 0
@@ -26,13 +28,19 @@ package struct RPCStatus: Error, Hashable, Sendable, CustomStringConvertible {
     package var message: String
     /// Explains a message that clients compare exactly. It travels in its own trailer, encoded like the message.
     package var detail: String?
+    package var cause: ErrorCause?
 
     static let detailTrailer = "spine-error-detail"
+    static let causeTrailer = "spine-error-cause"
 
-    package init(_ code: RPCStatusCode, _ message: String = "", detail: String? = nil) {
+    package init(
+        _ code: RPCStatusCode, _ message: String = "", detail: String? = nil,
+        cause: ErrorCause? = nil
+    ) {
         self.code = code
         self.message = message
         self.detail = detail
+        self.cause = cause
     }
 
     package static let ok = RPCStatus(.ok)

@@ -18,13 +18,8 @@ package struct CertificateFiles: Hashable, Sendable {
     func load() throws(TransportSecurityError) -> LoadedCertificate {
         let stamps = [FileStamp(of: certificate), FileStamp(of: key)]
         let chain = try Self.certificates(in: certificate)
-        let keyText = PEMFile.normalized(try PEMFile.read(key))
-        let privateKey: NIOSSLPrivateKey
-        do {
-            privateKey = try NIOSSLPrivateKey(bytes: keyText, format: .pem)
-        } catch {
-            throw TransportSecurityError(
-                "\(key) holds no private key in PEM: \(ErrorText.describe(error))")
+        let privateKey = try PEMFile.read(key, holding: "private key") {
+            try NIOSSLPrivateKey(bytes: $0, format: .pem)
         }
         let loaded = LoadedCertificate(chain: chain, key: privateKey, stamps: stamps)
         // Handshakes would fail one by one otherwise, and say nothing of the reason.
@@ -47,14 +42,7 @@ package struct CertificateFiles: Hashable, Sendable {
 
     static func certificates(in file: String) throws(TransportSecurityError) -> [NIOSSLCertificate]
     {
-        let text = PEMFile.normalized(try PEMFile.read(file))
-        let found: [NIOSSLCertificate]
-        do {
-            found = try NIOSSLCertificate.fromPEMBytes(text)
-        } catch {
-            throw TransportSecurityError(
-                "\(file) holds no certificates in PEM: \(ErrorText.describe(error))")
-        }
+        let found = try PEMFile.read(file, holding: "certificates", NIOSSLCertificate.fromPEMBytes)
         guard !found.isEmpty else {
             throw TransportSecurityError("\(file) holds no certificate in PEM")
         }

@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 
 /// Reads certificate, key and revocation list files (RFC 7468).
@@ -7,30 +8,21 @@ enum PEMFile {
 
     /// Blocks.
     static func read(_ path: String) throws(TransportSecurityError) -> [UInt8] {
-        func failure() -> TransportSecurityError {
-            TransportSecurityError("cannot read \(path): \(String(cString: strerror(errno)))")
+        do { return try TextFile.bytes(of: path, bytesMax: bytesMax) } catch {
+            throw TransportSecurityError("\(error)")
         }
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { throw failure() }
-        defer { close(file) }
-        var bytes: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 16 << 10)
-        while bytes.count <= bytesMax {
-            let count = chunk.withUnsafeMutableBytes { Glibc.read(file, $0.baseAddress, $0.count) }
-            if count == 0 { return bytes }
-            if count > 0 {
-                bytes += chunk[..<count]
-            } else if errno != EINTR {
-                throw failure()
-            }
-        }
-        throw TransportSecurityError("\(path) is larger than \(bytesMax >> 20) MiB")
     }
 
-    /// The text with LF line ends and without byte order marks, which hide the block that follows
-    /// them from BoringSSL. A concatenated file may have one at the start of any line.
-    static func normalized(_ text: [UInt8]) -> [UInt8] {
-        lines(of: text).flatMap { $0 + [0x0A] } + [0x0A]
+    /// Parses the file's trimmed lines. They stay bytes, because the text between blocks may be in any encoding.
+    static func read<Value>(
+        _ path: String, holding content: String, _ parse: ([UInt8]) throws -> Value
+    ) throws(TransportSecurityError) -> Value {
+        let bytes: [UInt8] = try read(path)
+        do { return try parse(lines(of: bytes).flatMap { $0 + [0x0A] } + [0x0A]) } catch {
+            let cause: String =
+                TextFile.fault(in: bytes).map { "it \($0)" } ?? ErrorText.describe(error)
+            throw TransportSecurityError("\(path) holds no \(content) in PEM: \(cause)")
+        }
     }
 
     /// The decoded blocks with this label. Text between blocks is ignored.
@@ -62,8 +54,8 @@ enum PEMFile {
 
     private static func lines(of text: [UInt8]) -> [ArraySlice<UInt8>] {
         text.split { $0 == 0x0A || $0 == 0x0D }.map { whole in
-            var line = whole.starts(with: [0xEF, 0xBB, 0xBF]) ? whole.dropFirst(3) : whole
-            line = line.drop { $0 <= 0x20 }
+            // PEM is ASCII. Anything else before a block would hide it from BoringSSL.
+            var line = whole.drop { $0 <= 0x20 || $0 >= 0x80 }
             while let last = line.last, last <= 0x20 { line.removeLast() }
             return line
         }

@@ -1,3 +1,5 @@
+import TextFiles
+
 /// A file of certificate revocation lists, and the means to check their signatures. NIOSSL has no
 /// API for that, and this target must not link libcrypto, because `SpineClient` depends on it.
 package struct RevocationListFile: Sendable {
@@ -50,7 +52,10 @@ struct Revocations: Sendable {
         do throws(TransportSecurityError) {
             lists = try RevocationList.parse(file: bytes)
         } catch {
-            throw TransportSecurityError("cannot use the CRL in \(file.path): \(error)")
+            // A list in DER starts with a SEQUENCE.
+            let fault: TextError? = bytes.first == 0x30 ? nil : TextFile.fault(in: bytes)
+            let cause: String = fault.map { "it \($0)" } ?? "\(error)"
+            throw TransportSecurityError("cannot use the CRL in \(file.path): \(cause)")
         }
         self.file = file
         authorityFile = trusted.file

@@ -1,3 +1,4 @@
+import Primitives
 import RecordModel
 
 /// The error strings and gRPC codes of etcd's `rpctypes`: clients match on them. The code is
@@ -7,10 +8,12 @@ package struct EtcdError: Error, Hashable, Sendable {
     package var message: String
     /// Explains a message that clients compare exactly, and that can therefore say no more.
     package var detail: String?
+    package var cause: ErrorCause?
 
-    package init(_ code: Int, _ message: String) {
+    package init(_ code: Int, _ message: String, cause: ErrorCause? = nil) {
         self.code = code
         self.message = message
+        self.cause = cause
     }
 
     private static let invalidArgument = 3
@@ -42,58 +45,60 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static let leaseNotFound = EtcdError(
         notFound, "etcdserver: requested lease not found")
     package static let leaseExists = EtcdError(
-        failedPrecondition, "etcdserver: lease already exists")
+        failedPrecondition, "etcdserver: lease already exists", cause: .leaseExists)
     package static let leaseTTLTooLarge = EtcdError(
         outOfRange, "etcdserver: too large lease TTL")
     package static let authNotEnabled = EtcdError(
-        failedPrecondition, "etcdserver: authentication is not enabled")
+        failedPrecondition, "etcdserver: authentication is not enabled", cause: .authenticationOff)
     package static let notLeader = EtcdError(failedPrecondition, "etcdserver: not leader")
     package static let badTransferee = EtcdError(
         failedPrecondition, "etcdserver: bad leader transferee")
     package static let tooManyRequests = EtcdError(
-        resourceExhausted, "etcdserver: too many requests")
+        resourceExhausted, "etcdserver: too many requests", cause: .overloaded)
     package static let noSpace = EtcdError(
-        resourceExhausted, "etcdserver: mvcc: database space exceeded")
-    package static let corrupt = EtcdError(dataLoss, "etcdserver: corrupt cluster")
-    package static let noLeader = EtcdError(unavailable, "etcdserver: no leader")
+        resourceExhausted, "etcdserver: mvcc: database space exceeded", cause: .noSpace)
+    package static let corrupt = EtcdError(dataLoss, "etcdserver: corrupt cluster", cause: .corrupt)
+    package static let noLeader = EtcdError(unavailable, "etcdserver: no leader", cause: .noLeader)
     /// The outcome of a write is not known: it may be applied yet.
-    package static let timedOut = EtcdError(unavailable, "etcdserver: request timed out")
+    package static let timedOut = EtcdError(
+        unavailable, "etcdserver: request timed out", cause: .timedOut)
     package static let stopped = EtcdError(unavailable, "etcdserver: server stopped")
     /// Ends a stream of operations: those that were taken have been answered, and the others are as if they had
     /// never been sent.
-    package static let takesNoMore = EtcdError(
-        unavailable, "\(notAppliedText) this member is shutting down; retry at another member")
+    package static let takesNoMore = notApplied(
+        "this member is shutting down; retry at another member")
 
     /// Unavailable, so that clients ask another member.
     package static let untrusted = EtcdError(
         unavailable,
         "spine: this member's copy of the keyspace is damaged, or differs from the others', and is not "
-            + "read: ask another member")
+            + "read: ask another member", cause: .untrustedReplica)
 
     /// Unavailable, so that a client with endpoints in both clusters tries the other.
-    package static let closed = EtcdError(
-        unavailable,
-        "\(notAppliedText) the keyspace is closed here, as the source or the target of a mirror; see spinectl mirror status"
-    )
+    package static let closed = notApplied(
+        "the keyspace is closed here, as the source or the target of a mirror; see spinectl mirror status",
+        cause: .closed)
 
-    package static let locked = EtcdError(
-        unavailable,
-        "\(notAppliedText) a transaction across shards or partitions has locked these records; try again, and run spinectl doctor if this lasts"
+    package static let locked = notApplied(
+        "a transaction across shards or partitions has locked these records; try again, and run spinectl doctor if this lasts"
     )
 
     /// - Parameter what: the subject of the sentence.
     package static func acrossShards(_ what: String) -> EtcdError {
-        .precondition("\(what) \(acrossShardsText)")
+        EtcdError(
+            failedPrecondition,
+            "spine: \(what) would need a total order across the keyspace's shards",
+            cause: .acrossShards)
     }
-
-    package static let acrossShardsText = "would need a total order across the keyspace's shards"
 
     /// `keyspace` metadata that names none.
     package static func unknownKeyspace(_ name: String) -> EtcdError {
         let advice =
             KeyspaceID(nameOrShard: name)?.isShard == true
             ? "name a shard's keyspace instead" : "see spinectl keyspace list"
-        return EtcdError(invalidArgument, "spine: keyspace \(name) does not exist; \(advice)")
+        return EtcdError(
+            invalidArgument, "spine: keyspace \(name) does not exist; \(advice)",
+            cause: .keyspaceNotFound)
     }
 
     /// Bytes that are not the request's message: what grpc-go answers, up to the second colon.
@@ -126,11 +131,9 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static func answerTooLarge(limit: Int) -> EtcdError {
         EtcdError(
             resourceExhausted,
-            "\(answerTooLargeText) \(limit) bytes; set a limit and read in pages")
+            "spine: the answer takes more than \(limit) bytes; set a limit and read in pages",
+            cause: .responseTooLarge)
     }
-
-    /// What the message begins with. The code alone would tell a client to try again.
-    package static let answerTooLargeText = "spine: the answer takes more than"
 
     /// As etcd answers a request that it will not put into its log.
     package static func changeTooLarge(limit: Int) -> EtcdError {
@@ -152,20 +155,23 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static func outcomeUnknown(_ why: String) -> EtcdError {
         EtcdError(
             aborted,
-            "\(outcomeUnknownText) \(why). The request may have been applied, but cannot be "
-                + "applied later; read its keys before you retry")
+            "spine: OutcomeUnknown: \(why). The request may have been applied, but cannot be "
+                + "applied later; read its keys before you retry", cause: .outcomeUnknown)
     }
 
-    /// What the message begins with: others use the code, too.
-    package static let outcomeUnknownText = "spine: OutcomeUnknown:"
     /// What a message begins with where the same request may be sent again: later, or to another member.
     package static let notAppliedText = "spine: not applied:"
 
+    package static func notApplied(_ why: String, code: Int = 14, cause: ErrorCause = .notApplied)
+        -> EtcdError
+    {
+        EtcdError(code, "\(notAppliedText) \(why)", cause: cause)
+    }
+
     package static func changedOnItsWay(write place: Int) -> EtcdError {
-        EtcdError(
-            dataLoss,
-            "\(notAppliedText) write \(place) does not match its checksum: it was corrupted in "
-                + "transit, or the checksum is wrong. Send it again")
+        notApplied(
+            "write \(place) does not match its checksum: it was corrupted in "
+                + "transit, or the checksum is wrong. Send it again", code: dataLoss)
     }
 
     package static func sessionEnded(_ session: Int64) -> EtcdError {
@@ -177,8 +183,9 @@ package struct EtcdError: Error, Hashable, Sendable {
         EtcdError(unavailable, "spine: not yet applied in every keyspace: \(what)")
     }
 
-    package static let tooMuchNested = limit(
-        "not applied: the request has too many nested messages; split it into smaller requests")
+    package static let tooMuchNested = notApplied(
+        "the request has too many nested messages; split it into smaller requests",
+        code: resourceExhausted)
 
     /// Ends a stream, of which it says nothing else.
     package static let streamMessageTooMuch = EtcdError(
@@ -243,10 +250,10 @@ package struct EtcdError: Error, Hashable, Sendable {
                 "sequence \(sequence) of this session was used for another request: use a new "
                     + "sequence for each request, and repeat a request unchanged")
         case .sessionFull(let answers, let bytes):
-            self = .limit(
-                "not applied: the session is at its limit of \(answers) stored responses or "
+            self = .notApplied(
+                "the session is at its limit of \(answers) stored responses or "
                     + "\(bytes) bytes; raise answered_through to acknowledge the responses that you "
-                    + "have")
+                    + "have", code: Self.resourceExhausted)
         case .tooManySessions(let limit):
             self = .limit(
                 "the keyspace is at its limit of \(limit) sessions; share one session within a "

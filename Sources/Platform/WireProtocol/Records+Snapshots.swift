@@ -62,23 +62,24 @@ extension Spine_V1_ReadSnapshotRequest {
 
 extension EtcdError {
     /// Starts the message of every read at a snapshot that has ended.
-    package static let snapshotEndedText = "spine: the snapshot has ended:"
+    private static let snapshotEndedText = "spine: the snapshot has ended:"
 
     package static func snapshotExpired(_ snapshot: HeldSnapshot) -> EtcdError {
         EtcdError(
             11,
             "\(snapshotEndedText) it expired at \(UTCTime(microseconds: snapshot.expiry)); "
-                + "open a new one, and repeat its reads")
+                + "open a new one, and repeat its reads", cause: .snapshotEnded)
     }
 
     package static let snapshotReleased = EtcdError(
         11,
         "\(snapshotEndedText) it was closed, a revert has undone writes, or the keyspace was "
-            + "restored or replaced; open a new one, and repeat its reads")
+            + "restored or replaced; open a new one, and repeat its reads", cause: .snapshotEnded)
 
-    package static let tooManySnapshots = limit(
-        "not applied: the keyspace is at its limit of \(HeldSnapshot.holdsMax) snapshots and other "
-            + "holds; close one, or wait for one to expire (see spinectl retention hold list)")
+    package static let tooManySnapshots = notApplied(
+        "the keyspace is at its limit of \(HeldSnapshot.holdsMax) snapshots and other "
+            + "holds; close one, or wait for one to expire (see spinectl retention hold list)",
+        code: 8)
 
     package static let snapshotsNeedLevel = precondition(
         "a snapshot needs cluster level 5; see spinectl upgrade status")

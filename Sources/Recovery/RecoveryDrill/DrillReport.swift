@@ -1,3 +1,4 @@
+import JSON
 import BackupRepository
 import Cryptography
 import Primitives
@@ -104,7 +105,7 @@ package struct DrillReport: Codable, Sendable {
     package static func sha256(ofPage page: Bytes) throws(CryptoError) -> String {
         Hex.encode(
             try Crypto.sha256(
-                page.dropFirst(page.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0).filter { $0 != 0x0D })
+                page.withoutByteOrderMark.filter { $0 != 0x0D })
         )
     }
 }

@@ -144,9 +144,8 @@ package struct AuthService: PolicyService {
     // MARK: Reads
 
     /// Its copy of the policy may be old, and other members have a quorum.
-    private static let hung = EtcdError(
-        14,
-        "\(EtcdError.notAppliedText) this member's disk does not respond; log in at another member")
+    private static let hung = EtcdError.notApplied(
+        "this member's disk does not respond; log in at another member")
 
     /// Without a quorum, this member's copy: an operator must be able to log in and look.
     private func snapshot() async throws -> PolicySnapshot {

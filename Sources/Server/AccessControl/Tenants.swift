@@ -62,7 +62,7 @@ final class Tenants: Sendable {
             return nil
         }
         if let exceeded {
-            throw .throttled("\(name) is at its limit of \(exceeded) on this member")
+            throw .throttled("\(name) is at its limit of \(exceeded) on this member", isBrief: true)
         }
         return bytes > 0 ? Reservation(self, name, bytes: bytes) : nil
     }

@@ -6,8 +6,8 @@ package enum AccessDenial: Error, Hashable, Sendable {
     case permissionDenied(MissingRight)
     /// The range includes the `system` keyspace's secrets or audit log, which no role may read as keys.
     case secretKeys
-    /// The text names the limit.
-    case throttled(String)
+    /// The text names the limit. A brief one is on requests per second, or on bytes in flight.
+    case throttled(String, isBrief: Bool = false)
     /// The two-person rule applies. The text is the `ApprovalRequest` to be signed.
     case approvalRequired(String)
     /// The request must be audited, and the log cannot be written.

@@ -365,7 +365,8 @@ extension Spine_V1_PipelineResult.OneOf_Result {
                 $0 + 16 + $1.name.count + $1.value.count
             }
         case .write(let answer): 64 + 32 * answer.results.count
-        case .error(let error): 20 + error.message.utf8.count + error.detail.utf8.count
+        case .error(let error):
+            20 + error.message.utf8.count + error.detail.utf8.count + error.cause.utf8.count
         }
     }
 }
@@ -376,6 +377,7 @@ extension EtcdError {
         wire.code = Int32(code)
         wire.message = message
         wire.detail = detail ?? ""
+        wire.cause = cause?.rawValue ?? ""
         return .error(wire)
     }
 }
@@ -398,9 +400,9 @@ private struct SortedOperations {
             bytes += ticket.bytes
             do throws(EtcdError) {
                 guard place < RecordLimits.operationsMax else {
-                    throw .limit(
-                        "not applied: a message may have at most \(RecordLimits.operationsMax) "
-                            + "operations; send the rest in another message")
+                    throw .notApplied(
+                        "a message may have at most \(RecordLimits.operationsMax) "
+                            + "operations; send the rest in another message", code: 8)
                 }
                 switch operation.operation {
                 case .get(let wire): try add(wire, ticket, service.store, context)

@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import RPC
 import WireProtocol

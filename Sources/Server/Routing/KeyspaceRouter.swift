@@ -42,8 +42,8 @@ package struct KeyspaceRouter: Sendable {
     }
 
     /// The response of a member that was sent a call for a replica that it does not serve. Nothing has been done.
-    package static let notHere = EtcdError(
-        14, "\(EtcdError.notAppliedText) this member serves no replica of the keyspace")
+    package static let notHere = EtcdError.notApplied(
+        "this member serves no replica of the keyspace", cause: .noReplica)
 
     /// Without access control.
     private let store: any Store

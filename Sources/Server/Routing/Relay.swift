@@ -41,8 +41,8 @@ struct Relay: Sendable {
     static let nobodyServes = RPCStatus(EtcdError.noLeader)
 
     /// Unlike "no leader", it does not make etcd's clients give up their watches.
-    private static let notKept = EtcdError(
-        14, "\(EtcdError.notAppliedText) the member with the replica was lost")
+    private static let notKept = EtcdError.notApplied(
+        "the member with the replica was lost")
 
     private func step(after error: RPCClientError, _ request: ByteBuffer?) -> Failover.Step {
         FailoverPolicy.relay(path: call.path, request: request).step(after: MemberFailure(error))

@@ -1,3 +1,4 @@
+import Primitives
 import MultiRaft
 import WireProtocol
 
@@ -12,7 +13,7 @@ extension EtcdError {
         case .notEnoughStarted:
             self.init(
                 2, "etcdserver: re-configuration failed due to not enough started members")
-        case .unhealthy: self.init(14, "etcdserver: unhealthy cluster")
+        case .unhealthy: self.init(14, "etcdserver: unhealthy cluster", cause: .unhealthyCluster)
         case .addressExists: self.init(9, "etcdserver: Peer URLs already exists")
         case .notFound: self.init(5, "etcdserver: member not found")
         case .notALearner: self.init(9, "etcdserver: can only promote a learner member")

@@ -1,3 +1,4 @@
+import Primitives
 import AccessModel
 import WireProtocol
 
@@ -34,13 +35,15 @@ extension EtcdError {
                 7,
                 "spine: no role may read audit/, auth/ or backup/signing-key in keyspace system; choose a narrower range"
             )
-        case .throttled(let limit): self.init(8, "\(Self.notAppliedText) \(limit)")
+        case .throttled(let limit, let isBrief):
+            self = .notApplied(limit, code: 8, cause: isBrief ? .userLimit : .notApplied)
         case .approvalRequired(let request):
             self = .precondition(
                 "this request needs a second person's approval. An approver runs: spinectl approval sign --signing-key FILE \(request)"
             )
+            cause = .approvalRequired
         case .auditUnavailable:
-            self.init(14, "\(Self.notAppliedText) the audit log cannot be written")
+            self = .notApplied("the audit log cannot be written")
         case .policyUnconfirmed: self = .noLeader
         }
     }

@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 
 /// The bearer token of the tools. A file is read again for each request, so another program can renew the token
@@ -11,15 +12,14 @@ package enum AccessToken: Sendable {
 
     /// The value of the `Authorization` header. Errors never quote the token.
     func header() throws -> String {
-        let (origin, bytes): (String, [UInt8]) =
+        let (origin, text): (String, String) =
             switch self {
             case .file(let path): (path, try Self.read(path))
-            case .text(let text): ("SPINE_FHIR_TOKEN", Array(text.utf8))
+            case .text(let text): ("SPINE_FHIR_TOKEN", text)
             }
-        let text = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
-        var words = text.split { " \t\r\n".utf8.contains($0) }
+        var words = text.utf8.split { " \t\r\n".utf8.contains($0) }
         if words.first?.elementsEqual("Bearer".utf8) == true { words.removeFirst() }
-        guard words.count == 1, bytes.count <= Self.bytesMax,
+        guard words.count == 1, text.utf8.count <= Self.bytesMax,
             words[0].allSatisfy({ (0x21...0x7E).contains($0) && !"{\"".utf8.contains($0) })
         else { throw ToolError("\(origin) must hold one access token and nothing else") }
         return "Bearer " + String(decoding: words[0], as: UTF8.self)
@@ -36,12 +36,9 @@ package enum AccessToken: Sendable {
         return self
     }
 
-    private static func read(_ path: String) throws -> [UInt8] {
-        guard let file = fopen(path, "re") else { throw ToolError.system("cannot read \(path)") }
-        defer { fclose(file) }
-        var bytes = [UInt8](repeating: 0, count: bytesMax + 1)
-        let count = fread(&bytes, 1, bytesMax + 1, file)
-        guard ferror(file) == 0 else { throw ToolError.system("cannot read \(path)") }
-        return Array(bytes[..<count])
+    private static func read(_ path: String) throws -> String {
+        do { return try TextFile.read(path, bytesMax: bytesMax) } catch {
+            throw ToolError("\(error)")
+        }
     }
 }

@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 import Gzip
 
@@ -11,6 +12,11 @@ final class ByteStream {
 
     /// - Parameter source: returns the next chunk, or an empty one at the end.
     init(_ source: @escaping () throws -> [UInt8]) { self.source = source }
+
+    private convenience init(_ bytes: [UInt8]) {
+        self.init { [] }
+        buffer = bytes
+    }
 
     convenience init(file: OpenFile) { self.init { try file.read() } }
 
@@ -82,27 +88,23 @@ final class ByteStream {
         return ByteStream { try stream.read(from: self.chunk) }
     }
 
-    /// Converts UTF-16 to UTF-8. JSON and XML start with an ASCII character, so a zero byte shows
-    /// UTF-16 that has no byte order mark.
-    func utf8() throws -> ByteStream {
-        let start = try peek(2)
-        guard start.count == 2, start != [0, 0] else { return self }
-        let isLittleEndian = start == [0xFF, 0xFE] || start[1] == 0
-        guard isLittleEndian || start == [0xFE, 0xFF] || start[0] == 0 else { return self }
-        let high = isLittleEndian ? 1 : 0
-        return ByteStream {
-            var bytes = try self.read(32 << 10)
-            if bytes.count >= 2, bytes[bytes.count - 2 + high] & 0xFC == 0xD8 {
-                bytes += try self.read(2)
-            }
-            let units = stride(from: 0, to: bytes.count - 1, by: 2).map {
-                UInt16(bytes[$0 + high]) << 8 | UInt16(bytes[$0 + 1 - high])
-            }
-            guard bytes.count.isMultiple(of: 2), !units.contains(0),
-                let text = String(validating: units, as: UTF16.self)
-            else { throw ToolError("the text is neither UTF-8 nor valid UTF-16") }
-            return Array(text.utf8)
+    /// The whole stream as text.
+    func text(as encoding: TextFile.Encoding, bytesMax: Int) throws -> String {
+        let bytes: [UInt8] = try read(bytesMax + 1)
+        guard bytes.count <= bytesMax else {
+            throw ToolError("a file in \(encoding.rawValue) is limited to \(bytesMax) bytes")
         }
+        do { return try TextFile.decode(bytes, as: encoding) } catch {
+            throw ToolError("the file \(error)\(encoding == .utf8 ? ", or give --encoding" : "")")
+        }
+    }
+
+    /// UTF-8 stays a stream of any length, which the parsers validate. Another encoding is converted in memory.
+    func utf8(from encoding: TextFile.Encoding) throws -> ByteStream {
+        // A zero byte is no part of JSON or XML. The decoder's error then says why, once for the file.
+        guard try encoding != .utf8 || peek(4).contains(0) else { return self }
+        let whole: ByteStream = encoding == .utf8 ? ByteStream(try read(4)) : self
+        return ByteStream(Array(try whole.text(as: encoding, bytesMax: 256 << 20).utf8))
     }
 }
 

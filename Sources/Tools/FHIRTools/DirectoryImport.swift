@@ -1,21 +1,21 @@
+import TextFiles
 import Foundation
 import JSON
 import NHSRecords
 import NIOHTTP1
 
-/// A valid ODS file, whatever encoding it was saved in.
+/// A valid ODS file.
 package struct DirectoryFile: Sendable {
-    /// Where Windows-1252 differs from Latin-1: 0x80 to 0x9F.
-    private static let windows = Array("€ ‚ƒ„…†‡ˆ‰Š‹Œ Ž  ‘’“”•–—˜™š›œ žŸ".unicodeScalars)
 
     package let path: String
     package let content: OrganisationFile
     fileprivate let text: String
 
-    package init(path: String) throws {
+    package init(path: String, encoding: TextFile.Encoding) throws {
         self.path = path
         do {
-            text = try Self.text(of: ByteStream(file: OpenFile(reading: path)).decompressed())
+            text = try Self.text(
+                of: ByteStream(file: OpenFile(reading: path)).decompressed(), as: encoding)
             content = try OrganisationFile(text)
         } catch {
             throw ToolError("\(path): \((error as? ServiceError)?.diagnostics ?? "\(error)")")
@@ -38,25 +38,15 @@ package struct DirectoryFile: Sendable {
         }
     }
 
-    private static func text(of stream: ByteStream) throws -> String {
+    private static func text(of stream: ByteStream, as encoding: TextFile.Encoding) throws -> String
+    {
         let start = try stream.peek(4)
         guard start != [0x50, 0x4B, 3, 4], start != [0xD0, 0xCF, 0x11, 0xE0] else {
             throw ToolError(
                 "this is a ZIP archive or a workbook; extract the CSV file, or save it as CSV")
         }
-        let bytes = try stream.utf8().read(OrganisationFile.bytesMax + 1)
-        if let text = String(validating: bytes, as: UTF8.self) { return text }
-        // Line by line, because rows may have been pasted from another file.
-        let lines: [String] = bytes.split(separator: 0x0A, omittingEmptySubsequences: false).map {
-            line in
-            String(validating: line, as: UTF8.self)
-                ?? String(String.UnicodeScalarView(line.map(scalar)))
-        }
-        return lines.joined(separator: "\n")
-    }
-
-    private static func scalar(_ byte: UInt8) -> Unicode.Scalar {
-        0x80..<0xA0 ~= byte ? windows[Int(byte) - 0x80] : Unicode.Scalar(byte)
+        // UTF-16 takes twice the bytes. The parser checks the length of the text.
+        return try stream.text(as: encoding, bytesMax: 2 * OrganisationFile.bytesMax + 2)
     }
 }
 

@@ -1,3 +1,4 @@
+import TextFiles
 import FHIRValidation
 import Foundation
 import JSON
@@ -14,7 +15,7 @@ struct Document {
     var binary: LongBinary?
 }
 
-/// Splits a file into documents. The content decides the compression, encoding and format.
+/// Splits a file into documents. The content decides the compression and format.
 struct DocumentReader {
     enum Item {
         case document(Document)
@@ -33,13 +34,14 @@ struct DocumentReader {
 
     /// Whether a Binary's line may have any length. The caller must then use `Document.binary`.
     var takesLongBinaries = false
+    var encoding: TextFile.Encoding = .utf8
 
     /// Reports unreadable input as notices, and throws only the errors of `emit`.
     func read(_ open: () throws -> ByteStream) throws {
         let lines: Lines
         do {
             lines = Lines(
-                reader: try open().decompressed().utf8(), bytesMax: bytesMax,
+                reader: try open().decompressed().utf8(from: encoding), bytesMax: bytesMax,
                 takesLongBinaries: takesLongBinaries)
         } catch {
             return try fail(nil, "\(error)")
@@ -134,30 +136,25 @@ struct DocumentReader {
             value = try FHIRXML.read(Self.declaringUTF8(text))
         } catch {
             let origin = Origin(file: file, line: first.number + (error.line ?? 1) - 1)
-            return try emit(.notice(Notice(.error, origin, location: error.path, error.message)))
+            let message: String = error.message + Self.encodingAdvice(for: text)
+            return try emit(.notice(Notice(.error, origin, location: error.path, message)))
         }
         try emit(document(value, line: first.number))
     }
 
-    /// Converts declared Latin-1. UTF-16 has been converted already, so that declaration no longer applies either.
+    /// The text is UTF-8 by now, whatever the file declares.
     private static func declaringUTF8(_ xml: [UInt8]) -> [UInt8] {
-        let xml = Array(xml.drop(while: \.isJSONSpace))
-        guard xml.starts(with: "<?xml".utf8) else { return xml }
-        let end = xml.firstIndex(of: UInt8(ascii: ">")) ?? xml.count
-        let declaration = String(decoding: xml[..<end], as: UTF8.self)
-        let latin = "(iso[-_]?8859-1|latin-?1|windows-1252|cp1252)(?![0-9])"
-        let options: String.CompareOptions = [.regularExpression, .caseInsensitive]
-        var content = Array(xml[end...])
-        // Editors save as UTF-8 and leave the declaration. As in browsers, Latin-1 includes Windows' punctuation.
-        if declaration.range(of: latin, options: options) != nil,
-            String(validating: content, as: UTF8.self) == nil,
-            let converted = String(bytes: content, encoding: .windowsCP1252)
-        {
-            content = Array(converted.utf8)
-        }
-        let corrected = declaration.replacingOccurrences(
-            of: "utf-16(le|be)?|" + latin, with: "UTF-8", options: options)
-        return Array(corrected.utf8) + content
+        let xml = xml.drop(while: \.isJSONSpace)
+        guard xml.starts(with: "<?xml".utf8) else { return Array(xml) }
+        let declaration = xml.prefix { $0 != UInt8(ascii: ">") }
+        let corrected = String(decoding: declaration, as: UTF8.self)
+            .replacing(/encoding\s*=\s*["'][\w.-]*["']/, with: "encoding='UTF-8'")
+        return Array(corrected.utf8) + xml.dropFirst(declaration.count)
+    }
+
+    private static func encodingAdvice(for text: [UInt8]) -> String {
+        String(validating: text, as: UTF8.self) == nil
+            ? "; save the file as UTF-8, or give --encoding" : ""
     }
 
     private func parseLine(_ text: [UInt8]) -> JSONValue? {
@@ -176,7 +173,7 @@ struct DocumentReader {
             value = try JSONParser.parse(text, valuesMax: Self.valuesMax)
         } catch {
             let inFile = error.after(lines: line - 1, lineStart)
-            return try fail(inFile.line, "invalid JSON: \(inFile)")
+            return try fail(inFile.line, "invalid JSON: \(inFile)\(Self.encodingAdvice(for: text))")
         }
         try emit(
             document(
@@ -227,15 +224,14 @@ private final class Lines {
                 text += piece.prefix(bytesMax + 1 - text.count)
                 guard takesLongBinaries, text.count > LongBinary.lineBytesMax else { return }
                 long = try LongBinary.Collector()
-                try long?.append(Array(text.trimmingPrefix([0xEF, 0xBB, 0xBF])))
+                try long?.append(Array(text.withoutByteOrderMark))
             }
             guard hasLine else { return nil }
             var binary: LongBinary?
             if let long { (text, binary) = try long.finish(bytesMax: bytesMax) }
             number += 1
-            while text.count <= bytesMax, text.starts(with: [0xEF, 0xBB, 0xBF]) {
-                text.removeFirst(3)
-            }
+            // A line that was cut must stay too long.
+            if text.count <= bytesMax { text.removeFirst(text.withoutByteOrderMark.startIndex) }
             return (number, text, binary)
         } catch {
             throw Failure(cause: error)

@@ -1,3 +1,4 @@
+import Primitives
 import Foundation
 import JSON
 import NIOCore
@@ -51,6 +52,7 @@ final class FHIRClient {
     typealias Sink = (_ offset: Int, _ bytes: [UInt8]) throws -> Void
 
     private struct SinkFailure: Error { var cause: any Error }
+    private static let backoff = Backoff(from: .milliseconds(50), to: .seconds(2))
     private static let responseBytesMax = 128 << 20
 
     let servers: Servers
@@ -83,7 +85,8 @@ final class FHIRClient {
             let (base, target) = (servers.bases[current], path())
             let stream = try chunks?()
             var cause: String
-            var pause = min(0.05 * Double(1 << min(attempts / servers.bases.count, 6)), 2)
+            var pause =
+                Self.backoff.pause(afterFailures: attempts / servers.bases.count + 1) / .seconds(1)
             do {
                 var response = try receive(
                     start(method, target, base, headers, body, stream), from: base, sink)

@@ -1,3 +1,4 @@
+import TextFiles
 import FHIRProfiles
 import FHIRSchema
 import FHIRTerminology
@@ -11,7 +12,7 @@ package enum FileValidator {
     /// - Parameter profiles: apply to each document. In a Bundle, a profile of another type applies
     ///   to the entries of that type.
     package static func run(
-        _ paths: [String], profiles urls: [String], packages: [String],
+        _ paths: [String], encoding: TextFile.Encoding, profiles urls: [String], packages: [String],
         notify: @escaping NoticeHandler
     ) throws -> Int {
         let definitions = try packages.flatMap { path in
@@ -29,7 +30,7 @@ package enum FileValidator {
             ResourceValidator(), ProfileValidator(source: source, cache: cache)
         )
         var count = 0
-        try InputFiles.read(paths, notify: notify) { document in
+        try InputFiles.read(paths, encoding: encoding, notify: notify) { document in
             count += 1
             let value = document.value
             validator.include(value)

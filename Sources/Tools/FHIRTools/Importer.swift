@@ -1,3 +1,4 @@
+import TextFiles
 import JSON
 import NIOHTTP1
 import Synchronization
@@ -47,7 +48,7 @@ package final class Importer: Sendable {
     }
 
     /// Blocks. Rejected input goes to `notify`; an error means that the import stopped early.
-    package func run(_ paths: [String]) throws {
+    package func run(_ paths: [String], encoding: TextFile.Encoding) throws {
         let reader = FHIRClient(servers)
         var hasWarned = false
         func versions(of name: String, for origin: Origin) throws -> [JSONValue] {
@@ -76,7 +77,8 @@ package final class Importer: Sendable {
             let newest = NewestVersions(notify: notify)
             var links = VersionedLinks(notify: notify)
             defer { links.finish() }
-            try InputFiles.read(paths, notify: notify, takesLongBinaries: true) { [notify] outer in
+            try InputFiles.read(paths, encoding: encoding, notify: notify, takesLongBinaries: true)
+            { [notify] outer in
                 try outer.unwrap(notify: notify) { document in
                     let units = try ImportUnit.units(
                         of: document, versions: { try versions(of: $0, for: document.origin) },

@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 
 /// Expands the paths of a command line.
@@ -30,7 +31,8 @@ enum InputFiles {
     /// - Parameter exclude: the reason to skip a directory entry, given its name.
     /// - Parameter unparsed: as in `DocumentReader`, except for `.json` files, whose lines may need `Document.unwrap`.
     static func read(
-        _ paths: [String], notify: @escaping NoticeHandler, takesLongBinaries: Bool = false,
+        _ paths: [String], encoding: TextFile.Encoding = .utf8, notify: @escaping NoticeHandler,
+        takesLongBinaries: Bool = false,
         exclude: (String) -> String? = { _ in nil },
         unparsed: ((String, Int, [UInt8]) throws -> Void)? = nil,
         _ body: @escaping (Document) throws -> Void
@@ -62,6 +64,7 @@ enum InputFiles {
                     }
                 }
                 var reader = parser
+                reader.encoding = encoding
                 if let unparsed, format(of: path) != "json" {
                     reader.unparsed = { file, line, text in
                         try log.hasEvents

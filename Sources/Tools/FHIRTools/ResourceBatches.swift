@@ -1,3 +1,4 @@
+import TextFiles
 import Dispatch
 import Foundation
 import JSON
@@ -45,11 +46,11 @@ package final class ResourceBatches {
     }
 
     /// Blocks until every batch has been handled.
-    package func read(_ paths: [String]) throws {
+    package func read(_ paths: [String], encoding: TextFile.Encoding) throws {
         do {
             defer { running.wait() }
             try InputFiles.read(
-                paths, notify: notify,
+                paths, encoding: encoding, notify: notify,
                 unparsed: { try self.add(.line(file: $0, number: $1, text: $2), bytes: $2.count) },
                 { outer in
                     try outer.unwrap(notify: self.notify) {

@@ -40,8 +40,8 @@ package struct ViewClient {
         guard text.count <= definitionBytesMax else {
             throw ToolError("\(view) is larger than \(definitionBytesMax) bytes")
         }
-        if text.starts(with: [0xEF, 0xBB, 0xBF]) { text.removeFirst(3) }
-        do { return try JSONParser.parse(text) } catch {
+
+        do { return try JSONParser.parse(text.withoutByteOrderMark) } catch {
             throw ToolError("\(view) is not JSON: \(error)")
         }
     }

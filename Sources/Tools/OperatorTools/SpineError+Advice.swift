@@ -1,3 +1,4 @@
+import Primitives
 import SpineClient
 
 extension SpineError {

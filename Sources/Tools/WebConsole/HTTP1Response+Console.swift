@@ -57,7 +57,7 @@ extension HTTP1Response {
         case .invalidToken: self = .failure(401, "the token is invalid or has expired")
         case .permissionDenied(let right): self = .failure(403, "permission denied: \(right)")
         case .secretKeys, .approvalRequired: self = .failure(403, EtcdError(denial).message)
-        case .throttled(let limit): self = Self.failure(429, limit).adding("retry-after", "1")
+        case .throttled(let limit, _): self = Self.failure(429, limit).adding("retry-after", "1")
         case .auditUnavailable, .policyUnconfirmed: self = .failure(503, EtcdError(denial).message)
         }
     }
@@ -84,7 +84,6 @@ extension HTTP1Response {
 }
 
 extension JSONValue {
-    static func integer(_ value: some BinaryInteger) -> JSONValue { .number(String(value)) }
 
     /// Milliseconds since 1970, as JavaScript counts them; null for 0, which means never.
     static func time(microseconds: UInt64) -> JSONValue {

@@ -1,3 +1,4 @@
+import TextFiles
 import JSON
 import Primitives
 import Testing
@@ -15,17 +16,21 @@ private func reader(_ bytes: [UInt8], seed: UInt64) -> ByteStream {
     }
 }
 
-private func read(_ bytes: [UInt8], seed: UInt64 = 0, bytesMax: Int = 1 << 20) throws -> (
+private func read(
+    _ bytes: [UInt8], as encoding: TextFile.Encoding = .utf8, seed: UInt64 = 0,
+    bytesMax: Int = 1 << 20
+) throws -> (
     documents: [Document], notices: [Notice]
 ) {
     var documents: [Document] = []
     var notices: [Notice] = []
-    let splitter = DocumentReader(bytesMax: bytesMax, file: "input") { item in
+    var splitter = DocumentReader(bytesMax: bytesMax, file: "input") { item in
         switch item {
         case .document(let document): documents.append(document)
         case .notice(let notice): notices.append(notice)
         }
     }
+    splitter.encoding = encoding
     try splitter.read { reader(bytes, seed: seed) }
     return (documents, notices)
 }
@@ -80,8 +85,17 @@ struct ReaderTests {
                 (flip() ? "\u{FEFF}" : "") + lines.joined(separator: end) + (flip() ? end : "")
             let little: [UInt8] = file.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }
             let big: [UInt8] = file.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
-            for bytes in [Array(file.utf8), little, big] {
+            let files: [([UInt8], TextFile.Encoding)] = [
+                (Array(file.utf8), .utf8), (little, .utf16LittleEndian), (big, .utf16BigEndian),
+                ([0xFF, 0xFE] + little, .utf16),
+            ]
+            for bytes in [little, big] {
                 let found = try read(bytes, seed: seed)
+                #expect(found.documents.isEmpty, "seed \(seed)")
+                #expect(found.notices.map { $0.message.hasSuffix("or give --encoding") } == [true])
+            }
+            for (bytes, encoding) in files {
+                let found = try read(bytes, as: encoding, seed: seed)
                 #expect(found.documents.map(\.value) == values, "seed \(seed)")
                 #expect(found.documents.map(\.origin.line) == numbers, "seed \(seed)")
                 #expect(found.notices.isEmpty, "seed \(seed)")
@@ -127,18 +141,19 @@ struct ReaderTests {
     }
 
     @Test(arguments: ["ISO-8859-1", "latin1", "windows-1252", "ISO-8859-15", "UTF-8"])
-    func xmlMayDeclareLatin1(encoding: String) throws {
+    func theOptionAndNotTheDeclarationGivesTheEncodingOfXML(encoding: String) throws {
         func file(_ family: [UInt8]) -> [UInt8] {
             let start =
                 "<?xml version='1.0' encoding='\(encoding)'?><Patient xmlns='http://hl7.org/fhir'><name><family value='"
             return Array(start.utf8) + family + Array("'/></name></Patient>".utf8)
         }
         let found = try read(file([0xD3, 0x61, 0x92]))
-        if ["ISO-8859-15", "UTF-8"].contains(encoding) {
-            #expect(found.documents.isEmpty && found.notices.count == 1)
-        } else {
-            #expect(found.documents.map(\.value) == [patient("Óa’")])
-            #expect(try read(file(Array("Óa’".utf8))).documents.map(\.value) == [patient("Óa’")])
+        #expect(found.documents.isEmpty)
+        #expect(found.notices.map { $0.message.hasSuffix("or give --encoding") } == [true])
+        for (family, encoding) in [
+            ([0xD3, 0x61, 0x92], TextFile.Encoding.windows1252), (Array("Óa’".utf8), .utf8),
+        ] {
+            #expect(try read(file(family), as: encoding).documents.map(\.value) == [patient("Óa’")])
         }
     }
 

@@ -13,7 +13,7 @@ enum Rings {
         "RecordStore": ["Primitives", "RecordModel", "StorageEngine"],
         "Simulation": [
             "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel", "StorageEngine",
-            "RecordStore", "Transactions", "Transfers",
+            "RecordStore", "Transactions", "Transfers", "JSON",
         ],
         "Transactions": ["Primitives", "RecordModel"],
         "Transfers": ["Primitives", "RecordModel", "Transactions"],
@@ -63,7 +63,7 @@ enum Rings {
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
         "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading", "Cryptography",
-        "YAMLReading", "OutgoingHTTP", "Telemetry", "Coordination", "TimeZones",
+        "YAMLReading", "OutgoingHTTP", "Telemetry", "Coordination", "TimeZones", "TextFiles",
     ]
     /// The store protocol and doctor's survey: above the edge, below the node and the APIs.
     static let store: Set<String> = ["StoreAPI", "Surveys"]
@@ -150,12 +150,15 @@ enum Rings {
         if mustNotKnow[target]?.contains(module) == true {
             return "\(target) must not know \(module): its caller joins them"
         }
+
         // They take the backups' private keys, so `spined` must not link them, even indirectly.
         if recovery[module] != nil, target != "spinectl" {
             return recovery[target]?.contains(module) == true
                 ? nil : "\(target) must not know \(module): see Rings.recovery"
         }
-        guard all.contains(module), pure[module] == nil else { return nil }
+
+        guard all.contains(module), pure[module] == nil, module != "TextFiles" else { return nil }
+
         let below: Set<String> =
             if beneathEdge.contains(target) {
                 target == "OutgoingHTTP" ? ["Threading", "TransportSecurity"] : []

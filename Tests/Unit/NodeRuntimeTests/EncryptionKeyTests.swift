@@ -52,7 +52,7 @@ func fileContents(_ path: String) throws -> Bytes {
         ]
         var files = texts.map { Bytes($0.utf8) }
         files += [raw + [0x0A], raw + [0x0D, 0x0A]]
-        files.append([0xFF, 0xFE] + "\(hex)\r\n".utf8.flatMap { [$0, 0] })
+
         let expected = try MasterKey(file: raw).fingerprint
         for file in files { #expect(try MasterKey(file: file).fingerprint == expected) }
     }
@@ -62,6 +62,7 @@ func fileContents(_ path: String) throws -> Bytes {
         let cases = [
             ("", "is empty"), ("\n", "is empty"), (short + "\n", "encodes 16 bytes"),
             (short + short + short, "encodes 48 bytes"), ("{\"key\": 1}", "neither"),
+            (Hex.encode(raw).map { "\($0)\0" }.joined(), "UTF-16"),
         ]
         for (text, reason) in cases {
             let error = #expect(throws: KeyError.self) { try MasterKey(file: Bytes(text.utf8)) }

@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import SwiftProtobuf
 import Testing
@@ -9,15 +10,18 @@ import WireProtocol
 @Suite struct ForwardingRuleTests {
     struct Row: Sendable {
         let error: RPCClientError
-        let cause: MemberFailure.Cause
+        let cause: ErrorCause?
         /// For a relayed write, a relayed read, a shard's write, a shard's read, a watch, a feed and a transfer.
         let steps: [Failover.Step]
 
         init(
             _ code: RPCStatusCode, _ message: String, wasSent: Bool = true,
-            _ cause: MemberFailure.Cause, _ steps: [Failover.Step]
+            _ cause: ErrorCause?, _ steps: [Failover.Step]
         ) {
-            error = RPCClientError(status: RPCStatus(code, message), wasSent: wasSent)
+            error = RPCClientError(
+                status: RPCStatus(
+                    code, message, cause: ErrorCause(received: nil, message: message)),
+                wasSent: wasSent)
             (self.cause, self.steps) = (cause, steps)
         }
     }
@@ -29,7 +33,7 @@ import WireProtocol
         )
         return [
             Row(
-                .unavailable, "connection refused", wasSent: false, .other,
+                .unavailable, "connection refused", wasSent: false, nil,
                 [next, next, next, next, next, wait, next]),
             Row(
                 .unavailable, "the server does not answer", wasSent: false, .connectionLost,
@@ -57,7 +61,7 @@ import WireProtocol
                 .unavailable, "etcdserver: no leader", .noLeader,
                 [stop, stop, stop, stop, next, stop, next]),
             Row(
-                .unavailable, "etcdserver: request timed out", .other,
+                .unavailable, "etcdserver: request timed out", .timedOut,
                 [stop, stop, stop, stop, next, wait, next]),
             Row(
                 .resourceExhausted, "etcdserver: mvcc: database space exceeded", .noSpace,
@@ -69,14 +73,14 @@ import WireProtocol
                 .failedPrecondition, "etcdserver: lease already exists", .leaseExists,
                 [stop, stop, stop, stop, stop, stop, stop]),
             Row(
-                .invalidArgument, "etcdserver: key is not provided", .other,
+                .invalidArgument, "etcdserver: key is not provided", nil,
                 [stop, stop, stop, stop, stop, stop, stop]),
             Row(
-                .outOfRange, "etcdserver: mvcc: required revision has been compacted", .other,
+                .outOfRange, "etcdserver: mvcc: required revision has been compacted", nil,
                 [stop, stop, stop, stop, stop, stop, stop]),
-            Row(.deadlineExceeded, "", .other, [stop, stop, stop, stop, stop, stop, next]),
+            Row(.deadlineExceeded, "", nil, [stop, stop, stop, stop, stop, stop, next]),
             Row(
-                .deadlineExceeded, "", wasSent: false, .other,
+                .deadlineExceeded, "", wasSent: false, nil,
                 [next, next, next, next, next, stop, next]),
         ]
     }()

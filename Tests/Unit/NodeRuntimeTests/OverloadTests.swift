@@ -44,7 +44,8 @@ import WireProtocol
         }
     }
 
-    private static let tooMany = RPCStatus(.resourceExhausted, "etcdserver: too many requests")
+    private static let tooMany = RPCStatus(
+        .resourceExhausted, "etcdserver: too many requests", cause: .overloaded)
 
     @Test func writesAreRefusedAndNothingElse() async throws {
         try await TestCluster.with(nodes: 1) { cluster in

@@ -63,10 +63,12 @@ import Testing
     ])
     func identitiesAreReadAsPeopleSaveThem(layout: String) throws {
         let text = layout.replacingOccurrences(of: "KEY", with: Self.secret)
-        for encoding in [String.Encoding.utf8, .utf16LittleEndian, .utf16BigEndian] {
-            let identities = try AgeIdentity.parse(
-                file: Bytes(try #require(text.data(using: encoding))))
-            #expect(identities.map(\.recipient.description) == [Self.recipient])
+        let identities = try AgeIdentity.parse(file: Bytes(text.utf8))
+        #expect(identities.map(\.recipient.description) == [Self.recipient])
+        for encoding in [String.Encoding.utf16LittleEndian, .utf16BigEndian] {
+            let wide = Bytes(try #require(text.data(using: encoding)))
+            let error = #expect(throws: KeyError.self) { try AgeIdentity.parse(file: wide) }
+            #expect(error?.description.contains("UTF-16") == true)
         }
     }
 

@@ -69,31 +69,20 @@ import Testing
                 == "76718e128326dcba5dcc52bbd8117bd237aa0b93783a0d273b925927971215a8")
     }
 
-    @Test(arguments: ["\"\\\u{1}é€😀/\n", "", "plain"])
-    func jsonStringsComeBack(text: String) throws {
-        let value = JSONText.array([.string(text), .integer(.max), .null, .object([])])
-        #expect(try JSONText(value.text) == value)
-    }
-
     @Test(arguments: [
-        "", "{", "[1,]", "[1 2]", "{\"a\" 1}", "{a: 1}", "nul", "true", "1.5", "1e3", "-1", "01",
-        "\"a", "\"\\x\"", "\"\\u12\"", "\"\n\"", "[] []", "{\"a\": 1, \"a\": 1}", "\u{FEFF}{}",
-        "\"\\ud83d\"", "-0", "\"\\u+123\"",
+        "1.0", "1e0", "-1", "-0", "01", "true", "\"1\"", "null", "18446744073709551616",
     ])
-    func jsonThatTheFormatDoesNotHaveIsRefused(text: String) {
-        #expect(throws: JSONText.Problem.self) { try JSONText(Bytes(text.utf8)) }
-    }
-
-    @Test func jsonValuesAreCounted() throws {
-        let text = Bytes("[0, [1, null], {\"a\": 2}]".utf8)
-        #expect(throws: Never.self) { try JSONText(text, valuesMax: 7) }
-        #expect(throws: JSONText.Problem(reason: "more than 6 values at line 1, column 22")) {
-            try JSONText(text, valuesMax: 6)
+    func aNumberThatTheFormatDoesNotHaveIsRefused(number: String) throws {
+        let directory = TestDirectory()
+        _ = try smallPoint(at: directory.point)
+        let text = String(decoding: directory.read("manifest.json"), as: UTF8.self)
+        func manifest(_ number: String) throws -> Manifest {
+            try Manifest(
+                decoding: Bytes(
+                    text.replacing(/"logical": \d+/, with: "\"logical\": \(number)").utf8))
         }
-    }
-
-    @Test func jsonStringsThatAreNotUTF8AreRefused() {
-        #expect(throws: JSONText.Problem.self) { try JSONText([0x22, 0xC3, 0x28, 0x22]) }
+        #expect(try manifest("1").created.logical == 1)
+        #expect(throws: ManifestProblem.self) { try manifest(number) }
     }
 
     @Test(arguments: [UInt64(1), 2, 3, 4])

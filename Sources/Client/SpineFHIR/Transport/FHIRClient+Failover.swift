@@ -1,3 +1,5 @@
+import SpineClient
+import Primitives
 import AsyncHTTPClient
 import NIOCore
 import NIOHTTP1
@@ -23,8 +25,6 @@ extension FHIRClient {
         var retryAfter = Duration.zero
     }
 
-    private static let pauseMax = Duration.milliseconds(500)
-
     /// Tries the endpoints in turn, and all of them again while a failure may pass, until the timeout.
     ///
     /// - Throws: `outcomeUnknown` with the last response's status, if an attempt may have been applied and the later
@@ -34,7 +34,7 @@ extension FHIRClient {
         let body = request.body.map { ByteBuffer(bytes: $0.bytes) }
         // A write that starts just before the deadline would only turn a clear failure into an unknown outcome.
         let reserve = request.repetition == .read ? Duration.zero : timeout / 10
-        var (isInDoubt, pause) = (false, Duration.milliseconds(25))
+        var (isInDoubt, rounds): (Bool, Int) = (false, 0)
         var last = FHIRError(.unavailable, "no endpoint responded in time")
         while true {
             let first = preferred.load(ordering: .relaxed)
@@ -57,7 +57,8 @@ extension FHIRClient {
                 return response
             case .failed: break
             case .unserved(let failures):
-                pause = min(pause * 2, Self.pauseMax)
+                rounds += 1
+                let pause: Duration = SpineClient.backoff.pause(afterFailures: rounds)
                 let wait = failures.map(\.retryAfter).reduce(pause * .random(in: 0.5...1), max)
                 // Report why a member refused, rather than that another is down.
                 last = (failures.last { $0.error.status != nil })?.error ?? last

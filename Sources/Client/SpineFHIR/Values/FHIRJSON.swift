@@ -28,8 +28,8 @@ public struct FHIRJSON: Sendable {
     ///
     /// - Throws: `invalidArgument`, also for duplicate members and for more than 100 levels.
     public init(parsing bytes: some Collection<UInt8>) throws(FHIRError) {
-        let hasMark = bytes.starts(with: [0xEF, 0xBB, 0xBF])
-        do { value = try JSONParser.parse(bytes.dropFirst(hasMark ? 3 : 0)) } catch {
+
+        do { value = try JSONParser.parse(bytes.withoutByteOrderMark) } catch {
             throw .invalid("not valid JSON: \(error)")
         }
     }

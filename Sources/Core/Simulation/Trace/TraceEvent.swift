@@ -1,3 +1,4 @@
+import JSON
 import Consensus
 import Primitives
 
@@ -32,23 +33,18 @@ struct TraceEvent {
     var time: UInt64
 
     var line: String {
-        JSONText.object { json in
-            json.field("tag", "trace")
-            json.field("ts", time)
-            json.field("event") { json in
-                json.field("name", name.rawValue)
-                json.field("nid", server.traceName)
-                json.field("state") { json in
-                    json.field("term", state.term.rawValue)
-                    json.field("vote", state.vote?.traceName ?? "0")
-                    json.field("commit", state.commit.rawValue)
-                }
-                json.field("role", state.role.rawValue)
-                json.field("log", state.log.rawValue)
-                json.field("conf", lists: [voters.map(\.traceName), []])
-                if let message { json.field("msg") { message.write(to: &$0) } }
-            }
-        }
+        let stored: JSONValue = [
+            "term": .integer(state.term.rawValue), "vote": .string(state.vote?.traceName ?? "0"),
+            "commit": .integer(state.commit.rawValue),
+        ]
+        var event = JSONObject([
+            "name": .string(name.rawValue), "nid": .string(server.traceName), "state": stored,
+            "role": .string(state.role.rawValue), "log": .integer(state.log.rawValue),
+            "conf": [.array(voters.map { .string($0.traceName) }), []],
+        ])
+        event["msg"] = message?.json
+        let line: JSONValue = ["tag": "trace", "ts": .integer(time), "event": .object(event)]
+        return String(decoding: line.serialized(), as: UTF8.self)
     }
 }
 
@@ -81,18 +77,14 @@ struct TraceMessage {
         self.to = to
     }
 
-    fileprivate func write(to json: inout JSONText) {
-        json.field("type", kind.rawValue)
-        json.field("term", term.rawValue)
-        json.field("from", from.traceName)
-        json.field("to", to.traceName)
-        json.field("entries", entries)
-        json.field("logTerm", logTerm.rawValue)
-        json.field("index", index.rawValue)
-        json.field("commit", commit.rawValue)
-        json.field("vote", "0")
-        json.field("reject", isReject)
-        json.field("rejectHint", rejectHint.rawValue)
+    fileprivate var json: JSONValue {
+        [
+            "type": .string(kind.rawValue), "term": .integer(term.rawValue),
+            "from": .string(from.traceName), "to": .string(to.traceName),
+            "entries": .integer(entries), "logTerm": .integer(logTerm.rawValue),
+            "index": .integer(index.rawValue), "commit": .integer(commit.rawValue), "vote": "0",
+            "reject": .bool(isReject), "rejectHint": .integer(rejectHint.rawValue),
+        ]
     }
 }
 

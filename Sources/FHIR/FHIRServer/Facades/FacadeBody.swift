@@ -10,11 +10,10 @@ package final class FacadeBody: Sendable {
 
     init(_ bytes: [UInt8]) { self.bytes = bytes }
 
-    /// RFC 8259 §8.1 lets a parser skip a byte order mark.
     package func json() throws(JSONParseError) -> JSONValue {
         if let known = parsed.withLock({ $0 }) { return try known.get() }
         let result = Result { () throws(JSONParseError) in
-            try JSONParser.parse(bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0))
+            try JSONParser.parse(bytes.withoutByteOrderMark)
         }
         parsed.withLock { $0 = result }
         return try result.get()

@@ -150,10 +150,8 @@ struct BodyDecoder {
         try Self.checkEncoding(bytes)
         switch format {
         case .json:
-            // RFC 8259 §8.1 lets a parser skip a byte order mark.
-            let text = bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? bytes.dropFirst(3) : bytes
             do {
-                return try JSONParser.parse(text, valuesMax: valuesMax)
+                return try JSONParser.parse(bytes.withoutByteOrderMark, valuesMax: valuesMax)
             } catch {
                 if case .tooManyValues = error.reason {
                     throw FHIRFailure(

@@ -1,3 +1,5 @@
+import Primitives
+
 /// The operator's settings and the limits of Subscriptions (docs/reference/fhir-subscriptions.md).
 package struct SubscriptionSettings: Sendable {
     /// The only hosts that are notified. An entry without a port allows every port.
@@ -27,6 +29,6 @@ package struct SubscriptionSettings: Sendable {
     }
 
     func delay(afterFailures count: Int) -> Duration {
-        min(retryDelayMax, retryDelay * (1 << min(count - 1, 20)))
+        Backoff(from: retryDelay, to: retryDelayMax).pause(afterFailures: count)
     }
 }

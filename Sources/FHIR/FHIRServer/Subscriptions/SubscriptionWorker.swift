@@ -29,7 +29,7 @@ package struct SubscriptionWorker: Sendable {
         var position: VersionPosition
     }
 
-    private struct Backoff {
+    private struct PendingRetry {
         var failures: Int
         var until: ContinuousClock.Instant
         /// A client's update of this version of the Subscription ends the back-off.
@@ -75,7 +75,7 @@ package struct SubscriptionWorker: Sendable {
     private var progress: Progress?
     /// The ids of the events that have been delivered of a change that has more.
     private var delivered: [String] = []
-    private var backoff: Backoff?
+    private var backoff: PendingRetry?
     /// A restore is a reason to search, even if nothing has been written since.
     private var owesPing = false
     private var saveAt: ContinuousClock.Instant?
@@ -434,12 +434,12 @@ package struct SubscriptionWorker: Sendable {
         retryAfter: Duration? = nil
     ) async throws(FHIRFailure) {
         let failures = (backoff?.failures ?? 0) + 1
-        backoff = Backoff(
+        backoff = PendingRetry(
             failures: failures,
             until: now + max(settings.delay(afterFailures: failures), retryAfter ?? .zero),
             version: subscription.record.modRevision,
             requester: retryAfter == nil ? nil : subscription.tree["channel"]?["endpoint"],
-            definition: Backoff.definition(of: subscription))
+            definition: PendingRetry.definition(of: subscription))
         if isCertain || failures >= settings.attemptsBeforeError {
             try await setStatus("error", error: cause, of: subscription)
         }

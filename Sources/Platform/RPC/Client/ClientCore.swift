@@ -1,3 +1,4 @@
+import Primitives
 import Logging
 import NIOCore
 import NIOHTTP2
@@ -277,9 +278,10 @@ final class ClientCore: @unchecked Sendable {
         if case .closed = state { channel.close(promise: nil) }
     }
 
-    private func connectFailed(_ reason: String) {
+    private func connectFailed(_ reason: String, cause: ErrorCause? = nil) {
         if case .connecting = state { state = .idle }
-        failQueue(RPCStatus(.unavailable, "cannot connect to \(target.name): \(reason)"))
+        failQueue(
+            RPCStatus(.unavailable, "cannot connect to \(target.name): \(reason)", cause: cause))
         tellIfClosed()
     }
 
@@ -322,8 +324,8 @@ final class ClientCore: @unchecked Sendable {
             let hint = target.isSecure ? "" : "; the port may require TLS"
             connectFailed(
                 refusal
-                    ?? "the server closed the connection before its HTTP/2 SETTINGS; it may be at its connection limit\(hint)"
-            )
+                    ?? "the server closed the connection before its HTTP/2 SETTINGS; it may be at its connection limit\(hint)",
+                cause: refusal == nil && !target.isSecure ? .mayRequireTLS : nil)
         }
     }
 

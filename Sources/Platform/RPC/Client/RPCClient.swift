@@ -1,3 +1,4 @@
+import Primitives
 import Logging
 import NIOCore
 import TransportSecurity
@@ -18,15 +19,13 @@ package struct RPCClientError: Error, Sendable, CustomStringConvertible {
 
     package var description: String { "\(status)\(wasSent ? "" : " (not sent)")" }
 
-    /// The call ended with its connection, and not with a status from the server.
-    package var isConnectionLost: Bool {
-        [RPCStatus.connectionLost, .serverSilent].contains { $0.message == status.message }
-    }
 }
 
 extension RPCStatus {
-    static let connectionLost = RPCStatus(.unavailable, "the connection was lost")
-    static let serverSilent = RPCStatus(.unavailable, "the server does not answer")
+    static let connectionLost = RPCStatus(
+        .unavailable, "the connection was lost", cause: .connectionLost)
+    static let serverSilent = RPCStatus(
+        .unavailable, "the server does not answer", cause: .connectionLost)
 }
 
 /// A gRPC client with one HTTP/2 connection to one server: opened by the first call, opened again

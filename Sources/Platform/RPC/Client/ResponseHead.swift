@@ -1,3 +1,4 @@
+import Primitives
 import NIOHPACK
 import NIOHTTP2
 
@@ -42,7 +43,9 @@ enum ResponseHead {
         }
         let message = headers.first(name: "grpc-message").map(GRPCWire.percentDecode) ?? ""
         let detail = headers.first(name: RPCStatus.detailTrailer).map(GRPCWire.percentDecode)
-        return RPCStatus(code, message, detail: detail)
+        let cause = headers.first(name: RPCStatus.causeTrailer).map(GRPCWire.percentDecode)
+        return RPCStatus(
+            code, message, detail: detail, cause: ErrorCause(received: cause, message: message))
     }
 
     /// grpc/grpc `doc/http-grpc-status-mapping.md`.

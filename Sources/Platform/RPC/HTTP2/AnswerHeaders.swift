@@ -1,3 +1,5 @@
+import Primitives
+
 /// Header blocks of answers. They are written without the client's table (RFC 7541 §6.2.2), and so are
 /// the same bytes on every connection, whatever was sent before.
 enum AnswerHeaders {
@@ -17,6 +19,9 @@ enum AnswerHeaders {
         }
         if let detail = status.detail {
             block += field(RPCStatus.detailTrailer, GRPCWire.percentEncode(detail))
+        }
+        if let cause = status.cause {
+            block += field(RPCStatus.causeTrailer, GRPCWire.percentEncode(cause.rawValue))
         }
         return block
     }

@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import ResourceLimits
 
@@ -42,7 +43,9 @@ extension ServerConnection {
 
     /// Certainly not processed, and worth a retry.
     var memoryExhausted: RPCStatus {
-        RPCStatus(.resourceExhausted, settings.retryPrefix + settings.memory.exhaustedMessage)
+        RPCStatus(
+            .resourceExhausted, settings.retryPrefix + settings.memory.exhaustedMessage,
+            cause: .notApplied)
     }
 
     /// Not RESOURCE_EXHAUSTED, because the request has been processed.
@@ -94,7 +97,8 @@ extension ServerConnection {
         if new.receiving > old.receiving, requestBytes.receiving > limit {
             return RPCStatus(
                 .resourceExhausted,
-                settings.retryPrefix + "over \(limit) bytes of unfinished requests")
+                settings.retryPrefix + "over \(limit) bytes of unfinished requests",
+                cause: .notApplied)
         }
         guard settings.enforcesMemoryBudget else { return nil }
         // In this order, bytes that move on to processing are not counted twice.

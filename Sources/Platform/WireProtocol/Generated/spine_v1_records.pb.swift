@@ -1251,6 +1251,9 @@ package nonisolated struct Spine_V1_OperationError: Sendable {
   /// For a denial, the missing right.
   package var detail: String = String()
 
+  /// As in the trailer spine-error-cause; empty if the code says enough.
+  package var cause: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -3770,7 +3773,7 @@ nonisolated extension Spine_V1_PipelineResult: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Spine_V1_OperationError: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".OperationError"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}code\0\u{1}message\0\u{1}detail\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}code\0\u{1}message\0\u{1}detail\0\u{1}cause\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3781,6 +3784,7 @@ nonisolated extension Spine_V1_OperationError: SwiftProtobuf.Message, SwiftProto
       case 1: try { try decoder.decodeSingularInt32Field(value: &self.code) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.message) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.detail) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.cause) }()
       default: break
       }
     }
@@ -3796,6 +3800,9 @@ nonisolated extension Spine_V1_OperationError: SwiftProtobuf.Message, SwiftProto
     if !self.detail.isEmpty {
       try visitor.visitSingularStringField(value: self.detail, fieldNumber: 3)
     }
+    if !self.cause.isEmpty {
+      try visitor.visitSingularStringField(value: self.cause, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3803,6 +3810,7 @@ nonisolated extension Spine_V1_OperationError: SwiftProtobuf.Message, SwiftProto
     if lhs.code != rhs.code {return false}
     if lhs.message != rhs.message {return false}
     if lhs.detail != rhs.detail {return false}
+    if lhs.cause != rhs.cause {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -1,3 +1,4 @@
+import TextFiles
 import AccessModel
 import ArgumentParser
 import FHIRTools
@@ -13,13 +14,17 @@ struct OrganisationNameOptions: ParsableArguments {
             "Name organisations from this ODS file instead of the cluster's directory. Repeatable.",
             valueName: "file"))
     var directory: [String] = []
+    @OptionGroup var encoding: EncodingOption
 
     /// By ODS code; nil without the option.
     func fromFiles() throws -> [String: String]? {
         guard !directory.isEmpty else { return nil }
         var names: [String: String] = [:]
         for path in directory {
-            names.merge(try DirectoryFile(path: path).content.organisations.mapValues(\.name)) {
+            names.merge(
+                try DirectoryFile(path: path, encoding: encoding.value).content.organisations
+                    .mapValues(\.name)
+            ) {
                 $1
             }
         }

@@ -104,7 +104,7 @@ struct BackupCreateCommand: AsyncParsableCommand {
                     } catch let error as SpineError
                         where error.code == .unavailable && error.grpcStatus == 14
                     {
-                        if error.isEtcdResponse {
+                        if error.cause == .noLeader || error.cause == .timedOut {
                             complain(
                                 stale
                                     ? "with authentication on, --stale needs a quorum too: stop a member and use --data-dir"

@@ -1,3 +1,4 @@
+import TextFiles
 import ArgumentParser
 import BackupRepository
 import Cryptography
@@ -33,20 +34,9 @@ func readFile<Value>(
     guard !path.uppercased().contains("AGE-SECRET-KEY-") else {
         throw BackupProblem(.refused, "\(option) takes the name of a file, not the key itself")
     }
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    defer { if descriptor >= 0 { close(descriptor) } }
-    var (bytes, buffer) = (Bytes(), Bytes(repeating: 0, count: 64 << 10))
-    while true {
-        let count = descriptor < 0 ? -1 : read(descriptor, &buffer, buffer.count)
-        guard count >= 0 else {
-            throw BackupProblem(
-                .refused, "\(option): cannot read \(path): \(String(cString: strerror(errno)))")
-        }
-        if count == 0 { break }
-        bytes += buffer[..<count]
-        guard bytes.count <= limit else {
-            throw BackupProblem(.refused, "\(option): \(path) is larger than \(limit) bytes")
-        }
+    let bytes: Bytes
+    do { bytes = try TextFile.bytes(of: path, bytesMax: limit) } catch {
+        throw BackupProblem(.refused, "\(option): \(error)")
     }
     do { return try parse(bytes) } catch let error as KeyError {
         throw BackupProblem(.refused, "\(option) \(path): \(error)")

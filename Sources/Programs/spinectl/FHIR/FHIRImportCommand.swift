@@ -1,3 +1,4 @@
+import TextFiles
 import ArgumentParser
 import FHIRTools
 
@@ -24,6 +25,7 @@ struct FHIRImportCommand: AsyncParsableCommand {
             "Accept replaced-by links between Patients who do not look like one person. The reason is audited.",
             valueName: "reason"))
     var mergeOverride: String?
+    @OptionGroup var encoding: EncodingOption
     @Argument(help: "JSON, NDJSON or XML files, optionally gzipped; directories; - for stdin.")
     var paths: [String]
 
@@ -48,7 +50,7 @@ struct FHIRImportCommand: AsyncParsableCommand {
                 groupSize: batchSize, mergeOverride: mergeOverride,
                 notify: { report.add($0) }, progress: { report.progress("\($0) imported") })
             var failure: (any Error)?
-            do { try importer.run(paths) } catch { failure = error }
+            do { try importer.run(paths, encoding: encoding.value) } catch { failure = error }
             let totals = report.totals
             try output.print(
                 columns: ["IMPORTED", "REJECTED", "SKIPPED"],

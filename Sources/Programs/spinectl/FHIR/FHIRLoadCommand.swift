@@ -1,3 +1,4 @@
+import TextFiles
 import ArgumentParser
 import BackupRepository
 import FHIRDatabase
@@ -41,6 +42,7 @@ struct FHIRLoadCommand: AsyncParsableCommand {
     var scratchDir: String?
     @Flag(help: "Discard an interrupted load of this base, and start again.")
     var discardInterrupted = false
+    @OptionGroup var encoding: EncodingOption
     @Argument(help: "NDJSON, JSON or XML files, optionally gzipped; directories; - for stdin.")
     var paths: [String]
 
@@ -101,7 +103,7 @@ struct FHIRLoadCommand: AsyncParsableCommand {
         let report = FHIRReport()
         do {
             try await offload { [paths] in
-                try Self.read(paths, rules, into: rows, workspace, report)
+                try Self.read(paths, encoding: encoding.value, rules, into: rows, workspace, report)
             }
         } catch {
             try summarise(report, loaded: 0)
@@ -116,7 +118,8 @@ struct FHIRLoadCommand: AsyncParsableCommand {
     }
 
     private static func read(
-        _ paths: [String], _ rules: LoadRules, into rows: FirstLoad, _ workspace: Workspace,
+        _ paths: [String], encoding: TextFile.Encoding, _ rules: LoadRules, into rows: FirstLoad,
+        _ workspace: Workspace,
         _ report: FHIRReport
     ) throws {
         @Sendable func stop(atErrors limit: Int) throws {
@@ -163,7 +166,7 @@ struct FHIRLoadCommand: AsyncParsableCommand {
                 try links.noteIdentifiers(of: items)
                 try add(items, batch: batch)
             })
-        try batches.read(paths)
+        try batches.read(paths, encoding: encoding)
         let first = batches.count
         try links.resolve(reject) { try add($1, batch: first + $0) }
         try rows.finish(reject)

@@ -1,3 +1,4 @@
+import TextFiles
 import ArgumentParser
 import FHIRTools
 
@@ -49,6 +50,7 @@ struct FHIRMigrateCommand: AsyncParsableCommand {
     var batchSize = Migration.Options().batchSize
     @Option(help: "Versions per page of the source, 1 to 1000.")
     var pageSize = Migration.Options().pageSize
+    @OptionGroup var encoding: EncodingOption
     @Argument(help: "Export files, history Bundles or directories, in place of --from.")
     var paths: [String] = []
 
@@ -125,7 +127,7 @@ struct FHIRMigrateCommand: AsyncParsableCommand {
         (options.pollSeconds, options.overlapSeconds) = (poll, overlap)
         let migration = try Migration(
             into: base.servers(connection), directory: state, options: options, report: report)
-        guard let from else { return try migration.run(files: paths) }
+        guard let from else { return try migration.run(files: paths, encoding: encoding.value) }
         // Neither the context nor the environment applies: they hold the target's credentials.
         let timeout = connection.namedTimeout
         try migration.run(

@@ -1,3 +1,4 @@
+import TextFiles
 import ArgumentParser
 import FHIRTools
 
@@ -12,6 +13,7 @@ struct FHIRValidateCommand: AsyncParsableCommand {
     var profile: [String] = []
     @Option(name: .customLong("package"), help: "A .tgz or directory of definitions. Repeatable.")
     var packages: [String] = []
+    @OptionGroup var encoding: EncodingOption
     @Argument(help: "JSON, NDJSON or XML files, optionally gzipped; directories; - for stdin.")
     var paths: [String]
 
@@ -26,7 +28,9 @@ struct FHIRValidateCommand: AsyncParsableCommand {
     func run() async throws {
         try await FHIRCommand.run {
             let report = FHIRReport { if output.output == .table { print($0) } }
-            let checked = try FileValidator.run(paths, profiles: profile, packages: packages) {
+            let checked = try FileValidator.run(
+                paths, encoding: encoding.value, profiles: profile, packages: packages
+            ) {
                 report.add($0)
             }
             let totals = report.totals

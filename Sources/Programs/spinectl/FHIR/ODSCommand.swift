@@ -1,3 +1,4 @@
+import TextFiles
 import ArgumentParser
 import FHIRTools
 import NHSRecords
@@ -17,6 +18,7 @@ struct ODSCommand: AsyncParsableCommand {
 
         @OptionGroup var connection: FHIRConnectionOptions
         @OptionGroup var output: OutputOptions
+        @OptionGroup var encoding: EncodingOption
         @Argument(help: "CSV files in the layout of epraccur or edispensary; - is standard input.")
         var files: [String]
         @Flag(
@@ -43,7 +45,7 @@ struct ODSCommand: AsyncParsableCommand {
         func run() async throws { try await FHIRCommand.run { try load() } }
 
         private func load() throws {
-            let read = try files.map(DirectoryFile.init)
+            let read = try files.map { try DirectoryFile(path: $0, encoding: encoding.value) }
             // The first part of a divided list would have the others' codes refused, or be removed by them.
             guard Set(read.map(\.content.kind)).count == read.count || partial && !replace else {
                 throw refusal(

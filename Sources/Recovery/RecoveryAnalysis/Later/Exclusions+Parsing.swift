@@ -59,7 +59,7 @@ extension Exclusions {
         var (rules, entries): ([Rule], [Entry]) = ([], [])
         let lines = list.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         for (index, line) in lines.enumerated() {
-            let start: Substring = line.drop { $0.isWhitespace || $0 == "\u{FEFF}" }
+            let start: Substring = line.drop(while: \.isWhitespace)
             guard let last = start.lastIndex(where: { !$0.isWhitespace }), start.first != "#" else {
                 continue
             }

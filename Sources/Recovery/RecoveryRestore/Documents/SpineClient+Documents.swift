@@ -1,3 +1,4 @@
+import Primitives
 import BackupRepository
 import ObjectStorage
 import OutgoingHTTP
@@ -55,10 +56,11 @@ extension SpineClient {
     private func awaitCheck(_ started: Spine_V1_CheckDocumentsResponse) async throws
         -> Spine_V1_DocumentReport
     {
-        var pause: Duration = .milliseconds(100)
+        var polls: Int = 0
+        let backoff = Backoff(from: .milliseconds(100), to: .seconds(2))
         while try await backupStatus()?.documents.request ?? .max < started.request {
-            try await Task.sleep(for: pause)
-            pause = min(pause * 1.5, .seconds(5))
+            polls += 1
+            try await Task.sleep(for: backoff.pause(afterFailures: polls))
         }
         let report: Spine_V1_DocumentReport = try await askOfDocuments(
             MethodPath.Backup.getDocumentReport, Spine_V1_BackupRequest())

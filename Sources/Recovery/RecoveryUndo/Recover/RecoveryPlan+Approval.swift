@@ -17,8 +17,8 @@ extension Approval {
 
     /// nil if the file is damaged. The signature is not checked.
     init?(file: Bytes) {
-        let text = KeyText.decoded(file).filter { $0.isASCII && !$0.isWhitespace }
-        guard let bytes = Base64.url.decode(leniently: text),
+        guard let text = try? KeyText.decoded(file).filter({ !$0.isWhitespace }),
+            let bytes = Base64.url.decode(leniently: text),
             let approval = try? Approval(decoding: bytes)
         else { return nil }
         self = approval
@@ -76,6 +76,9 @@ extension RecoveryPlan {
     package func check(approval file: Bytes, by approvers: [Signer], start: UTCTime) throws
         -> Signer
     {
+        do { _ = try KeyText.decoded(file) } catch {
+            throw BackupProblem(.altered, "the approval cannot be read: \(error)")
+        }
         guard let approval = Approval(file: file),
             let signer = Signer(parsing: approval.signer),
             signer.signed(approval.signedBytes, with: approval.signature)

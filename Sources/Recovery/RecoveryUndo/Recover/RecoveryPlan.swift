@@ -86,9 +86,9 @@ package struct RecoveryPlan: Codable, Sendable {
     }
 
     package init(parsing file: Bytes, named name: String) throws(BackupProblem) {
-        let text = KeyText.decoded(file).drop { $0 == "\u{FEFF}" }
+
         self = try SignedDocument.decode(
-            Bytes(text.utf8), format: Self.formatName, versions: 1...2, named: name)
+            file, format: Self.formatName, versions: 1...2, named: name)
     }
 
     /// Of the contents, whatever the file's layout and encoding.

@@ -92,7 +92,7 @@ extension RecoveryTarget {
                 _ = try await client.changeBackups(MethodPath.Backup.enable, settings)
                 return nil
             } catch {
-                guard case .approvalRequired(let request) = error.cause else { throw error }
+                guard let request = error.approvalRequest else { throw error }
                 return request
             }
         }

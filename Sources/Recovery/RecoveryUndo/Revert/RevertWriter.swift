@@ -225,7 +225,7 @@ final class RevertWriter: Sendable {
         do throws(SpineError) {
             return try await client(step.keyspace.whole).revert(request)
         } catch {
-            guard error.cause == .needsClusterLevel(4) else { throw error }
+            guard error.message.contains("needs cluster level 4") else { throw error }
         }
         if !isBelowLevelFour.exchange(true, ordering: .relaxed) {
             workspace.warn(

@@ -90,9 +90,10 @@ package final class AuditReplicas: StoreService {
         case .served(let response): return try Response(serializedBytes: Array(buffer: response))
         case .failed(let error) where MemberFailure(error).cause == .noSpace:
             throw EtcdError.noSpace
-        case .failed(let error): throw EtcdError(9, error.status.message)
+        case .failed(let error): throw EtcdError(9, error.status.message, cause: error.status.cause)
         case .unserved(let errors):
-            throw errors.last.map { EtcdError(14, $0.status.message) } ?? KeyspaceRouter.notHere
+            throw errors.last.map { EtcdError(14, $0.status.message, cause: $0.status.cause) }
+                ?? KeyspaceRouter.notHere
         }
     }
 

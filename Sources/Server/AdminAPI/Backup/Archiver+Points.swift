@@ -44,7 +44,8 @@ extension Archiver {
 
     /// Each attempt may leave locked packs behind, so attempts become rare: up to an hour apart.
     mutating func delayPoint(after failures: Int) {
-        nextPointAttempt = .now + min(interval * (1 << min(failures - 1, 12)), .seconds(3_600))
+        nextPointAttempt =
+            .now + Backoff(from: interval, to: .seconds(3_600)).pause(afterFailures: failures)
     }
 
     mutating func startPointIfDue() async throws {

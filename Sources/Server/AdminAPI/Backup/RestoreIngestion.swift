@@ -69,7 +69,7 @@ struct RestoreIngestion: Sendable {
                 receipts.insert(receipt)
             case .failure(let error):
                 // A member without space could not take a group snapshot either.
-                guard error.message != EtcdError.noSpace.message,
+                guard error.cause != .noSpace,
                     error.code != RPCStatusCode.invalidArgument.rawValue
                 else { throw error }
                 response.problems.append("member \(node): \(error.message)")
@@ -166,7 +166,9 @@ struct RestoreIngestion: Sendable {
             var reader = ByteReader(Bytes(response.encoded))
             return .success(reader.remaining == 0 ? nil : try IngestionReceipt(decoding: &reader))
         } catch let error as RPCClientError {
-            return .failure(EtcdError(error.status.code.rawValue, error.status.message))
+            return .failure(
+                EtcdError(
+                    error.status.code.rawValue, error.status.message, cause: error.status.cause))
         } catch {
             return .failure(.precondition("its response is invalid: \(error)"))
         }

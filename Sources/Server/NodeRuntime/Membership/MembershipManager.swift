@@ -72,8 +72,8 @@ final class MembershipManager: NodeComponent {
             clientURLs: configuration.advertiseClientURLs.map(\.description))
         let key = MemberRecord.key(of: id)
         let value = own.encoded()
-        var pause: Duration = .milliseconds(100)
-        while true {
+        let backoff = Backoff(from: .milliseconds(100), to: .seconds(5))
+        for failures in 1... {
             // Unchanged: nothing is written, so that restarts do not raise group 0's revision.
             let txn = TxnRequest(
                 compares: [Compare(range: .key(key), relation: .equal, target: .value(value))],
@@ -89,8 +89,7 @@ final class MembershipManager: NodeComponent {
                 logger.info(
                     "failed to register this member in the system keyspace; retrying: \(error)")
             }
-            try? await Task.sleep(for: pause)
-            pause = min(pause * 2, .seconds(5))
+            try? await Task.sleep(for: backoff.pause(afterFailures: failures))
         }
     }
 

@@ -85,7 +85,7 @@ extension RPCStatus {
     package init(_ objection: OriginPolicy.Objection) {
         self =
             objection.isTemporary
-            ? RPCStatus(.unavailable, "\(EtcdError.notAppliedText) \(objection.message)")
+            ? RPCStatus(EtcdError.notApplied(objection.message))
             : RPCStatus(.permissionDenied, "spine: \(objection.message)")
     }
 }

@@ -76,6 +76,6 @@ extension RPCStatus {
         guard let code = RPCStatusCode(rawValue: error.code) else {
             preconditionFailure("gRPC has no code \(error.code)")
         }
-        self.init(code, error.message, detail: error.detail)
+        self.init(code, error.message, detail: error.detail, cause: error.cause)
     }
 }

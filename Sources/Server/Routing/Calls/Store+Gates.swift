@@ -5,7 +5,7 @@ import WireProtocol
 extension Store {
     /// For the servers of the clients' ports, which refuse so before a request has been decoded.
     package var gates: [String: RPCGate] {
-        let refusal = RPCStatus(.resourceExhausted, EtcdError.tooManyRequests.message)
+        let refusal = RPCStatus(EtcdError.tooManyRequests)
         let reads = RPCGate(refusal: refusal) { self.takesReads }
         let writes = RPCGate(refusal: refusal) { self.takesWrites }
         return [

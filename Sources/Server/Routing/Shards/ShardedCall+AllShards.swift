@@ -41,9 +41,8 @@ extension ShardedCall {
                 return try await atAnyShard(of: map) { try await attempt(path, $0) }
             }
             for shard in map.shards where lacksMajority(shard) {
-                throw EtcdError(
-                    14,
-                    "\(EtcdError.notAppliedText) this change needs every shard, and shard "
+                throw EtcdError.notApplied(
+                    "this change needs every shard, and shard "
                         + "\(keyspace.shard(shard.number)) has no majority; see spinectl doctor")
             }
             let response = try await attempt(path, map.shards[0])
@@ -131,7 +130,7 @@ extension ShardedCall {
         case MethodPath.Records.openSession:
             let id = Int64.random(in: 1...Int64.max)
             return try await send(path, message, to: .available, with: (.session, "\(id)")) {
-                MemberFailure.Cause($0) == .leaseExists
+                $0.cause == .leaseExists
             }
         case MethodPath.Records.keepSession, MethodPath.Records.closeSession:
             return try await send(path, message, to: .available) { $0.code == .notFound }

@@ -1,3 +1,4 @@
+import Primitives
 import NIOCore
 import RPC
 import RecordModel
@@ -73,6 +74,7 @@ extension ShardedCall {
                 Int32(status.code.rawValue), status.message
             )
             result.error.detail = status.detail ?? ""
+            result.error.cause = status.cause?.rawValue ?? ""
         }
         return result
     }

@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 import JSON
 
@@ -41,8 +42,8 @@ package final class Migration {
     }
 
     /// Blocks. Differences go to the report; an error means that the migration stopped early.
-    package func run(files: [String]) throws {
-        try SourceFiles(state, report).read(files)
+    package func run(files: [String], encoding: TextFile.Encoding) throws {
+        try SourceFiles(state, report).read(files, encoding: encoding)
         defer { try? state.rows.flush() }
         try writer.writePending()
         try MigrationComparison(target: target, report: report, isReadingComplete: false).run()

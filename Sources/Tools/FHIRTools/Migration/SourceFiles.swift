@@ -1,3 +1,4 @@
+import TextFiles
 import Foundation
 import JSON
 import Synchronization
@@ -19,7 +20,7 @@ final class SourceFiles {
     }
 
     /// Throws if any part is unreadable, because a version cannot be inserted into a history later.
-    func read(_ paths: [String]) throws {
+    func read(_ paths: [String], encoding: TextFile.Encoding) throws {
         state.isTentative = true
         let (errors, warnings) = (Counter(), Counter())
         let notify: NoticeHandler = { [notify = report.notify] notice in
@@ -27,7 +28,7 @@ final class SourceFiles {
             if notice.severity == .warning { warnings.value.add(1, ordering: .relaxed) }
             notify(notice)
         }
-        try InputFiles.read(paths, notify: notify) { document in
+        try InputFiles.read(paths, encoding: encoding, notify: notify) { document in
             try document.unwrap(notify: notify) { try self.add($0, notify) }
         }
         guard errors.value.load(ordering: .relaxed) == 0 else {
