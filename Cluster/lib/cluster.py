@@ -23,6 +23,8 @@ SERVING_SECONDS = 90  # how long a cluster may take to elect a leader and answer
 # Each node's first port. It looks free until its server starts, and while that is stopped.
 HANDED_OUT: deque[int] = deque(maxlen=400)
 HANDING_OUT = threading.Lock()
+# The stored clusters in Tests/Fixtures have these in their data.
+FIXTURE_PORTS = (23800, 23810, 23820, 25800, 25810, 25820)
 
 
 class ClusterError(Exception):
@@ -287,7 +289,7 @@ def free_base_port(nodes):
         base = 12000 + secrets.randbelow(1800) * 10
         firsts = range(base, base + 10 * nodes, 10)
         with HANDING_OUT:
-            if not any(first in HANDED_OUT or port_in_use(first + k) for first in firsts for k in range(3)):
+            if not any(first in HANDED_OUT or first in FIXTURE_PORTS or port_in_use(first + k) for first in firsts for k in range(3)):
                 HANDED_OUT.extend(firsts)
                 return base
     raise ClusterError("no free ports between 12000 and 30000")

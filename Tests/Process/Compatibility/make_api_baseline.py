@@ -2,7 +2,7 @@
 
     /usr/bin/python3 Tests/Process/Compatibility/make_api_baseline.py --bin DIR VERSION
 
-`Cluster/run upgrade-test --from VERSION` unpacks a release into .build; `swift build` there adds its libraries.
+`Cluster/run upgrade-test` unpacks the newest release into .build; `swift build` there adds its libraries.
 Run it again when a new toolchain prints declarations differently.
 """
 

@@ -293,8 +293,7 @@ def test_the_recovery_point_of_the_first_release_restores(clusters):
 def test_a_secured_data_directory_opens(clusters, release):
     site = Site(clusters, release, "data directory")
     expected = site.expected
-    # From level 5 the server writes to a base of prescriptions by itself, which changes an earlier release's versions.
-    site.cluster.flags += ["--max-cluster-level", str(max(4, RELEASES[release].level))]
+    site.cluster.flags += ["--max-cluster-level", "5"]
     open_data_directory(site)
     services = site.services()
     for area, found in services.items():
