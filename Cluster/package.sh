@@ -42,7 +42,7 @@ output="$(realpath -- "$output")"
 SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git -C "$ROOT" log -1 --format=%ct 2>/dev/null || date +%s)}"
 export SOURCE_DATE_EPOCH
 if [ -z "$version" ]; then
-    # 0.2.0-dev becomes 0.2.0~dev.TIME, which sorts before 0.2.0 and after earlier commits.
+    # 0.6.0-dev becomes 0.6.0~dev.TIME, which sorts before 0.6.0 and after earlier commits.
     version="$("$bin/spinectl" --version | awk '{ print $2 }')"
     [[ "$version" != *-* ]] || version="${version//-/\~}.$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)"
 fi

@@ -1,21 +1,10 @@
 # shellcheck shell=bash
-# Builds a release from this repository's history, once. Sourced by run; sets RELEASED_BIN.
+# Builds the newest release from this repository's history, once. Sourced by run; sets RELEASED_BIN.
 
-# Each line has a version, its commit and its highest cluster level. The newest is last.
-RELEASES="$ROOT/Cluster/releases.txt"
-
-newest_release() { awk 'END { print $1 }' "$RELEASES"; }
-
-# Prints the commit of a version, or fails.
-released_commit() {
-    awk -v version="$1" '$1 == version { print $2; found = 1 } END { exit !found }' "$RELEASES"
-}
-
-# build_released VERSION PROGRAM...: SPINE_RELEASED_BIN names a directory in which they are built already.
+# build_released PROGRAM...: SPINE_RELEASED_BIN names a directory in which they are built already.
 build_released() {
-    local version="$1" commit place program
-    shift
-    commit="$(released_commit "$version")"
+    local version commit place program
+    read -r version commit _ < <(tail -n 1 "$ROOT/Cluster/releases.txt")
     place="$ROOT/.build/released-$commit"
     RELEASED_BIN="${SPINE_RELEASED_BIN:-$place/.build/release}"
     for program in "$@"; do

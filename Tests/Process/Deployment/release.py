@@ -75,10 +75,10 @@ class Release:
         return json.loads(done.stdout) if done.returncode == 0 else None
 
     def is_rolled_out(self):
-        """Whether the controller of the latest settings is ready. The chart of 0.2.0 has none."""
+        """Whether the controller of the latest settings is ready."""
         item = self.api.call("GET", f"{APPS}/deployments/spine-controller")
-        return item is None or (item["status"].get("observedGeneration") == item["metadata"]["generation"] and
-                                {item["status"].get(key) for key in ("replicas", "updatedReplicas", "readyReplicas")} == {1})
+        return item is not None and (item["status"].get("observedGeneration") == item["metadata"]["generation"] and
+                                     {item["status"].get(key) for key in ("replicas", "updatedReplicas", "readyReplicas")} == {1})
 
     def controller_log(self):
         logs = [pod.containers["controller"].log for pod in list(self.kubelet.pods.values())

@@ -1,4 +1,4 @@
-"""Changes to a release that the chart of 0.2.0 installed: rollouts, larger volumes, storage members and a lost zone."""
+"""Changes to a release that the chart of 0.5.0 installed: rollouts, larger volumes, storage members and a lost zone."""
 
 import base64
 import time
@@ -14,8 +14,8 @@ from Deployment.tools import needs, run, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.first]
 
-# Cluster/kubernetes/spine at commit 960c5a2.
-RELEASED_CHART = Path(__file__).resolve().parent / "chart-0.2.0.tgz"
+# Cluster/kubernetes/spine at commit 99ac6684.
+RELEASED_CHART = Path(__file__).resolve().parent / "chart-0.5.0.tgz"
 # One more than the voters, so that a storage member gets one.
 KEYSPACES = [f"rx-{number}" for number in range(4)]
 STORAGE = [f"spine-storage-{ordinal}" for ordinal in range(3)]
@@ -73,7 +73,7 @@ class Upgrades(Story):
         return [name for name in STORAGE if name in listed]
 
     def install(self):
-        """the chart of 0.2.0 founds a cluster"""
+        """the chart of 0.5.0 founds a cluster"""
         self.release.upgrade(source=RELEASED_CHART, image=IMAGE | {"tag": "released"})
         self.writer.start()
         self.expect(3, replaced=[0, 1, 2])

@@ -47,9 +47,9 @@ class Clinic(threading.Thread):
     So the steps of a prescription go through different members and releases.
     """
 
-    def __init__(self, cluster, prescribes, signer):
+    def __init__(self, cluster, signer):
         super().__init__(daemon=True)
-        self.client, self.prescribes, self.signer = cluster.client(), prescribes, signer
+        self.client, self.signer = cluster.client(), signer
         self.stop, self.error = threading.Event(), None
         self.patients, self.prescriptions, self.statuses = [], [], {}
 
@@ -61,8 +61,7 @@ class Clinic(threading.Thread):
                 self.client.nodes = [*self.client.nodes[1:], self.client.nodes[0]]
                 self.client.ok("PUT", f"/{BASE}/Patient/{number}",
                                {"resourceType": "Patient", "id": number, "name": [{"family": "Upgraded"}], "birthDate": "1970-01-01"})
-                if self.prescribes:
-                    self.prescribe(number)
+                self.prescribe(number)
                 self.patients.append(number)
         except Exception as error:  # noqa: BLE001
             self.error = error
@@ -78,7 +77,7 @@ class Clinic(threading.Thread):
             self.statuses[each.id] = status
 
     def order(self, prescription):
-        return self.signer.signed(self.client, prescription.order()) if self.signer else prescription.order()
+        return self.signer.signed(self.client, prescription.order())
 
     def wait_for_every_member(self):
         """Until the round in flight, and then one at each member, has ended."""

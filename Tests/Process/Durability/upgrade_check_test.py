@@ -4,10 +4,11 @@ With --released=DIR the earlier release is that one. Otherwise it is this build 
 """
 
 import hashlib
+from datetime import UTC, datetime
 
 import pytest
-from Compatibility.releases import RELEASES
-from Compatibility.stored_data_test import Site, unpack
+from Compatibility.stored_clusters_test import Stored
+from Harness.calls import eventually
 from Harness.checks import check
 from Harness.cluster import PARTITIONED, log
 from lib import prescriptions, processes, services
@@ -16,7 +17,7 @@ from lib.signing import Authority
 
 pytestmark = pytest.mark.first
 
-AUTHENTICATE, AUTHORITIES, TOKENS = "`spinectl auth enable`; or start spined with --insecure", "eps-authorities", "need a valid token"
+AUTHENTICATE, AUTHORITIES, TOKENS = "Start spined with --insecure", "eps-authorities", "need a valid token"
 KEY = "--encryption-key-file, or with --allow-unencrypted"
 STEPS = {AUTHENTICATE, AUTHORITIES, TOKENS, KEY}
 
@@ -179,19 +180,23 @@ def test_the_other_members_still_prescribe(upgrades, folder, base):
         services.Client([first]).release(site.prescribe([first], authority.issue()), "FA123")
 
 
-def test_a_cluster_that_cannot_store_authorities_has_a_way_through(clusters, folder):
-    """Release 0.3.0's directory is encrypted, and has prescriptions in a partitioned base."""
-    site = Site(clusters, "0.3.0", "data directory", sandbox=False)
-    cluster, node = site.cluster, site.node
-    unpack(RELEASES["0.3.0"].folder / "data-directory.tar.xz", node.folder)
-    assert "Cluster level 3 cannot store them" in refusal(cluster, node)
-    usual = list(cluster.flags)
-    cluster.flags += ["--sandbox", "--listen-fhir-urls", ""]
+@pytest.mark.parametrize("version", ["0.3.0", pytest.param("0.4.0", marks=pytest.mark.full)])
+def test_a_stopped_cluster_gets_its_authorities_without_the_earlier_release(clusters, folder, version):
+    stored = Stored(clusters, version, is_secured=True)
+    cluster, first = stored.cluster, stored.cluster.nodes[0]
+    cluster.sandbox, usual = False, list(cluster.flags)
+    if version == "0.4.0":
+        assert "--sandbox --listen-fhir-urls ''" in refusal(cluster, first)
+        cluster.flags += ["--sandbox", "--listen-fhir-urls", ""]
     cluster.start()
-    command = ["settings", "set", "eps-authorities", Authority.create(folder / "eps").certificate, *cluster.connection]
-    processes.wait_until("the setting", lambda: cluster.ctl("root").run(*command).returncode == 0, 60, pause=0.5)
-    assert not cluster.stop()
-    cluster.flags = usual
-    site.start()
-    method, path, body, status = site.plan["care"]["next"][0]
-    assert services.Client([node], site.token).send(method, path, body).status == status
+    eventually("the members", lambda: cluster.run("status", *stored.login).returncode == 0, pause=0.5)
+    if version == "0.3.0":
+        assert "settings set eps-authorities" in log(first)
+    now = datetime.fromtimestamp(stored.seconds, UTC).strftime("%FT%TZ")
+    cluster.ok("settings", "set", "eps-signatures-from", now, *stored.login)
+    cluster.ok("settings", "set", "eps-authorities", Authority.create(folder / "eps").certificate, *stored.login)
+    if version == "0.4.0":
+        assert not cluster.stop()
+        cluster.flags = usual
+    cluster.serve()
+    stored.expect_messages(first)

@@ -1,32 +1,26 @@
 """A loaded cluster is upgraded one node at a time, rolled back under a hold, and upgraded again.
 
-With --released=DIR the old members run the programs of the release that SPINE_RELEASE names (default: 0.1.0);
-`Cluster/run upgrade-test` builds them. Without it they run this build with `--max-cluster-level`.
-A release can have this build's cluster level. The members then change programs, and the level stays.
+With --released=DIR the old members run the newest release's programs, which `Cluster/run upgrade-test` builds.
+Without it they run this build with `--max-cluster-level`.
 """
 
 import json
-import os
 import threading
 import time
 
 import grpc
 import pytest
-from Compatibility.releases import LATEST_LEVEL, RELEASES
+from Compatibility.releases import LATEST_LEVEL, NEWEST
 from Durability.secured_upgrade import BASE, Clinic, UpgradedCluster
 from Durability.upgrade_check_test import refusal
-from Harness.calls import eventually, failure
 from Harness.checks import check, skip_check
 from Harness.cluster import log
-from lib import backups, etcd, processes, records
+from lib import backups, etcd, processes
 from lib.failover import KeyWriter, PatientWriter
 from lib.signing import Authority
 
-RELEASE = RELEASES[os.environ.get("SPINE_RELEASE", "0.1.0")]
-OLD, NEW = RELEASE.level, LATEST_LEVEL
-NEWEST_LOWER = [release for release in RELEASES.values() if release.level < NEW][-1]
+OLD, NEW = NEWEST.level, LATEST_LEVEL
 RESTRICTED = f"/{BASE}/Patient/r"
-needs_lower_level = pytest.mark.skipif(OLD == NEW, reason=f"release {RELEASE.version} has this build's cluster level")
 
 
 @pytest.fixture
@@ -124,12 +118,11 @@ def check_rolling_upgrade(cluster, released):
         restart_new(cluster, n2)
         wait_status(cluster, OLD, False, [OLD, NEW, NEW])
         held = upgrade(cluster, "hold")
-        assert held.returncode == 0 and (held.stderr == "" if OLD < NEW else f"already at level {NEW}" in held.stderr), held
+        assert held.returncode == 0 and held.stderr == "", held
 
-    if OLD < NEW:
-        with check("finalize names the old member"):
-            refused = upgrade(cluster, "finalize")
-            assert refused.returncode == 1 and f"(n1) supports level {OLD}" in refused.stderr, refused
+    with check("finalize names the old member"):
+        refused = upgrade(cluster, "finalize")
+        assert refused.returncode == 1 and f"(n1) supports level {OLD}" in refused.stderr, refused
     wait_status(cluster, OLD, True, [OLD, NEW, NEW])
 
     with check("under a hold every member is upgraded and rolled back"):
@@ -144,14 +137,13 @@ def check_rolling_upgrade(cluster, released):
             restart_new(cluster, node)
         wait_status(cluster, OLD, True, [NEW, NEW, NEW])
 
-    if OLD < NEW:
-        with check("finalize is refused while a member is down"):
-            cluster.stop([n3])
-            wait_status(cluster, OLD, True, [NEW, NEW, None])
-            refused = upgrade(cluster, "finalize")
-            assert refused.returncode == 1 and "(n3) is unreachable" in refused.stderr, refused
-            restart_new(cluster, n3)
-            wait_status(cluster, OLD, True, [NEW, NEW, NEW])
+    with check("finalize is refused while a member is down"):
+        cluster.stop([n3])
+        wait_status(cluster, OLD, True, [NEW, NEW, None])
+        refused = upgrade(cluster, "finalize")
+        assert refused.returncode == 1 and "(n3) is unreachable" in refused.stderr, refused
+        restart_new(cluster, n3)
+        wait_status(cluster, OLD, True, [NEW, NEW, NEW])
 
     with check("finalize ends the hold, and every data directory records this build's level"):
         done = upgrade(cluster, "finalize")
@@ -183,7 +175,7 @@ def check_old_release_is_refused(cluster, released):
         cluster.changed[new.name] = {"--initial-cluster": peers, "--initial-cluster-state": "existing"}
         make_old(cluster, new, released)
         cluster.start([new])
-        said = f"peer protocol version {9 + NEW}" if OLD >= 4 else f"version {9 + NEW} of the peer protocol"
+        said = f"peer protocol version {9 + NEW}"
         processes.wait_until(
             "the refusal", lambda: said in new.log_tail(1000)
             and "upgrade that member" in node.log_tail(1000), 60)
@@ -218,15 +210,12 @@ def test_a_loaded_cluster_is_upgraded_and_rolled_back(clusters, released, reques
     with check("no member found a difference between replicas"):
         for node in cluster.nodes:
             assert "CORRUPT" not in log(node)
-    if OLD == NEW:
-        skip_check("the old release is refused at the new level", f"release {RELEASE.version} has this build's cluster level")
-    elif released:
+    if released:
         check_old_release_is_refused(cluster, released)
     else:
         skip_check("the old release is refused at the new level", "needs its programs: run `Cluster/run upgrade-test`")
 
 
-@needs_lower_level
 def test_the_level_rises_by_itself(clusters, released):
     """without a hold the level rises once the last member is upgraded"""
     cluster = clusters.new()
@@ -238,67 +227,33 @@ def test_the_level_rises_by_itself(clusters, released):
 
 
 @pytest.mark.full
-def test_writes_cross_shards_once_the_last_member_is_upgraded(clusters, released):
-    cluster = clusters.new()
-    old = cluster.nodes[0]
-    if released and OLD == 3:
-        make_old(cluster, old, released)
-    else:
-        cluster.extra[old.name] = ["--max-cluster-level", "3"]
-    wait_status(cluster.serve(), 3, False, [3, NEW, NEW])
-    cluster.ok("keyspace", "create", "bank", "--sharded", "--split-at", "m")
-    clients = [cluster.client(node, "bank") for node in cluster.nodes]
-    writes, checks = [records.put(key, b"1") for key in (b"a", b"z")], [{"key": b"b"}]
-    opened = clients[1].open_session(600, 30)
-    token = records.token(opened["session"], 1)
-    with check("every member of a mixed cluster refuses checks and writes across shards"):
-        assert not opened["across_shards"] and "cluster level 4" in failure(clients[1].transact, writes)[1]
-        for node, client in zip(cluster.nodes, clients):
-            for one, arguments in ((client, (writes, token)), (client, (writes[:1], None, checks)), (cluster.client(node), (writes, None, checks))):
-                assert failure(one.transact, *arguments)[0] in ("FAILED_PRECONDITION", "INVALID_ARGUMENT")
-    with check("an open session learns of the new level, and its write is applied once"):
-        restart_new(cluster, old)
-        eventually("the level", lambda: directory_versions(cluster) == [f"version {NEW}"] * 3)
-        for client in clients[1:]:
-            eventually("the offer", lambda client=client: client.records("KeepSession", {"session": opened["session"]}, 30)["across_shards"])
-            assert [result["version"] for result in client.transact(writes, token, checks)["results"]] == [1, 1]
-
-
-@pytest.mark.full
 def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, released, request):
-    release = RELEASE if released or "SPINE_RELEASE" in os.environ else NEWEST_LOWER
-    if release.level < 2:
-        pytest.skip(f"release {release.version} has no authentication or scheduled backups")
-    # Below level 4, a cluster cannot store signing authorities.
-    authority = Authority.create(clusters.folder / "eps") if release.level >= 4 else None
-    new = [binaries] if authority else [binaries, "--sandbox"]
-    old = [released] if released else [*new, "--max-cluster-level", str(release.level)]
-    has_partitions = release.level >= 3
-    flags = ["--eps-base", BASE] if has_partitions else []
+    authority, new, flags = Authority.create(clusters.folder / "eps"), [binaries], ["--eps-base", BASE]
+    old = [released] if released else [binaries, "--max-cluster-level", str(OLD)]
     cluster = clusters.new(UpgradedCluster, flags=flags, sandbox=False)
     repository, identity = clusters.folder / "repository", clusters.folder / "identity.txt"
 
-    with check(f"release {release.version} runs with TLS, users, auditing, encryption and backups"):
+    with check(f"release {NEWEST.version} runs with TLS, users, auditing, encryption and backups"):
         cluster.use(*old)
         cluster.start()
         cluster.wait_serving()
-        cluster.wait_level(release.level)
+        cluster.wait_level(OLD)
         cluster.enable_access_control({}, two_person=False)
-        cluster.admin("keyspace", "create", BASE, *(["--partitions", 3] if has_partitions else []))
-        cluster.admin("audit", "set", "all", "--keyspace", BASE, *(["--groups", 1] if has_partitions else []))
+        cluster.admin("keyspace", "create", BASE, "--partitions", 3)
+        cluster.admin("audit", "set", "all", "--keyspace", BASE, "--groups", 1)
         cluster.admin("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(identity))
         trust = ["--identity", identity, "--signer", cluster.wait_archived()["signer"]]
         first_point = cluster.admin("backup", "list")["points"][0]["sequence"]
         assert cluster.admin("upgrade", "hold")["held"]
-        if authority and not released:
+        if not released:
             cluster.admin("settings", "set", "eps-authorities", authority.certificate)
-        clinic = Clinic(cluster, prescribes=has_partitions, signer=authority and authority.issue())
+        clinic = Clinic(cluster, authority.issue())
         request.addfinalizer(clinic.stop.set)
         clinic.start()
         clinic.wait_for_every_member()
         audit = cluster.admin("audit", "verify")
 
-    if authority and released:
+    if released:
         with check("without signing authorities the first member refuses the upgrade, and clinical work goes on"):
             node = cluster.nodes[0]
             assert not cluster.stop([node]), f"{node.name} had to be killed"
@@ -320,7 +275,7 @@ def test_a_secured_cluster_is_upgraded_and_rolled_back(clusters, binaries, relea
                 clinic.wait_for_every_member()
         with check(f"after the {step}, the old spinectl verifies the backups and the audit log"):
             cluster.use(*old)
-            cluster.wait_level(release.level)
+            cluster.wait_level(OLD)
             cluster.wait_archived()
             cluster.ctl("root").ok("backup", "verify", repository, *trust)
             assert cluster.admin("audit", "verify", "--signer", audit["signer"], "--checkpoint", audit["checkpoint"])["ok"]

@@ -88,7 +88,7 @@ survey() {
 }
 
 # objection POD: prints why its member must not stop now, if so. A ready pod may have a replica that has fallen behind,
-# and a member may have no pod. Releases up to 0.3.0 lack the metric, so readiness alone decides for them.
+# and a member may have no pod.
 objection() {
     local metrics pattern=$'\nspine_groups_blocking_restart ([1-9][0-9]*)'
     if ! metrics=$(curl --silent --fail --max-time 10 --noproxy '*' "http://$(host "$1"):2381/metrics"); then

@@ -182,10 +182,6 @@ else
     rm -f "$FOUNDING" "$ROOT_REQUEST"
 fi
 
-# Release 0.2.0 has no shutdown delay, and must still start after a rollback of the image.
-if [[ -n ${SHUTDOWN_DELAY:-} && $(spined --help) == *--shutdown-delay* ]]; then
-    set -- "--shutdown-delay=$SHUTDOWN_DELAY" "$@"
-fi
-
 exec spined --name "$POD_NAME" --zone "$ZONE" --data-dir "$DATA" --initial-advertise-peer-urls "$PEER_URL" \
-    --advertise-client-urls "$SCHEME://$(host "$POD_NAME"):2379" "${cluster_flags[@]}" "$@"
+    --advertise-client-urls "$SCHEME://$(host "$POD_NAME"):2379" "${cluster_flags[@]}" \
+    --shutdown-delay="$SHUTDOWN_DELAY" "$@"

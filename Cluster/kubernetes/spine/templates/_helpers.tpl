@@ -23,13 +23,13 @@ matchLabels: {{- include "spine.releaseLabels" . | nindent 2 }}
 matchExpressions: [{key: app.kubernetes.io/component, operator: In, values: [member, storage]}]
 {{- end -}}
 
-{{/* The value storageMembers as JSON. The defaults are repeated, because --reuse-values ignores those of a new chart. */}}
+{{/* The value storageMembers as JSON, with what it takes from the voters. */}}
 {{- define "spine.storageMembers" -}}
-{{- $given := .Values.storageMembers | default dict -}}
-{{- dict "enabled" (dig "enabled" false $given) "replicas" (dig "replicas" 3 $given)
-  "storage" (merge (deepCopy (dig "storage" dict $given)) (omit .Values.storage "initialSize"))
+{{- $given := .Values.storageMembers -}}
+{{- dict "enabled" $given.enabled "replicas" $given.replicas
+  "storage" (merge (deepCopy $given.storage) (omit .Values.storage "initialSize"))
   "resources" ($given.resources | default .Values.resources)
-  "terminationGracePeriodSeconds" (dig "terminationGracePeriodSeconds" 86400 $given) | toJson -}}
+  "terminationGracePeriodSeconds" $given.terminationGracePeriodSeconds | toJson -}}
 {{- end -}}
 
 {{/* Tells the controller that Helm has applied this release's StatefulSets. */}}

@@ -11,7 +11,7 @@
 {{- $secretPrefix := printf "%s%s" (include "spine.peerSecretPrefix" .) $suffix -}}
 {{- $scheme := include "spine.scheme" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
-{{- $delay := ternary .Values.shutdownDelaySeconds 15 (hasKey .Values "shutdownDelaySeconds") | int -}}
+{{- $delay := int .Values.shutdownDelaySeconds -}}
 {{- if lt (int $own.terminationGracePeriodSeconds) (add $delay 15) -}}
 {{- fail (printf "%s: terminationGracePeriodSeconds must be at least shutdownDelaySeconds plus 15" $name) -}}
 {{- end -}}
