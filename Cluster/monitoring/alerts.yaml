@@ -476,11 +476,8 @@ groups:
           summary: "{{ $labels.cluster }}: 1% of FHIR {{ $labels.interaction }} requests take over {{ $value | humanizeDuration }}"
           runbook_url: docs/operations/alerts.md#spinefhirslow
 
-      # Cluster level 1 has no index.
       - alert: SpineFHIRIndexNotReady
-        expr: |
-          spine_fhir_index_ready{job="spined"} == 0
-          and spine_cluster_level{job="spined"} > 1
+        expr: spine_fhir_index_ready{job="spined"} == 0
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -15,10 +15,12 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
     package static let three = ClusterLevel(3)
     /// Adds the record policy, lookups of a patient's identity in another base, and transactions across groups.
     package static let four = ClusterLevel(4)
-    /// Adds the marks of a recovery, and the holds that keep unmerged patients apart.
+    /// The formats of release 0.5.0.
     package static let five = ClusterLevel(5)
     /// Adds the messages, commands and rows that release 0.5.0 cannot read.
     package static let six = ClusterLevel(6)
+    /// The lowest level at which this program serves, whatever group 0 has stored.
+    package static let oldest = five
     /// The highest level that this program supports.
     package static let latest = six
 

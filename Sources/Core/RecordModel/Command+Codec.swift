@@ -83,7 +83,7 @@ extension Command {
     }
 
     /// The semantics level for the log entry of an encoded command. A release that does not support the
-    /// level stops at the entry; at level 1 it would skip the command and diverge.
+    /// level stops at the entry. The values are part of the log's format (docs/formats/command.md).
     package static func semantics(ofEncoded bytes: Bytes) -> SemanticsLevel {
         // The body's tag follows the version, the node and two varints.
         var at = 9
@@ -101,31 +101,31 @@ extension Command {
         if body + 1 < bytes.count, bytes[body] == BodyTag.transaction,
             bytes[body + 1] >= TransactionCommand.lockTag
         {
-            return ClusterLevel.five.semantics
+            return SemanticsLevel(5)
         }
         if body < bytes.count,
             bytes[body] == BodyTag.transaction || bytes[body] == BodyTag.checkedWrite
         {
-            return ClusterLevel.four.semantics
+            return SemanticsLevel(4)
         }
         if body + 1 < bytes.count {
             switch (bytes[body], bytes[body + 1]) {
             case (BodyTag.restore, RestoreCommand.Tag.stage...RestoreCommand.Tag.adopt):
-                return ClusterLevel.four.semantics
+                return SemanticsLevel(4)
             case (BodyTag.retention, RetentionCommand.Tag.openSnapshot),
                 (BodyTag.retention, RetentionCommand.Tag.closeSnapshot),
                 (BodyTag.restore, RestoreCommand.Tag.indexRows),
                 (BodyTag.derived, DerivedCommand.Tag.pack),
                 (BodyTag.derived, DerivedCommand.Tag.verify):
-                return ClusterLevel.five.semantics
+                return SemanticsLevel(5)
             default: break
             }
         }
         switch bytes[at] {
         case BodyTag.restore where bytes.dropFirst(at + 1).first == RestoreCommand.Tag.index:
-            return ClusterLevel.three.semantics
+            return SemanticsLevel(3)
         case BodyTag.restore, BodyTag.derived, BodyTag.expunge, BodyTag.actor, BodyTag.transfer:
-            return ClusterLevel.two.semantics
+            return SemanticsLevel(2)
         default: return .first
         }
     }

@@ -43,23 +43,18 @@ package struct Command: Hashable, Sendable {
         /// What group 0 says of the cluster's alarms.
         case alarms(ShardAlarms)
         indirect case retention(RetentionCommand)
-        /// Only at cluster level 2 and above.
         indirect case restore(RestoreCommand)
-        /// Only at cluster level 2 and above.
         indirect case derived(DerivedCommand)
         /// Erases every version of a key, whatever the retention and the holds, and leaves an expunge marker
-        /// (docs/formats/record-tables.md, "Expunge"). Only at cluster level 2 and above.
+        /// (docs/formats/record-tables.md, "Expunge").
         case expunge(key: Bytes)
-        /// Only at cluster level 2 and above.
         indirect case transfer(TransferCommand)
-        /// Only at cluster level 4 and above.
         indirect case transaction(TransactionCommand)
     }
 
     package var id: ProposalID
     package var body: Body
-    /// The author of the versions that the command writes: 1 to `RecordLimits.actorBytesMax` bytes. Only at
-    /// cluster level 2 and above.
+    /// The author of the versions that the command writes: 1 to `RecordLimits.actorBytesMax` bytes.
     package var actor: String?
 
     package init(id: ProposalID, body: Body, actor: String? = nil) {

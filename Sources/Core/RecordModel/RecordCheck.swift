@@ -1,7 +1,6 @@
 import Primitives
 
 /// A condition of a batch on records that it need not write: those in the scope are exactly the expected versions.
-/// It needs cluster level 4.
 package struct RecordCheck: Hashable, Sendable {
     package enum Scope: Hashable, Sendable {
         case keys(KeyRange)

@@ -80,10 +80,10 @@ package enum RetentionCommand: Hashable, Sendable {
     case release(name: Bytes)
     /// Time has passed: lets go of what nothing keeps any more. The cluster proposes it by itself.
     case advance
-    /// Holds the newest revision for a snapshot. A repetition changes nothing. Only at cluster level 5 and above.
+    /// Holds the newest revision for a snapshot. A repetition changes nothing.
     case openSnapshot(HeldSnapshot.ID, seconds: Int64)
     /// Releases that hold if it exists. Unlike `release`, a fenced group refuses it, because the group's successors may
-    /// have copied its holds already. Only at cluster level 5 and above.
+    /// have copied its holds already.
     case closeSnapshot(HeldSnapshot.ID)
 }
 

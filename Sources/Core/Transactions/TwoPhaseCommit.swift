@@ -121,7 +121,6 @@ package struct TwoPhaseCommit: Procedure {
         let met = conflict.take()
         if let met, met.group == decider, let own = parts[decider] {
             (phase, awaited) = (.queueing, met.holder)
-            // Below cluster level 5 this is applied, and aborts for its prepare at time 0.
             let none = TransactionCommand.Votes(groups: [], times: 0...0, versions: 0)
             return .send([
                 GroupCall(decider, .queue(.decide(id, own, none, nil), behind: met.holder))

@@ -17,7 +17,7 @@ struct MoveTargets {
     private let run: UInt64
     private let batchBytes: Int
     /// As this run found them.
-    private let cursors: [TransferCursor?]
+    let cursors: [TransferCursor?]
     private(set) var all: [Target]
     /// The first copy: its revision and floor, and where it continues.
     var copy = TransferCursor.Leg(revision: .none, floor: .none, nextKey: [])
@@ -52,7 +52,7 @@ struct MoveTargets {
     func checkOrigin(sourceIsFenced: Bool) throws {
         for (target, cursor) in zip(all, cursors)
         where target.state.sequence > 0 || target.point.revision != .initial {
-            // It is open, or its cursor names no run (docs/formats/transfer.md).
+            // It is open, or its cursor names no run.
             let isOffline: Bool =
                 (cursor?.origin ?? origin) == origin
                 && (sourceIsFenced || target.state.phase == .loading && target.versions == 0)
@@ -73,11 +73,7 @@ struct MoveTargets {
         } else {
             (copy.revision, copy.floor) = (source.revision, source.floor)
             verified.revision = source.revision
-            // A cursor with one leg has the key of its partition's last row.
-            let reached: [Bytes] = all.indices.filter { all[$0].state.phase != .following }.map {
-                cursors[$0]?.legs[0].nextKey ?? []
-            }
-            copy.nextKey = reached.min { $0.lexicographicallyPrecedes($1) }
+            copy.nextKey = firstUncopiedKey
         }
         for index in all.indices { try apply([], to: index) }
     }

@@ -5,8 +5,8 @@ extension GroupTransport {
     /// Picks a moment of the groups, runs `read` with its time, and starts again if the moment is not confirmed.
     ///
     /// - Parameters:
-    ///   - footprint: of all reads at this moment, which then respect real time (`OrderedMoment`). It needs cluster level
-    ///     5. With nil, the leaders' clocks order the writes that happen meanwhile.
+    ///   - footprint: of all reads at this moment, which then respect real time (`OrderedMoment`). With
+    ///     nil, the leaders' clocks order the writes that happen meanwhile.
     ///   - floor: as for `MomentChoice`, like `endsMillisecond`.
     /// - Throws: `GroupUnavailable`, or the error of `read`.
     package func atOneMoment<Value>(

@@ -81,6 +81,4 @@ extension EtcdError {
             + "holds; close one, or wait for one to expire (see spinectl retention hold list)",
         code: 8)
 
-    package static let snapshotsNeedLevel = precondition(
-        "a snapshot needs cluster level 5; see spinectl upgrade status")
 }

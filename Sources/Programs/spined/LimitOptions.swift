@@ -93,7 +93,13 @@ struct LimitOptions: ParsableArguments {
     }
 
     func apply(to configuration: inout NodeConfiguration) throws(ConfigurationError) {
-        try check("--max-cluster-level", maxClusterLevel, in: 1...Int(ClusterLevel.latest.rawValue))
+        let levels = Int(ClusterLevel.oldest.rawValue)...Int(ClusterLevel.latest.rawValue)
+        guard levels.contains(maxClusterLevel) else {
+            throw ConfigurationError(
+                "--max-cluster-level: this release runs at levels \(levels.lowerBound) to \(levels.upperBound), "
+                    + "not \(maxClusterLevel); remove the flag, or give \(levels.lowerBound) to allow a rollback to release 0.5.0"
+            )
+        }
         configuration.levelMax = ClusterLevel(UInt16(maxClusterLevel))
         try check("--max-txn-ops", maxTxnOps, in: 1...NodeConfiguration.txnOperationsLimit)
         try check("--max-request-bytes", maxRequestBytes, in: 1...NodeConfiguration.recordBytesMax)

@@ -69,12 +69,4 @@ extension AccessController {
         try? await Task.sleep(for: PolicyCache.lease)
     }
 
-    /// An older member would serve every client.
-    func requireLevelTwo(_ context: RequestContext) async throws(EtcdError) {
-        guard await store.awaitLevel(.two, context) else {
-            throw .precondition(
-                "authentication needs cluster level 2: every member must be upgraded and started (or removed), and the level not held (spinectl upgrade status)"
-            )
-        }
-    }
 }

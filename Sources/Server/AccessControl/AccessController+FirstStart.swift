@@ -20,7 +20,6 @@ extension AccessController {
                 // Without a leader, a read would delay a stop until its timeout.
                 guard store.status(of: .system)?.leader != nil else { throw NodeError.noLeader }
                 guard try await cache.confirm().get().modRevision == .none else { break }
-                try await requireLevelTwo(.system)
                 let (root, role) = (Policy.rootUser, BuiltInRole.root.rawValue)
                 let changes: [PolicyChange] = [
                     .addUser(root, passwordHash: try await passwords.hash(rootPassword)),

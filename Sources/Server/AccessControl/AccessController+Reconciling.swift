@@ -6,16 +6,13 @@ import WireProtocol
 extension AccessController {
     /// The checks of a `spine.v1.Reconcile` call that follow the one for its role, which allows no key.
     ///
-    /// - Parameters:
-    ///   - needsKeys: the caller must be able to read and write the whole keyspace.
-    ///   - needsLevelFour: false for `Backup/Reinstate`, which is older.
+    /// - Parameter needsKeys: the caller must be able to read and write the whole keyspace.
     /// - Returns: the caller; nil while authentication is off.
     package func admitReconciling(
-        needsKeys: Bool, needsLevelFour: Bool = true, _ context: RequestContext
+        needsKeys: Bool, _ context: RequestContext
     )
         async throws(EtcdError) -> Principal?
     {
-        if needsLevelFour { try await requireLevelFour(for: "this step of a recovery", context) }
         guard let principal = (context.ticket as? Admission)?.principal else {
             guard await hasConfirmedPolicy(), !isEnabled else {
                 throw EtcdError(AccessDenial.policyUnconfirmed)

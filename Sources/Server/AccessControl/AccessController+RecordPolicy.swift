@@ -7,24 +7,6 @@ import WireProtocol
 
 /// The setting of the record policy, and its effect on key-value requests (docs/reference/record-policy.md).
 extension AccessController {
-    package func reachesLevelFour(_ context: RequestContext) async throws(EtcdError) -> Bool {
-        if store.clusterLevel >= .four { return true }
-        let read = await store.upgradeStatus(context)
-        let status = try read.mapError { EtcdError(Self.beforeWrite($0)) }.get()
-        // Waiting for an unreachable member would outlast the client's deadline.
-        let isPrevented: Bool =
-            status.isHeld || status.members.contains { $0.offered ?? .one < .four }
-        if status.level < .four, isPrevented { return false }
-        return await store.awaitLevel(.four, context)
-    }
-
-    package func requireLevelFour(for subject: String, _ context: RequestContext)
-        async throws(EtcdError)
-    {
-        guard try await reachesLevelFour(context) else {
-            throw .precondition("\(subject) needs cluster level 4 (spinectl upgrade status)")
-        }
-    }
 
     /// Counts a permitted key-value request that goes round the record policy.
     ///

@@ -27,9 +27,8 @@ extension AccessController {
         }
     }
 
-    /// Below level 3, an older member would go on signing with the key that it has cached.
     func rotateExposedKeys() async throws {
-        guard isEnabled, store.clusterLevel >= .three else { return }
+        guard isEnabled else { return }
         for kind in ClusterKey.allCases { try await rotate(kind, onlyIfExposed: true) }
     }
 

@@ -29,14 +29,6 @@ package struct AccessService: PolicyService {
                 return Self.response(policy, of: policy)
             },
             MethodPath.Access.lockUser: method(Spine_V1_LockUserRequest.self) { request, context in
-                // An older member would go on accepting the subject's tokens.
-                if Policy.isTokenSubject(request.name),
-                    await !store.awaitLevel(.five, context)
-                {
-                    throw EtcdError.precondition(
-                        "locking a token's user needs cluster level 5 (spinectl upgrade status); disable it at the identity provider"
-                    )
-                }
                 // Otherwise one stolen user with the role recovery could lock out every administrator but root.
                 if request.name != Policy.rootUser,
                     controller.policy.users[request.name]?.roles.contains(BuiltInRole.root.rawValue)
@@ -128,10 +120,6 @@ package struct AccessService: PolicyService {
         if request.keepBytes != 0 { changes.append(.setAuditBytesKept(request.keepBytes)) }
         if request.hasGroups { changes.append(.setAuditGroups(request.groups)) }
         if request.hasDurable { changes.append(.setAuditDurable(request.durable)) }
-        if request.groups > 0 || request.durable, await !store.awaitLevel(.three, context) {
-            throw EtcdError.precondition(
-                "audit groups and durable auditing need cluster level 3 (spinectl upgrade status)")
-        }
         if !request.keyspace.isEmpty || request.reads || request.writes {
             // A mistyped name must not leave the intended keyspace unaudited. A deleted one can be turned off.
             guard let keyspace = KeyspaceID(name: request.keyspace),
@@ -174,11 +162,6 @@ package struct AccessService: PolicyService {
         guard let backup = try? Policy(decoding: Bytes(request.policy)) else {
             throw EtcdError.malformed("the backup's users and roles cannot be decoded")
         }
-        try await controller.requireLevelTwo(context)
-        if backup != backup.withoutLevelThree, await !store.awaitLevel(.three, context) {
-            throw EtcdError.precondition(
-                "the backup's audit settings need cluster level 3 (spinectl upgrade status)")
-        }
         if !backup.unauditedBases.isEmpty { try await requireLevelSix(context) }
         let hash =
             request.rootPassword.isEmpty
@@ -217,10 +200,6 @@ package struct AccessService: PolicyService {
             throw EtcdError.precondition(
                 "any client could read a new key while authentication is off; spinectl auth enable rotates both"
             )
-        }
-        guard await store.awaitLevel(.three, context) else {
-            throw EtcdError.precondition(
-                "key rotation needs cluster level 3 (spinectl upgrade status)")
         }
         for kind in kinds { try await controller.rotate(kind) }
         return Spine_V1_AccessResponse()

@@ -32,8 +32,7 @@ package struct AuthService: PolicyService {
                 }
             },
             MethodPath.Auth.enable: method(Etcdserverpb_AuthEnableRequest.self) { _, context in
-                try await controller.requireLevelTwo(context)
-                return try await apply(
+                try await apply(
                     .enable(tokenKey: try Crypto.randomBytes(32)), "Auth/AuthEnable", context)
             },
             MethodPath.Auth.disable: change(Etcdserverpb_AuthDisableRequest.self) { _, _ in .disable

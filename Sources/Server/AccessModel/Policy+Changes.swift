@@ -9,7 +9,7 @@ package enum PolicyChange: Hashable, Sendable {
     case addUser(String, passwordHash: Bytes?)
     case deleteUser(String)
     case changePassword(String, passwordHash: Bytes)
-    /// Ends a user's tokens, and refuses their password and certificates. For `jwt:SUBJECT`, which needs cluster level 5, it refuses that
+    /// Ends a user's tokens, and refuses their password and certificates. For `jwt:SUBJECT`, it refuses that
     /// subject's bearer tokens.
     case lockUser(String)
     case unlockUser(String)

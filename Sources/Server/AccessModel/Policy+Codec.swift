@@ -7,8 +7,7 @@ extension Policy {
     private static let versionWithAuditGroups: UInt8 = 2
     private static let versionWithUnauditedBases: UInt8 = 3
 
-    /// The record policy is stored as a role with an invalid name. Older releases therefore keep it in the backups that
-    /// they write, and refuse to restore a cluster that would not enforce it.
+    /// The record policy is stored as a role with an invalid name.
     private static func role(forRecordPolicy isOn: Bool) -> String {
         "jwt:record-policy=\(isOn ? "on" : "off")"
     }

@@ -120,18 +120,11 @@ package struct Policy: Hashable, Sendable {
 
     /// For administrators and auditors. A password hash becomes one zero byte.
     package var withoutSecrets: Policy {
-        var policy = withoutLevelThree
+        var policy = self
         (policy.tokenKey, policy.recordPolicy) = ([], nil)
         for (name, user) in users where !user.passwordHash.isEmpty {
             policy.users[name]?.passwordHash = [0]
         }
-        return policy
-    }
-
-    /// As release 0.2.0 can decode it.
-    package var withoutLevelThree: Policy {
-        var policy = self
-        (policy.auditGroups, policy.isAuditDurable) = (0, false)
         return policy
     }
 

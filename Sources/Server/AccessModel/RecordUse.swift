@@ -78,7 +78,7 @@ package struct RecordUse: Hashable, Sendable {
     }
 }
 
-/// The uses are stored as the first word of the detail, where earlier releases take them for text.
+/// The uses are stored as the first word of the detail.
 extension AuditEntry {
     private static let usesLabel = "records="
 

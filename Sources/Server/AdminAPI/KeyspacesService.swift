@@ -36,11 +36,6 @@ package struct KeyspacesService: StoreService {
                     throw .malformed(
                         "restored_from must name a keyspace, and a FHIR base only for a FHIR base")
                 }
-                guard source == nil || store.clusterLevel >= .three else {
-                    throw .precondition(
-                        "a restore into a running cluster needs cluster level 3; see spinectl upgrade status"
-                    )
-                }
                 let sharded = try ShardMap(wire, keyspace).map {
                     KeyspaceRequest.createSharded(
                         $0, allowsFewer: wire.allowFewer, restoring: source)
@@ -50,17 +45,14 @@ package struct KeyspacesService: StoreService {
                         ?? .create(
                             keyspace, replicas: Int(wire.replicas), allowsFewer: wire.allowFewer,
                             restoring: source),
-                    of: keyspace, call,
-                    levelThreeFor: sharded != nil && keyspace.isFHIR ? "a partitioned base" : nil)
+                    of: keyspace, call)
             },
-            // A method of its own, because an older server would ignore a new field of Create.
             MethodPath.Keyspaces.createSplit: unary(Spine_V1_CreateSplitKeyspaceRequest.self) {
                 wire, call throws(EtcdError) in
                 let keyspace = try Self.checked(name: wire.name, replicas: wire.replicas)
                 change(
                     .createSharded(try ShardMap(wire, keyspace), allowsFewer: false), of: keyspace,
-                    call,
-                    levelThreeFor: "creating a keyspace with split keys")
+                    call)
             },
             MethodPath.Keyspaces.setReplicas: unary(Spine_V1_SetReplicasRequest.self) {
                 wire, call throws(EtcdError) in
@@ -74,8 +66,7 @@ package struct KeyspacesService: StoreService {
                 }
                 let keyspace = try Self.checked(name: wire.name, replicas: wire.replicas)
                 change(
-                    .setReplicas(keyspace, Int(wire.replicas)), of: keyspace, call,
-                    levelThreeFor: "changing a replica count")
+                    .setReplicas(keyspace, Int(wire.replicas)), of: keyspace, call)
             },
             MethodPath.Keyspaces.delete: unary(Spine_V1_DeleteKeyspaceRequest.self) {
                 wire, call throws(EtcdError) in
@@ -97,30 +88,11 @@ package struct KeyspacesService: StoreService {
         return keyspace
     }
 
-    /// - Parameter feature: names the request in the error, if it needs cluster level 3.
     private func change(
-        _ request: KeyspaceRequest, of keyspace: KeyspaceID, _ call: ServiceCall,
-        levelThreeFor feature: String? = nil
+        _ request: KeyspaceRequest, of keyspace: KeyspaceID, _ call: ServiceCall
     ) {
         let context = call.context(.system)
         Task {
-            guard await store.awaitLevel(.two, context) else {
-                return call.fail(
-                    .precondition(
-                        "created keyspaces need cluster level 2; see spinectl upgrade status")
-                        as EtcdError)
-            }
-            if let feature, await !store.awaitLevel(.three, context) {
-                return call.fail(
-                    .precondition(
-                        "\(feature) needs cluster level 3; see spinectl upgrade status")
-                        as EtcdError)
-            }
-            if case .createSharded(let map, _, _) = request, map.movedFrom != nil,
-                await !store.awaitLevel(.four, context)
-            {
-                return call.fail(EtcdError.movedBaseNeedsLevel)
-            }
             var unarchived: String?
             if case .delete = request, keyspace.isPlaced, keyspace.auditGroup == nil,
                 store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
@@ -207,7 +179,7 @@ package struct KeyspacesService: StoreService {
         -> Spine_V1_KeyspaceReplica.Rebuild
     {
         guard replica.state == .serving, report.health[replica.node].overall != .healthy,
-            report.membership.autopilotSeconds != nil, store.clusterLevel >= .three,
+            report.membership.autopilotSeconds != nil,
             let dead = report.membership.member(replica.node), !dead.isDrained,
             dead.role != .leaving
         else { return .unspecified }

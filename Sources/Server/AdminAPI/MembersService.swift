@@ -33,12 +33,6 @@ package struct MembersService: StoreService {
         let request = try self.request(wire, newID: added)
         let context = call.context(.system)
         Task {
-            if request.needsLevelTwo, await !store.awaitLevel(.two, context) {
-                return call.fail(
-                    .precondition(
-                        "this change needs cluster level 2; see spinectl upgrade status")
-                        as EtcdError)
-            }
             if case .drain(let nodes) = request {
                 switch await report(afterDraining: nodes, context) {
                 case .failure(let refusal): return call.fail(refusal)

@@ -43,7 +43,7 @@ extension AuditReading {
         for group in indexed { try await search(group, selection, fetch) }
     }
 
-    /// Blocks that were written below cluster level 3 have no index terms.
+    /// The blocks before `indexedFrom` have no index terms.
     private mutating func readUnindexed(_ status: Spine_V1_ReadAuditResponse, _ fetch: Fetch)
         async throws
     {

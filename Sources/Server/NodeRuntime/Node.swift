@@ -4,6 +4,7 @@ import MultiRaft
 import NIOCore
 import Primitives
 import RPC
+import RecordModel
 import RocksDBEngine
 import StoreAPI
 import Synchronization
@@ -118,15 +119,16 @@ package final class Node: Sendable {
         alarms = AlarmManager(context, proposer: proposer, reads: reads, roster: roster) {
             later.node?.sickness.enforce()
         }
+        if directory.identity.level < .oldest { try directory.persist(.oldest) }
         level = LevelManager(
             context: context, proposer: proposer, reads: reads, directory: directory,
-            levels: LevelTracker(directory.identity.level))
+            levels: LevelTracker(max(directory.identity.level, .oldest)))
 
         let groups = try GroupSetup.openGroups(
             configuration, context.origin, replicas: recovered.replicas,
             recovered: recovered.groups, storage: storage, generator: &generator)
         let directories = try MemberDirectories(path: directory.path)
-        let links = LinkMonitor(context, roster: roster, levels: level.levels)
+        let links = LinkMonitor(context, roster: roster)
         let own = PeerTransport.Own(
             id: context.id, incarnation: context.incarnation,
             directory: directory.identity.directory, directories: directories,
@@ -238,7 +240,7 @@ package final class Node: Sendable {
         let firstToken: UInt64 = generator.next() >> 1
         watching.start()
         integrity.start(
-            transport: transport, roster: membership.roster, levels: level.levels,
+            transport: transport, roster: membership.roster,
             firstToken: firstToken, in: threads.repair)
         replicator.startApply(
             completions: proposer.completions, watchFeed: watching.feed, purger: purger,
@@ -248,7 +250,7 @@ package final class Node: Sendable {
         snapshots.start(
             transport: transport, watchFeed: watching.feed, remover: replicator.remover,
             purger: purger,
-            roster: membership.roster, levels: level.levels, firstToken: firstToken,
+            roster: membership.roster, firstToken: firstToken,
             in: threads.repair)
         replicator.startConsensus(
             completions: proposer.completions, clock: prober.clock,
@@ -309,8 +311,7 @@ package final class Node: Sendable {
         await activator.run()
         await membership.caughtUp(
             isEmpty: replicator.committedAtOpen.values.allSatisfy { $0 == .zero })
-        let isRestored = (try? RestoredDirectory.restoreID(in: storage.directory.path)) != nil
-        await level.awaitFirstLevel(isRestored: isRestored) { membership.keeper.mayWait }
+        await level.awaitFirstLevel { membership.keeper.mayWait }
     }
 
     /// False for a member that has joined a running cluster.

@@ -16,7 +16,7 @@ package enum MembershipTraffic: Hashable, Sendable {
     /// Of the groups that the receiver leads.
     case question(id: UInt64, member: NodeID?)
     case answer(CensusAnswer)
-    /// The sender has a quarantined replica, and asks the leader of group 0 to replace it. From cluster level 2.
+    /// The sender has a quarantined replica, and asks the leader of group 0 to replace it.
     case rebuildWanted
 }
 

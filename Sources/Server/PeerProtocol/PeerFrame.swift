@@ -7,13 +7,12 @@ import RecordModel
 package enum PeerFrame: Hashable, Sendable {
     /// First frame of a connection: who speaks, and to whom it believes it speaks.
     case hello(PeerHello)
-    /// In place of `hello`, from cluster level 2: the rest of the connection is HTTP/2 with forwarded calls.
+    /// In place of `hello`: the rest of the connection is HTTP/2 with forwarded calls.
     case forwarding(PeerHello)
-    /// In place of `hello`, from cluster level 5: the receiver relays the rest of the connection.
+    /// In place of `hello`: the receiver relays the rest of the connection.
     case tunnel(TunnelRequest)
     /// The `hello` of a connection that runs through a tunnel.
     case relayed(PeerHello)
-    /// From cluster level 5.
     case links(LinkReport)
     /// What the sender's groups say to the receiver's, and its commands for leaders there.
     case batch(NodeMessages)
@@ -39,7 +38,7 @@ package struct PeerHello: Hashable, Sendable {
     package var level: ClusterLevel
     package init(
         cluster: ClusterID, from: NodeID, to: NodeID, fromDirectory: UInt64, toDirectory: UInt64,
-        promise: UInt64, level: ClusterLevel = .one
+        promise: UInt64, level: ClusterLevel = .oldest
     ) {
         self.level = level
         self.cluster = cluster
@@ -52,10 +51,11 @@ package struct PeerHello: Hashable, Sendable {
 }
 
 extension PeerFrame {
-    /// The protocol version at cluster level 1. Each further level adds one, so a release that does not
-    /// support the cluster's level refuses the members' hellos.
+    /// The version of a request for the roster. A hello adds one for each cluster level after the first, so a
+    /// release that does not support the cluster's level refuses it.
     package static let version: UInt16 = 10
-    /// The versions that this program accepts in a hello.
+    /// The versions that this program decodes in a hello. Release 0.5.0 uses the lowest until it has learned the
+    /// cluster's level, so the probe that follows decides whether a peer is too old.
     package static let versions = version...(version + ClusterLevel.latest.rawValue - 1)
     package static let headerBytes = 9
     /// A frame's bytes after the header. Larger than the largest append message.

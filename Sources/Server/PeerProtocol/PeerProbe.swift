@@ -4,8 +4,7 @@ import RecordModel
 
 /// A member's cluster level and wall clock (docs/formats/peer-protocol.md, "Probes").
 ///
-/// Levels are negotiated with it, so it is sent at every level. It travels as an integrity message of
-/// a kind that release 0.1.0 does not know and discards.
+/// It travels as a kind of integrity message.
 package struct PeerProbe: Hashable, Sendable {
     /// The highest level that the sender can follow.
     package var supported: ClusterLevel
@@ -19,15 +18,15 @@ package struct PeerProbe: Hashable, Sendable {
     /// The requester's incarnation and monotonic time in microseconds; a response repeats them.
     package var incarnation: UInt64
     package var requestedAt: UInt64
-    /// One for each keyspace in a periodic request, from cluster level 2; otherwise empty.
+    /// One for each keyspace in a periodic request; otherwise empty.
     package var positions: [Position] = []
-    /// The groups in which the sender's replica is quarantined. Sent only with positions, from cluster level 3.
+    /// The groups in which the sender's replica is quarantined. Sent only with positions.
     package var quarantined: [GroupID] = []
-    /// In every probe of a sick member, from cluster level 4. The lists before it are then written even if empty.
+    /// In every probe of a sick member. The lists before it are then written even if empty.
     package var sickness: Sickness?
-    /// Of the sender's groups that are changing theirs. Sent only with positions, from cluster level 4.
+    /// Of the sender's groups that are changing theirs. Sent only with positions.
     package var voters: [VotersInForce] = []
-    /// `SlowDiskDetector.latency`. In every probe of a member that has synced lately, from cluster level 5.
+    /// `SlowDiskDetector.latency`. In every probe of a member that has synced lately.
     package var syncMilliseconds: UInt32?
 
     /// How far the sender's replica of a group has come.

@@ -219,7 +219,7 @@ extension VoteRequest {
 }
 
 extension ReadContext {
-    /// The top bit of the sequence number. Earlier releases return it unread.
+    /// The top bit of the sequence number.
     private static let confirmsTermBit: UInt64 = 1 << 63
 
     fileprivate func encode(into writer: inout ByteWriter) {

@@ -6,7 +6,7 @@ import Primitives
 package enum SnapshotMessage: Hashable, Sendable {
     case wanted(SnapshotPartWanted)
     case part(SnapshotPartFound)
-    /// Asks a replica to keep the later entries of its log. From cluster level 4.
+    /// Asks a replica to keep the later entries of its log.
     case retain(GroupID, after: LogIndex)
 }
 

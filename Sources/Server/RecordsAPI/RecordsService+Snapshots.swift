@@ -45,10 +45,6 @@ extension RecordsService {
     ) {
         let context = call.context(keyspace)
         Task { [store] in
-            // This member may not have applied the new level yet.
-            if store.clusterLevel < .five, await !store.awaitLevel(.five, context) {
-                return call.fail(.snapshotsNeedLevel)
-            }
             let submitted = await store.submit(.retention(command), context)
             let isUnreported: Bool =
                 switch submitted {

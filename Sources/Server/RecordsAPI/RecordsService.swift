@@ -78,7 +78,7 @@ package struct RecordsService: StoreService {
     }
 
     private func writesAcrossShards(in keyspace: KeyspaceID) -> Bool {
-        !keyspace.isFHIR && store.clusterLevel >= .four && store.shards(of: keyspace) != nil
+        !keyspace.isFHIR && store.shards(of: keyspace) != nil
     }
 
     /// A batch that spans shards may have been applied before a split parted its keys.

@@ -25,9 +25,9 @@ package struct Alarm: Hashable, Sendable {
         case rebuild = 3
         /// Members hold different data, and no majority agrees.
         case dispute = 4
-        /// Replaces `disk` from cluster level 4. Only the groups that cannot do without the member refuse writes.
+        /// How `disk` is stored. Only the groups that cannot do without the member refuse writes.
         case fullMember = 5
-        /// From cluster level 4: a group snapshot does not fit on the member's disk. Its other replicas carry on.
+        /// A group snapshot does not fit on the member's disk. Its other replicas carry on.
         case snapshot = 6
     }
 

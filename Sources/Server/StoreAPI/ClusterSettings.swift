@@ -58,19 +58,6 @@ package struct ClusterSettings: Hashable, Sendable {
         package var hasFlag: Bool { storesDefault || self == .baseURL || self == .encryption }
         /// Whether records that were written under the default would be misread under another value.
         package var storesDefault: Bool { Self.bases.contains(self) || self == .timeZone }
-        /// Release 0.4.0 refuses a backup that has a name which it does not know.
-        package var needsLevelFive: Bool {
-            [.epsReinstated, .epsUncollected, .epsUncollectedUrgent, .scrRefuse].contains(self)
-                || rawValue.hasPrefix("document-")
-        }
-        /// The setting's name, with the part of the value that needs cluster level 5; nil if neither does.
-        package func partNeedingLevelFive(in value: String) -> String? {
-            // A member of release 0.4.0 would disregard the whole list.
-            if self == .epsRefuse, value.contains("patient-mismatch") {
-                return "\(rawValue) patient-mismatch"
-            }
-            return needsLevelFive ? rawValue : nil
-        }
         /// Whether its value is a list of certificates.
         package var holdsCertificates: Bool { self == .epsAuthorities }
         package var bytesMax: Int { holdsCertificates ? 32 << 10 : ClusterSettings.bytesMax }

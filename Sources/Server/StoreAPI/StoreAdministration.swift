@@ -120,7 +120,7 @@ package struct MemberProgress: Hashable, Sendable {
 
     /// Since the member's last probe.
     package var silence: Duration
-    /// Committed log entries that it has not applied. Empty for a peer below cluster level 2.
+    /// Committed log entries that it has not applied.
     package var lag: [GroupID: UInt64]
 
     package init(silence: Duration, lag: [GroupID: UInt64]) {

@@ -130,10 +130,10 @@ def test_a_wrong_clock(development, doctor, request):
 def test_a_held_upgrade_and_a_foreign_member(development, clusters, spinectl):
     """a held upgrade and a member at an older level are found"""
     older = clusters.new()
-    older.extra["n2"] = ["--max-cluster-level", "1"]
+    older.extra["n2"] = ["--max-cluster-level", "5"]
     older.serve().ok("upgrade", "hold")
     report = Doctor(spinectl, *endpoints(older)).finds({"warning versions -"}, skip=SKIP)
-    assert ["level 1: n2" in report["findings"][0]["summary"], "held" in report["findings"][1]["summary"]] == [True] * 2
+    assert ["level 5: n2" in report["findings"][0]["summary"], "held" in report["findings"][1]["summary"]] == [True] * 2
     both = f"{development.endpoints[0]},{older.endpoints[0]}"
     report = Doctor(spinectl, "--endpoints", both).finds({"warning members -"}, skip=SKIP)
     assert "another cluster" in report["findings"][0]["summary"], report

@@ -154,16 +154,6 @@ def test_write_races_with_the_restore(site, point):
 
 
 @pytest.mark.full
-def test_restore_needs_cluster_level_2(clusters, spinectl, point):
-    """Below cluster level 2 a restore is refused before it begins."""
-    site = Site(clusters, flags=["--max-cluster-level", "1"])
-    assert "level 2" in spinectl.run("backup", "restore", point, "--timeout", 3, *site.cluster.options(), code=1).stderr
-    refusal = site.kv.raw("/spine.v1.Recovery/BeginRestore", BEGIN, timeout=30).exception()
-    assert "level 2" in refusal.details(), refusal
-    assert site.put(b"k") == 2
-
-
-@pytest.mark.full
 def test_revisions_are_never_issued_twice(source, clusters, folder):
     source.cluster.ok("backup", "create", folder / "point")
     point, lost_version, lost = folder / "point", source.update_patient("Lost"), source.put(b"k")

@@ -91,15 +91,6 @@ def test_findings_during_an_upgrade(clusters):
     assert "the metrics of n2 are unavailable: the console needs cluster level 6 for them" in [gap["reason"] for gap in report["unchecked"]]
 
 
-def test_traffic_during_an_upgrade(clusters):
-    """below cluster level 3, the other members are named as missing from the traffic"""
-    site = clusters.new(nodes=2)
-    site.extra["n2"] = ["--max-cluster-level", "2"]
-    node = site.serve().nodes[0]
-    eventually("both members", lambda: {name: member["status"] for name, member in by_name(node, get(node, "traffic")).items()}
-               == {"n1": "responded", "n2": "belowLevel"})
-
-
 def test_keyspaces_shards_and_capacity_match_spinectl(site):
     node = site.nodes[0]
     site.ok("keyspace", "create", "people", "--sharded", "--split-at", "patient/9995")

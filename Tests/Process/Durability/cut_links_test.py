@@ -194,16 +194,6 @@ def test_five_members_with_three_cuts(clusters: Clusters) -> None:
 
 
 @pytest.mark.full
-def test_no_member_relays_below_level_5(clusters: Clusters) -> None:
-    site = Site(clusters, flags=("--max-cluster-level", "4"))
-    a, b, middle = site.nodes
-    with site.faults.cut(a, b):
-        eventually("the finding", lambda: site.findings() == ["the link between n1 and n2 is cut, and no member relays their traffic"])
-        assert site.metrics(middle, "spine_peer_tunnels 0") and "another member relays" not in log(a) + log(b)
-    site.wait_served()
-
-
-@pytest.mark.full
 def test_a_relay_connects_only_members_to_peer_urls(clusters: Clusters) -> None:
     cluster = clusters.serving()
     relay = cluster.nodes[0]

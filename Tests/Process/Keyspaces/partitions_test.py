@@ -137,10 +137,10 @@ def test_bundles_that_share_a_practitioner_are_imported(clusters, spinectl, fold
     assert len(search(at(node, BASE), "Patient?general-practitioner.active=true")) == 8
 
 
-@pytest.mark.parametrize("way", ["created by the move", *(pytest.param(way, marks=pytest.mark.full) for way in ("created before", "level 3"))])
+@pytest.mark.parametrize("way", ["created by the move", pytest.param("created before", marks=pytest.mark.full)])
 def test_a_base_serves_during_its_move_and_keeps_its_letters(clusters, spinectl, folder, receiver, way):
     flags = ["--fhir-base-url", "https://spine.example/fhir", "--fhir-subscription-hosts", receiver.address]
-    site = clusters.serving(nodes=1, flags=flags + ["--max-cluster-level", "3"] * (way == "level 3"))
+    site = clusters.serving(nodes=1, flags=flags)
     node, identity = site.nodes[0], folder / "identity.txt"
     old, new, subject = at(node, "fhir-old"), at(node, BASE), {"reference": "Patient/p"}
     move = ["keyspace", "partition", "fhir-old", "--into", BASE, "--partitions", 4, "--replicas", 1]
@@ -174,14 +174,8 @@ def test_a_base_serves_during_its_move_and_keeps_its_letters(clusters, spinectl,
         while not moving.done() and written < sized(150, 3000) and old.post("Patient", patient("x", "Oak")).status == 201:
             written += 1
         result = moving.result()
-        assert result.returncode == 0 and ("LEAVE THEIR" in result.stderr) == (way == "level 3"), result.stderr
+        assert result.returncode == 0, result.stderr
         assert expect(200, new.get("Patient?family=oak&_summary=count"))["total"] == written
-    if way == "level 3":
-        site.extra[node.name] = ["--max-cluster-level", "4"]
-        site.restart(node)
-        site.ok(*move)
-        site.ok("backup", "now")
-        new = at(node, BASE)
     with check("the record is whole, and can be changed"):
         assert has_letter(new)
         store(new, *medicines("stopped"))

@@ -213,11 +213,3 @@ def test_a_mirror_continues_through_changes_of_both_counts(sites):
         follower.kill()
         follower.wait()
     assert_holds(target, "scripts", "late")
-
-
-def test_both_need_cluster_level_3(clusters):
-    site = clusters.serving(nodes=1, flags=["--max-cluster-level", "2"])
-    site.ok("keyspace", "create", "plain", "--replicas", 1)
-    site.refuses("keyspace", "set", "plain", "--replicas", 1, saying="changing a replica count needs cluster level 3")
-    site.refuses("keyspace", "create", "split", "--sharded", "--split-at", "m", "--replicas", 1, saying="split keys needs cluster level 3")
-    assert "split" not in [row["name"] for row in site.json("keyspace", "list")]

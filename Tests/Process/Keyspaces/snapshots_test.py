@@ -284,11 +284,3 @@ def test_snapshots_show_whole_transactions_beside_writers(sites: Sites) -> None:
                 assert pages(site, "bank", snapshot, "range", key=b"a", range_end=b"z") == found
         site.clients.pop((node.name, "bank")).close()
     assert_no_errors_logged(site)
-
-
-@pytest.mark.full
-def test_a_snapshot_needs_cluster_level_five(sites: Sites) -> None:
-    site = sites(flags=["--max-cluster-level", "4"])
-    site.ok("keyspace", "create", "early", "--sharded", "--split-at", "m")
-    for name in ("default", "early"):
-        site.refuses("read-snapshot", "open", "--keyspace", name, saying="needs cluster level 5")

@@ -168,7 +168,7 @@ def prescriptions(on_call):
 
 
 def quota_and_upgrade(on_call):
-    level, quota = ["--max-cluster-level", "1"], ["--quota-backend-bytes", str(8 * MIB)]
+    level, quota = ["--max-cluster-level", "5"], ["--quota-backend-bytes", str(8 * MIB)]
     cluster = on_call.clusters.new(nodes=1, flags=level + quota)
     with on_call.watching(cluster):
         node = cluster.nodes[0]

@@ -144,16 +144,3 @@ def test_standbys_and_autopilot(clusters):
         dead.process.wait(60)
         assert "has been removed from the cluster" in log(dead) and (dead.data / "removed").exists()
         assert not cluster.json("autopilot", "disable")["enabled"]
-
-
-@pytest.mark.full
-def test_cluster_level_1(clusters):
-    """at cluster level 1 only an in-place replacement is possible"""
-    cluster = settled(clusters, ["--max-cluster-level", "1"])
-    first = cluster.nodes[0]
-    refuses(cluster, "member", "drain", first.name, saying="needs cluster level 2")
-    refuses(cluster, "autopilot", "enable", saying="needs cluster level 2")
-    cluster.stop([first])
-    shutil.rmtree(first.data)
-    cluster.join(first, cluster.json("member", "replace", first.name)["options"])
-    wait_settled(cluster, cluster.nodes)

@@ -75,16 +75,3 @@ def test_verification_follows_rotations(clusters, spinectl, folder):
         root.ok("backup", "disable")
         root.ok("signer", "rotate", "backup")
         root.ok(*enable)
-
-
-def test_the_rotation_waits_for_level_three(clusters, folder):
-    site = clusters.serving(nodes=1, flags=["--max-cluster-level", "2"])
-    site.ok("backup", "enable", "--repository", folder / "repository", "--recipient", backups.make_identity(folder / "identity.txt"))
-    root = site.ctl(environment=auth.Users(site, site.binaries).ctl("root").environment)
-    root.fails("signer", "rotate", saying="level 3")
-    assert [row["state"] for row in root.json("signer", "list")] == ["exposed", "current"]
-    eventually("the finding", lambda: "readable before authentication" in root.run("doctor").stdout)
-    site.flags = []
-    site.restart(site.nodes[0])
-    eventually("the rotation", lambda: [row["state"] for row in root.json("signer", "list")] == ["replaced", "current", "current"])
-    eventually("the entries", lambda: {entry["operation"] for entry in root.json("audit", "search")} >= {"Cluster/SetLevel", "Cluster/RotateSigner"})

@@ -177,12 +177,12 @@ import Transfers
         #expect(lane.queuedBytes == 0)
     }
 
-    @Test func theNewSettingsAreStoredButNotShownToOldClients() throws {
+    @Test func groupsAndDurabilityAreStored() throws {
         var policy = Policy()
         try policy.apply(.setAuditGroups(3))
         try policy.apply(.setAuditDurable(true))
         #expect(try Policy(decoding: policy.withoutCredentials.encoded) == policy)
-        #expect(policy.withoutSecrets.encoded.first == 1)
+        #expect(try Policy(decoding: policy.withoutSecrets.encoded) == policy)
         #expect(throws: PolicyRefusal.self) { try policy.apply(.setAuditGroups(33)) }
     }
 }

@@ -94,17 +94,16 @@ import WireProtocol
     }
 
     @Test func aLookupReportsTheBasesThatItCouldNotFollow() async {
-        let bases = ["fhir", "fhir-down", "fhir-old"].compactMap(KeyspaceID.init(name:))
+        let bases = ["fhir", "fhir-down"].compactMap(KeyspaceID.init(name:))
         var lookup = PatientLookup(bases: bases) { base, request in
             if base.name == "fhir-down" { throw EtcdError(14, "no majority") }
             return .with {
-                $0.followsMerges = base == .fhir
                 $0.nhsNumbers = base == .fhir ? ["1"] : []
                 $0.patients = [.with { ($0.base, $0.id) = (base.name, "by-" + request.nhsNumber) }]
             }
         }
         let found = await lookup.run(.with { $0.id = "ada" }, startingIn: nil)
-        #expect(found.patients.filter { $0.base == "fhir-old" }.map(\.id) == ["1", "by-1"])
-        #expect(found.failures == ["fhir-down: no majority"] && found.warnings.count == 1)
+        #expect(found.patients.filter { $0.base == "fhir" }.map(\.id).contains("by-1"))
+        #expect(found.failures == ["fhir-down: no majority"] && found.warnings.isEmpty)
     }
 }

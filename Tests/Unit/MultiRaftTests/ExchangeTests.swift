@@ -36,12 +36,11 @@ import Testing
         return placement
     }
 
-    private func steps(_ placement: Placement, _ view: GroupView, exchanges: Bool = true)
+    private func steps(_ placement: Placement, _ view: GroupView)
         -> [PlacementStep]
     {
         placement.nextSteps(
-            seeing: view, in: Membership(members: []), zones: [:], isOverridden: false,
-            exchanges: exchanges)
+            seeing: view, in: Membership(members: []), zones: [:], isOverridden: false)
     }
 
     private static func replacing() -> Membership {
@@ -71,12 +70,9 @@ import Testing
             ])
     }
 
-    @Test func anOnlyReplicaAndAnOlderClusterPromoteFirst() {
+    @Test func anOnlyReplicaPromotesFirst() {
         let promotion = Self.order(.promote(Self.member(4)))
-        let view = Self.view([1, 2, 3], learners: [4])
         #expect(steps(Self.move(voters: [1]), Self.view([1], learners: [4])) == [.order(promotion)])
-        #expect(steps(Self.move(), view, exchanges: false) == [.order(promotion)])
-        #expect(Self.replacing().nextSteps(seeing: [view], exchanges: false) == [.order(promotion)])
     }
 
     @Test func aReplacedMemberStaysALearnerUntilItsSuccessorVotesEverywhere() {

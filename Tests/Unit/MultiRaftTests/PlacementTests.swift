@@ -18,7 +18,7 @@ import Testing
 
     @Test func aClusterOfTheMostMembersConverges() {
         var model = PlacementModel(nodes: 30)
-        model.create(Placement.earlierKeyspacesMax)
+        model.create(250)
         model.addNodes(33)
         model.settle(votersMin: 3)
         #expect((1...63).allSatisfy { 11...12 ~= model.count(on: $0) })

@@ -25,16 +25,14 @@ import Testing
         .operation(.put(PutRequest(key: key, value: [value])))
     }
 
-    private func storeAtLevelTwo(_ cluster: TestCluster) async throws -> NodeStore {
+    private func firstStore(_ cluster: TestCluster) async throws -> NodeStore {
         _ = try await cluster.leader()
-        let store = NodeStore(try #require(cluster.running["n1"]?.node))
-        try #require(await store.awaitLevel(.two, context(nil)))
-        return store
+        return NodeStore(try #require(cluster.running["n1"]?.node))
     }
 
     @Test func historyFeedsAndWatchesShowThem() async throws {
         try await TestCluster.with(nodes: 1) { cluster in
-            let (store, client) = (try await storeAtLevelTwo(cluster), try cluster.client())
+            let (store, client) = (try await firstStore(cluster), try cluster.client())
             _ = try await store.submit(put(1), context("Zoë")).get()
             _ = try await store.submit(put(2), context(nil)).get()
             await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
@@ -75,29 +73,9 @@ import Testing
         }
     }
 
-    @Test func neitherIsProposedBelowLevelTwo() async throws {
-        let cluster = try TestCluster(nodes: 1)
-        cluster.levelMax = .one
-        do {
-            try await cluster.start("n1")
-            _ = try await cluster.leader()
-            let store = NodeStore(try #require(cluster.running["n1"]?.node))
-            _ = try await store.submit(put(1), context("ann")).get()
-            guard
-                case .failure(.refused(.malformed)) = await store.submit(
-                    .expunge(key: key), context("ann"))
-            else { throw ConfigurationError("an expunge was proposed at level 1") }
-            let reader = try await store.value(.linearizable, context(nil)) { $0 }.get()
-            #expect(try reader.history(of: key, limit: 9).map(\.actor) == [nil])
-        } catch {
-            Issue.record(error)
-        }
-        await cluster.remove()
-    }
-
     @Test func aBackupThatWasCutBeforeAnExpungeDoesNotFail() async throws {
         try await TestCluster.with(nodes: 3) { cluster in
-            let (store, context) = (try await storeAtLevelTwo(cluster), context(nil))
+            let (store, context) = (try await firstStore(cluster), context(nil))
             _ = try await store.submit(put(1), context).get()
             let recipient = try AgeIdentity(secret: Bytes(repeating: 7, count: 32)).recipient
             try await DirectoryStore(path: "\(cluster.path)/backups").prepare()

@@ -6,7 +6,7 @@ import Testing
 
 /// The level at which the members of a new cluster begin to serve.
 @Suite(.timeLimit(.minutes(2))) struct FirstLevelTests {
-    @Test(arguments: [ClusterLevel.one, .three, .latest])
+    @Test(arguments: [ClusterLevel.oldest, .latest])
     func itIsTheLowestThatAFounderOffers(lowest: ClusterLevel) async throws {
         let cluster = try TestCluster(nodes: 2)
         do {
@@ -17,6 +17,40 @@ import Testing
                 await running.node.caughtUp()
                 #expect(running.node.level.clusterLevel == lowest)
             }
+        } catch {
+            Issue.record(error)
+        }
+        await cluster.remove()
+    }
+
+    @Test func aFounderWithoutAMajorityHasTheOldestLevel() async throws {
+        let cluster = try TestCluster(nodes: 3)
+        try await cluster.start("n1")
+        let node = try #require(cluster.running["n1"]?.node)
+        #expect(node.level.clusterLevel == .oldest)
+        #expect(try DataDirectory.readIdentity(in: node.level.directory.path).level == .oldest)
+        await cluster.remove()
+    }
+
+    @Test(arguments: [false, true])
+    func aLowerStoredLevelRisesWithoutAnAbsentMember(isHeld: Bool) async throws {
+        let cluster = try TestCluster(nodes: 3)
+        cluster.levelMax = .oldest
+        do {
+            for name in ["n1", "n2"] { try await cluster.start(name) }
+            let node = try #require(cluster.running["n1"]?.node)
+            await node.caughtUp()
+            var state: UpgradeState
+            repeat {
+                state = try await node.level.upgradeState(linearizable: true).get()
+            } while try await !node.level.write(level: ClusterLevel(3), isHeld: isHeld, over: state)
+                .get()
+            repeat {
+                try await Task.sleep(for: .milliseconds(20))
+                state = try await node.level.upgradeState(linearizable: true).get()
+                #expect(state.record.level == .oldest && node.level.clusterLevel == .oldest)
+            } while state.record.stored != .oldest
+            #expect(state.record.isHeld == isHeld)
         } catch {
             Issue.record(error)
         }

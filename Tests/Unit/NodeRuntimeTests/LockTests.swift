@@ -224,20 +224,6 @@ import WireProtocol
         }
     }
 
-    @Test func transactionsAndChecksNeedLevelFour() async throws {
-        let cluster = try TestCluster(nodes: 1)
-        cluster.levelMax = .three
-        try await cluster.start("n1")
-        let member = try await Member(cluster)
-        var batch = RecordBatch([])
-        batch.checks = [RecordCheck(.keys(.key([2])))]
-        for body in [Command.Body.write(batch, nil), .transaction(.close(through: 1))] {
-            let result = await member.store.submit(body, member.context)
-            #expect("\(result)".contains("needs cluster level 4"))
-        }
-        await cluster.remove()
-    }
-
     @Test func aDecideGoesToASecondMemberOnlyIfTheFirstDidNotTakeIt() async throws {
         typealias Attempt = Result<TransactionResponse, RPCClientError>
         func failure(_ error: EtcdError, wasSent: Bool = true) -> Attempt {

@@ -92,12 +92,12 @@ import Testing
         return watch.health(of: NodeID(2), reported: .healthy)
     }
 
-    @Test func aMemberThatAppliesNothingIsHungInItsIdleGroupsToo() {
+    @Test func aMemberThatAppliesNothingIsBehindInItsBusyGroups() {
         let health = watch([
             (0, 5, 5, 5, .healthy), (100, 9, 9, 5, .healthy), (109, 9, 9, 5, .healthy),
-            (110, 9, 9, 5, .hung),
+            (110, 9, 9, 5, .behind),
         ])
-        #expect(health[GroupID(1)] == .hung)
+        #expect(health[GroupID(1)] == .healthy)
     }
 
     @Test func aReplicaIsBehindUntilItKeepsUpAgain() {

@@ -96,7 +96,8 @@ import PeerProtocol
     }
 
     private static let probe = PeerProbe(
-        supported: .two, offered: .two, level: .one, wallClock: 0x0605_0403_0201, isResponse: true,
+        supported: ClusterLevel(2), offered: ClusterLevel(2), level: ClusterLevel(1),
+        wallClock: 0x0605_0403_0201, isResponse: true,
         incarnation: 7, requestedAt: 9)
 
     /// Release 0.1.0 closes a connection on an unknown frame, but discards an unknown integrity message.
@@ -345,7 +346,7 @@ import PeerProtocol
             .hello(
                 PeerHello(
                     cluster: ClusterID(1), from: NodeID(2), to: NodeID(3), fromDirectory: 4,
-                    toDirectory: 0, promise: 5, level: .two)),
+                    toDirectory: 0, promise: 5, level: .six)),
             .probe(probe), .batch(batch), .batch(NodeMessages(incarnation: 0)),
         ] + membership.map(PeerFrame.membership) + linkFrames
     }()

@@ -137,7 +137,7 @@ import Testing
             Command(id: id, body: put), Command(id: id, body: put, actor: "ann"),
             Command(id: id, body: command.body),
         ].map { Command.semantics(ofEncoded: $0.encode()) }
-        #expect(levels == [.first, ClusterLevel.two.semantics, ClusterLevel.two.semantics])
+        #expect(levels == [.first, SemanticsLevel(2), SemanticsLevel(2)])
         // Empty, not UTF-8, too long, and two of them.
         let long = "11 80 02" + String(repeating: "61", count: 256)
         for bad in ["11 00", "11 01 ff", long, "11 01 61 11 01 62"] {

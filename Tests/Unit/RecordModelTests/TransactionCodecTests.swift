@@ -77,7 +77,7 @@ extension CommandGenerator {
             let command = Command(
                 id: ProposalID(node: NodeID(1), incarnation: 1, sequence: chance.time()),
                 body: body, actor: actor)
-            #expect(Command.semantics(ofEncoded: command.encode()) == ClusterLevel.four.semantics)
+            #expect(Command.semantics(ofEncoded: command.encode()) == SemanticsLevel(4))
             try roundTrip(command, command.encode()) { try Command(decoding: $0) }
         }
         let write = PreparedWrite(
@@ -149,7 +149,7 @@ extension CommandGenerator {
     }
 
     @Test(arguments: [VersionRowTests.put, VersionRowTests.deletion])
-    func aMarkIsPartOfItsRowAndNeedsLevelFour(plain: RecordVersion) throws {
+    func aMarkIsPartOfItsRow(plain: RecordVersion) throws {
         var marked = plain
         (marked.actor, marked.transaction) = (
             "ann", TransactionMark(nonce: .max, versions: 300, delay: 1 << 40)
@@ -157,12 +157,6 @@ extension CommandGenerator {
         for version in [plain, marked] {
             let rows = VersionRow.encode(plain) + VersionRow.encode(version)
             #expect(try VersionRow.decodeAll(rows) == [plain, version])
-            let bodies: [Command.Body] = [
-                .restoreRows(restoreID: "r", sequence: 0, rows: rows),
-                .transfer(
-                    TransferCommand(id: "t", sequence: 0, .copy(rows: rows, cursor: [], nil))),
-            ]
-            for body in bodies { #expect(body.copiesTransactions == (version == marked)) }
         }
     }
 }

@@ -10,8 +10,6 @@ package struct ClusterObservation: Sendable {
     package var isOverridden: Bool
     package var health: ClusterHealth
     package var usage: ClusterUsage?
-    /// False below cluster level 3, where a rebuild would pass through an even number of voters with one of them dead.
-    package var mayRebuild = true
 
     package init(
         membership: Membership, placements: [Placement], zones: [NodeID: ZoneID],
@@ -200,5 +198,5 @@ package struct HealingTracker: Sendable {
 
 extension ClusterObservation {
     /// Whether autopilot rebuilds the replicas of unhealthy members.
-    var rebuilds: Bool { mayRebuild && membership.autopilotSeconds != nil }
+    var rebuilds: Bool { membership.autopilotSeconds != nil }
 }

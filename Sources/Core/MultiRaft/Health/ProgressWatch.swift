@@ -1,6 +1,6 @@
 import Primitives
 
-/// Finds the replicas that make no progress, from the log positions that members report from cluster level 2.
+/// Finds the replicas that make no progress, from the log positions that members report.
 ///
 /// A replica is measured against the others of its group. An idle group therefore needs no traffic, and an entry that is
 /// slow everywhere makes no replica unhealthy.
@@ -29,9 +29,6 @@ package struct ProgressWatch: Sendable {
     private struct Node {
         var positions: [GroupID: Position] = [:]
         var lags: [GroupID: Lag] = [:]
-        /// When it last applied an entry of any group, or was unreachable.
-        var activeAt: Duration
-        var isHung = false
     }
 
     private var nodes: [NodeID: Node] = [:]
@@ -47,10 +44,9 @@ package struct ProgressWatch: Sendable {
     ) {
         var highest: [GroupID: LogIndex] = [:]
         for (id, positions) in reports {
-            var node = nodes[id] ?? Node(activeAt: now)
+            var node = nodes[id] ?? Node()
             for (group, position) in positions {
                 highest[group] = max(highest[group] ?? .zero, position.applied)
-                if node.positions[group]?.applied != position.applied { node.activeAt = now }
             }
             node.positions = positions
             nodes[id] = node
@@ -63,18 +59,11 @@ package struct ProgressWatch: Sendable {
             }
         }
         for (id, var node) in nodes {
-            if reports[id] == nil { node.activeAt = now }
             node.lags = (held[id] ?? []).reduce(into: [:]) { lags, group in
                 let applied = node.positions[group]?.applied ?? .zero
                 guard let highest = highest[group], applied < highest else { return }
                 lags[group] = Self.lag(after: node.lags[group], applied, highest: highest, at: now)
             }
-            // A replica that waits for entries or a snapshot has applied all that it knows to be committed.
-            node.isHung =
-                now - node.activeAt >= Self.lagMax
-                && node.lags.contains { group, lag in
-                    lag.isLate && node.positions[group].map { $0.commit > $0.applied } == true
-                }
             nodes[id] = node
         }
     }
@@ -102,17 +91,12 @@ package struct ProgressWatch: Sendable {
     }
 
     /// - Parameter reported: `unreachable`, or what the member says of itself.
-    /// - Parameter infersHang: for a cluster below level 4, where a member says nothing.
     package func health(
-        of node: NodeID, reported: ReplicaHealth, quarantined: [GroupID] = [],
-        infersHang: Bool = true
+        of node: NodeID, reported: ReplicaHealth, quarantined: [GroupID] = []
     )
         -> NodeHealth
     {
-        // A quarantined replica applies nothing, whatever its disk does.
-        let isHung =
-            infersHang && reported == .healthy && nodes[node]?.isHung == true && quarantined.isEmpty
-        var health = NodeHealth(isHung ? .hung : reported)
+        var health = NodeHealth(reported)
         for (group, lag) in nodes[node]?.lags ?? [:] where lag.isLate && reported != .full {
             health.replicas[group] = .behind
         }

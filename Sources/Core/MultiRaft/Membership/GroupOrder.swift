@@ -12,7 +12,7 @@ package struct GroupOrder: Hashable, Sendable {
         case remove(ReplicaID)
         /// Members take the attributes given, and the group the zone rule, once that can be met.
         case arrange([Member], ZoneRule)
-        /// Learners become voters and voters become learners, in one joint change. Needs cluster level 3.
+        /// Learners become voters and voters become learners, in one joint change.
         case exchange(promoting: [Member], demoting: [Member])
     }
 

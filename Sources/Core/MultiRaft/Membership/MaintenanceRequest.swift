@@ -22,14 +22,6 @@ package enum MaintenanceRequest: Hashable, Sendable {
     /// nil turns autopilot off.
     case autopilot(deadAfterSeconds: UInt32?)
 
-    /// Whether the result may need a record version that release 0.1.0 cannot read.
-    package var needsLevelTwo: Bool {
-        switch self {
-        case .replace(_, by: .inPlace), .undrain, .autopilot(deadAfterSeconds: nil): false
-        default: true
-        }
-    }
-
     /// Whether the decision uses `MembershipHealth.caughtUp`.
     package var needsProgress: Bool {
         switch self {

@@ -60,13 +60,11 @@ extension Membership {
     ///   - views: of all groups of the cluster.
     ///   - zones: where members stand, of those that have said so; `unknown`: they were not told.
     ///   - isOverridden: whether group 0's own zone rule is, read after the groups like this record.
-    ///   - exchanges: whether a successor takes a voter's place in one change, which needs cluster level 3.
     /// - Returns: nothing when the groups are as desired, or when something must end first.
     package func nextSteps(
-        seeing views: [GroupView], zones: [NodeID: ZoneID] = [:], isOverridden: Bool = false,
-        exchanges: Bool = true
+        seeing views: [GroupView], zones: [NodeID: ZoneID] = [:], isOverridden: Bool = false
     ) -> [MembershipStep] {
-        let replaced = exchanges ? replacedVoters(zones, isOverridden: isOverridden) : nil
+        let replaced = replacedVoters(zones, isOverridden: isOverridden)
         var steps: [MembershipStep] = []
         // Of thousands of groups most have the same members, and lack the same.
         var last: (view: GroupView, lacks: GroupOrder.Change?, awaitsRule: Bool)?
@@ -145,8 +143,8 @@ extension Membership {
 
     // MARK: Growing
 
-    /// - Parameter replaced: `replacedVoters`; nil if voters come and go one at a time.
-    private func growth(of view: GroupView, _ zones: [NodeID: ZoneID], replaced: [NodeID: NodeID]?)
+    /// - Parameter replaced: `replacedVoters`.
+    private func growth(of view: GroupView, _ zones: [NodeID: ZoneID], replaced: [NodeID: NodeID])
         -> [GroupOrder]
     {
         let configuration = view.configuration
@@ -167,15 +165,12 @@ extension Membership {
             guard let seat = configuration.seat(of: voter.node),
                 configuration.learners.contains(seat.replica)
             else { return nil }
-            var candidates: [Member] = []
-            if let replaced {
-                // It has given its vote to its successor.
-                if replaced.contains(where: { $1 == voter.node && view.hasVoter(on: $0) }) {
-                    return nil
-                }
-                candidates =
-                    configuration.members.filter { $0.node == replaced[voter.node] } + unwanted
+            // It has given its vote to its successor.
+            if replaced.contains(where: { $1 == voter.node && view.hasVoter(on: $0) }) {
+                return nil
             }
+            let candidates =
+                configuration.members.filter { $0.node == replaced[voter.node] } + unwanted
             return GroupOrder(
                 group: view.group, basis: view.index,
                 change: configuration.promoting(

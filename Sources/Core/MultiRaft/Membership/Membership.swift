@@ -84,9 +84,9 @@ package struct Shrinking: Hashable, Sendable {
 
 extension Membership {
     private static let version: UInt8 = 1
-    /// With `zonePolicy`. Where that is the standard, version 1 is written, which earlier members read.
+    /// With `zonePolicy`. Where that is the standard, version 1 is written.
     private static let versionWithZones: UInt8 = 2
-    /// With the maintenance fields. Written only if one is set, which needs cluster level 2.
+    /// With the maintenance fields. Written only if one is set.
     private static let versionWithMaintenance: UInt8 = 3
 
     private var lowestVersion: UInt8 {

@@ -13,13 +13,10 @@ extension Placement {
     ///
     /// The record must be read after the view was taken, or an older one would bring back a replica that has left.
     ///
-    /// - Parameters:
-    ///   - isOverridden: whether group 0's zone rule is.
-    ///   - exchanges: whether voters come and go in one joint change, which needs cluster level 3.
-    ///   - health: nil below cluster level 4, where a leaving replica never serves again.
+    /// - Parameter isOverridden: whether group 0's zone rule is.
     package func nextSteps(
         seeing view: GroupView, in cluster: Membership, zones: [NodeID: ZoneID], isOverridden: Bool,
-        exchanges: Bool = true, health: ClusterHealth? = nil
+        health: ClusterHealth = ClusterHealth()
     ) -> [PlacementStep] {
         guard !isDeleted else { return [] }
         let configuration = view.configuration
@@ -32,7 +29,7 @@ extension Placement {
         var steps = lack.map { [order($0)] } ?? []
         guard view.isSettled else { return steps }
         if let record = acknowledging(configuration) { return steps + [.record(record)] }
-        if let health, let record = reinstating(configuration, in: cluster, zones, health) {
+        if let record = reinstating(configuration, in: cluster, zones, health) {
             return steps + [.record(record)]
         }
 
@@ -52,14 +49,14 @@ extension Placement {
         let learners = staying.filter { configuration.learners.contains($0.id) }
         let unwanted = configuration.voters.incoming.filter(isUnwanted)
         steps += learners.map { learner in
-            let candidates = exchanges ? [learner.replaces].compactMap(\.self) + unwanted : []
+            let candidates = [learner.replaces].compactMap(\.self) + unwanted
             return order(configuration.promoting(member(learner), inPlaceOf: candidates))
         }
         // The planner has given up a move that the group had made already. The old replica takes its vote back.
         if learners.contains(where: { $0.state == .serving }) { return steps }
         // One at a time, five voters would pass through four on their way to three.
         let rest = configuration.voters(without: unwanted)
-        if exchanges, unwanted.count > 1, rest.count > 2, configuration.zoneRule.isMet(by: rest) {
+        if unwanted.count > 1, rest.count > 2, configuration.zoneRule.isMet(by: rest) {
             let demoted = unwanted.compactMap(configuration.member)
             return steps + [order(.exchange(promoting: [], demoting: demoted))]
         }
@@ -191,7 +188,7 @@ extension Membership {
     package func nextSteps(
         seeing views: [GroupView], zones: [NodeID: ZoneID], isOverridden: Bool,
         placements: [Placement],
-        reachable: Set<NodeID>, exchanges: Bool = true
+        reachable: Set<NodeID>
     ) -> [MembershipStep] {
         let waiting = members.filter { member in
             member.role == .leaving
@@ -204,7 +201,7 @@ extension Membership {
         var held = self
         for node in waiting { held.modify(node) { $0.role = .learner } }
         return held.nextSteps(
-            seeing: views, zones: zones, isOverridden: isOverridden, exchanges: exchanges
+            seeing: views, zones: zones, isOverridden: isOverridden
         ).map { step in
             guard case .record(var record) = step else { return step }
             for node in waiting { record.modify(node) { $0.role = .leaving } }

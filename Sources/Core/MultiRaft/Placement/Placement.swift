@@ -35,7 +35,7 @@ package struct Placement: Hashable, Sendable {
         }
     }
 
-    /// Where the keyspace's first records come from. All but `writes` need cluster level 3.
+    /// Where the keyspace's first records come from.
     package enum Origin: UInt8, Sendable {
         case writes
         /// A restore into the running cluster. Replicas start closed, and backups leave the keyspace out.
@@ -47,8 +47,6 @@ package struct Placement: Hashable, Sendable {
     package static let replicaCounts = [1, 3, 5]
     /// Every node reads all placements whenever group 0 changes.
     package static let keyspacesMax = 2_000
-    /// The limit below cluster level 3.
-    package static let earlierKeyspacesMax = 250
 
     package var name: String
     package var group: GroupID
@@ -58,8 +56,7 @@ package struct Placement: Hashable, Sendable {
     package var replicas: [Replica]
     /// The record stays until every node has erased its replica, so that a new keyspace of this name meets none.
     package var isDeleted = false
-    /// The keyspace's first write gets the next revision. It is above 1 if the name may have been used before, which
-    /// needs cluster level 3.
+    /// The keyspace's first write gets the next revision. It is above 1 if the name may have been used before.
     package var startRevision: UInt64 = 1
     package var origin = Origin.writes
 

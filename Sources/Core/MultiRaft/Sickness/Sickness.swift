@@ -6,7 +6,6 @@ package enum Sickness: UInt8, Sendable, CaseIterable {
     case full = 1
     case hung
     case looping
-    /// From cluster level 5.
     case slow
 
     /// The reports that count. Crashes that most voters share, as in repeated power cuts, single out no member.

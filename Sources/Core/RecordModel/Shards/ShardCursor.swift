@@ -20,7 +20,7 @@ package struct ShardCursor: Hashable, Sendable {
 
     /// In key order, each beginning where the one before ends.
     package var pieces: [Piece]
-    /// Of a linearizable query, from cluster level 4: the time that all its pages show.
+    /// Of a linearizable query: the time that all its pages show.
     package var moment: UInt64?
 
     package init(_ piece: Piece) { pieces = [piece] }

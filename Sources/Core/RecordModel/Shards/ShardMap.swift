@@ -55,7 +55,7 @@ package struct ShardMap: Hashable, Sendable {
     package var nextNumber: UInt32 = 2
     /// Why the last split or merge was given up, or why a split by size cannot begin.
     package var failure = ""
-    /// Of a partitioned base: the base that was moved into it. Needs cluster level 4.
+    /// Of a partitioned base: the base that was moved into it.
     package var movedFrom: KeyspaceID?
 
     package init(

@@ -4,7 +4,7 @@ import Primitives
 /// reads can follow at the commit's time.
 ///
 /// It stops all other writes of the group, so it lapses: a transaction in doubt then blocks only what its own reads and
-/// writes concern, and its part gets a later revision. It needs cluster level 5.
+/// writes concern, and its part gets a later revision.
 package enum RevisionLock {
     /// In the group's own time, from the prepare on. It is part of what entries mean, as `CommandLimits` are.
     package static let microsecondsMax: UInt64 = 1_000_000
@@ -21,8 +21,8 @@ package enum RevisionLock {
 }
 
 extension QueryGuard {
-    /// Whether a transaction's part fails if any change has followed `since`. A guard without clauses is the form of
-    /// cluster level 4, whose lock does not lapse.
+    /// Whether a transaction's part fails if any change has followed `since`. A guard without clauses is a stored
+    /// form whose lock does not lapse.
     package var fixesRevision: Bool { clauses.isEmpty || clauses == RevisionLock.clauses }
 }
 

@@ -2,7 +2,7 @@ import Primitives
 
 /// docs/formats/transactions.md, "Commands".
 extension TransactionCommand {
-    /// The first step that needs cluster level 5.
+    /// The first step that has semantics level 5.
     static let lockTag: UInt8 = 9
 
     func encode(into writer: inout ByteWriter) {

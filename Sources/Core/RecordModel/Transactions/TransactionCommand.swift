@@ -77,7 +77,7 @@ package struct TransactionCommit: Hashable, Sendable {
     package init(time: UInt64, versions: Int) { (self.time, self.versions) = (time, versions) }
 }
 
-/// They need cluster level 4, and `lock` level 5. Each may be applied late, and all but `decide` twice.
+/// Each may be applied late, and all but `decide` twice.
 package enum TransactionCommand: Hashable, Sendable {
     /// Checks the part's conditions, and stores its writes and locks.
     ///
@@ -102,7 +102,7 @@ package enum TransactionCommand: Hashable, Sendable {
     /// Keeps new writes out of a reader's footprint until an `abort`. It is stored as a prepared transaction without writes
     /// that its own group decides, and it does not wait for those that are prepared.
     case lock(TransactionID, Footprint, group: UInt32, patience: Int)
-    /// An operator's abort: releases the locks, and keeps the transaction as overridden. This and the next need cluster level 5.
+    /// An operator's abort: releases the locks, and keeps the transaction as overridden.
     case unlock(TransactionID)
     /// Drops a contradicted transaction.
     case dismiss(TransactionID)

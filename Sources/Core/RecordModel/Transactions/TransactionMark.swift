@@ -34,25 +34,3 @@ extension RecordVersion {
         return HybridTimestamp(microseconds: timestamp.microseconds &+ transaction.delay)
     }
 }
-
-extension Command.Body {
-    /// Whether a restore or a transfer brings data that needs cluster level 4. A member of an earlier release would
-    /// refuse the command while the others apply it.
-    package var copiesTransactions: Bool {
-        func hasMark(_ rows: Bytes) -> Bool {
-            var rest = rows[...]
-            // Apply refuses rows that do not decode.
-            while let row = try? RowView(taking: &rest) {
-                if row.transaction != nil { return true }
-            }
-            return false
-        }
-        if case .restoreRows(_, _, let rows) = self { return hasMark(rows) }
-        guard case .transfer(let command) = self else { return false }
-        switch command.step {
-        case .copy(let rows, _, _): return hasMark(rows)
-        case .open(let extras?): return extras.closedThrough > 0
-        default: return false
-        }
-    }
-}

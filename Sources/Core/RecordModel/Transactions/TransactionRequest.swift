@@ -5,7 +5,7 @@ package enum TransactionRequest: Hashable, Sendable {
     case read(Read)
     case apply(TransactionCommand)
     /// A prepare of a transaction that holds no locks, and may therefore wait for any other. With a decide, it only waits
-    /// until that could be applied, and gives `done`. This and the next two need cluster level 5.
+    /// until that could be applied, and gives `done`.
     ///
     /// - Parameter behind: the transaction that refused the last attempt.
     case queue(TransactionCommand, behind: TransactionID?)
@@ -20,11 +20,6 @@ package enum TransactionRequest: Hashable, Sendable {
         }
     }
 
-    /// The form that every member at this level decodes.
-    package func compatible(with level: ClusterLevel) -> TransactionRequest {
-        if level < .five, case .queue(let command, _) = self { .apply(command) } else { self }
-    }
-
     package enum Read: Hashable, Sendable {
         case status
         /// One page, in the order of IDs.
@@ -33,11 +28,11 @@ package enum TransactionRequest: Hashable, Sendable {
         case revisions([Bytes], time: UInt64)
         /// The last revision that was applied by this closed time, as the only one of `revisions`.
         case cut(time: UInt64)
-        /// What has touched the footprint since this closed time. It needs cluster level 5, and a fenced group refuses it.
+        /// What has touched the footprint since this closed time. A fenced group refuses it.
         case changes(Footprint, after: UInt64)
-        /// `committed`, or `done` if the transaction has no decision. It needs cluster level 5.
+        /// `committed`, or `done` if the transaction has no decision.
         case decision(TransactionID)
-        /// The keys that a prepared or overridden transaction writes. This and the next two need cluster level 5.
+        /// The keys that a prepared or overridden transaction writes.
         case keys(TransactionID)
         /// Which of the transactions with these nonces have versions here that committed after the time.
         case commits([UInt64], after: UInt64, from: Bytes)
@@ -110,7 +105,6 @@ package enum PartResult: Hashable, Sendable {
 
 /// A transaction that holds locks in a group.
 package struct PreparedTransaction: Hashable, Sendable {
-    /// The last two need cluster level 5.
     package enum State: UInt8, Sendable {
         case locked
         /// An operator has aborted it here, without the deciding group.

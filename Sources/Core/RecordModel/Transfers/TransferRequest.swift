@@ -29,9 +29,9 @@ package enum TransferRead: Hashable, Sendable {
     case size
     /// A key that divides the records in about equal halves.
     case splitKey(PartitionRule)
-    /// A byte for each key: 1 if it has any version. Needs cluster level 4.
+    /// A byte for each key: 1 if it has any version.
     case presence([Bytes])
-    /// Counts the records that await the derived index, and gives the next key of its pass. Needs cluster level 4.
+    /// Counts the records that await the derived index, and gives the next key of its pass.
     case unindexed
 
     /// The most keys that `presence` takes, and that `unindexed` counts.

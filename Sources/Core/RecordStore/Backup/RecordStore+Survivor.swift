@@ -17,7 +17,7 @@ extension RecordStore {
                     body: .transaction(.finish(prepared.id, decision.commit)))
                 let entry = LogEntry(
                     term: store.appliedTerm, index: store.appliedIndex.next,
-                    timestamp: store.newestTimestamp, semantics: ClusterLevel.five.semantics,
+                    timestamp: store.newestTimestamp, semantics: ClusterLevel.oldest.semantics,
                     payload: .command(command.encode()))
                 _ = try store.apply([entry]).first?.outcome?.result.get()
             }

@@ -12,9 +12,9 @@ package enum IntegrityMessage: Hashable, Sendable {
     case answer(id: UInt64, LogicalDigest?)
     /// The sender has another digest of this piece than the receiver, which is to ask all others itself.
     case difference(GroupID, KeyPiece)
-    /// Requests the digest of the changes in a range of revisions. Only at cluster level 2.
+    /// Requests the digest of the changes in a range of revisions.
     case changesQuestion(id: UInt64, GroupID, after: Revision, through: Revision)
-    /// Follows the response to `marks` whose sender has an impaired replica of a created keyspace. From cluster level 3.
+    /// Follows the response to `marks` whose sender has an impaired replica of a created keyspace.
     case voters(PlacedVoters)
 
     /// What a member thinks of its own state.

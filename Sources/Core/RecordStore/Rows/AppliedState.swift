@@ -72,7 +72,7 @@ struct RestoreState: Hashable, Sendable {
     var newestTimestamp = HybridTimestamp.zero
     /// The row taken last, which the next must follow.
     var last: Position?
-    /// What an abort returns to. Nil once the restore is active, or if it was begun at level 1.
+    /// What an abort returns to. Nil once the restore is active, or if it was begun by `restoreBegin`.
     var floorsBefore: AppliedState.Floors?
 
     struct Position: Hashable, Sendable {
@@ -87,9 +87,9 @@ struct RestoreState: Hashable, Sendable {
 }
 
 extension AppliedState {
-    /// Written only after a `TransactionCommand`, and so only at cluster level 4.
+    /// Written only after a `TransactionCommand`.
     static let formatVersion: UInt8 = 7
-    /// Written only after a `TransferCommand`, and so only at cluster level 2.
+    /// Written only after a `TransferCommand`.
     private static let formatVersionWithoutTransactions: UInt8 = 6
     /// Written only after a `RestoreCommand`, likewise.
     private static let formatVersionWithoutTransfer: UInt8 = 5

@@ -10,9 +10,9 @@ enum StoredVersion {
     /// Of a record with its writer's checksum: a program that knows none says that it does not read the row, and
     /// not that it is damaged.
     private static let formatVersionWithChecksum: UInt8 = 2
-    /// Likewise of a version with an actor, and of an expunge marker (cluster level 2).
+    /// Likewise of a version with an actor, and of an expunge marker.
     private static let formatVersionWithActor: UInt8 = 3
-    /// Likewise of a version with a `TransactionMark` (cluster level 4).
+    /// Likewise of a version with a `TransactionMark`.
     private static let formatVersionWithTransaction: UInt8 = 4
     private static let checksumBytes = 4
 

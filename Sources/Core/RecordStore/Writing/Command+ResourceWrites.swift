@@ -10,7 +10,7 @@ extension Command.Body {
     /// The FHIR layer's own puts are recognised by their checksums or terms, which etcd's API
     /// cannot send.
     ///
-    /// Call this before proposing, never in apply: older replicas apply such commands.
+    /// Call this before proposing, never in apply: a log may already hold such commands.
     package func resourceWriteRefusal(
         in keyspace: KeyspaceID, isResourceKey: (Bytes) -> Bool
     ) -> CommandRefusal? {

@@ -100,7 +100,7 @@ final class ShardWriter {
         }
         let command: Command
         do throws(DecodingFailure) {
-            // A leader of an older release appended it, and skips it as unknown: so must every replica.
+            // A leader that did not know the command appended it, and skips it: so must every replica.
             guard Command.semantics(ofEncoded: bytes) <= entry.semantics else {
                 throw .invalid(field: "semantics", offset: 0)
             }

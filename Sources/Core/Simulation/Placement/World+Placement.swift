@@ -154,9 +154,17 @@ extension World {
     func nextSteps(of placement: Placement, seeing view: GroupView, at node: Node)
         -> [PlacementStep]
     {
-        placement.nextSteps(
+        let steps: [PlacementStep] = placement.nextSteps(
             seeing: view, in: placedMembership, zones: zonesOfNodes, isOverridden: false,
-            exchanges: options.sabotage != .movesInTwoSteps, health: node.monitor.health)
+            health: node.monitor.health)
+        guard options.sabotage == .movesInTwoSteps else { return steps }
+        return steps.map { step in
+            guard case .order(var order) = step,
+                case .exchange(let promoting, let demoting) = order.change
+            else { return step }
+            order.change = promoting.first.map { .promote($0) } ?? .remove(demoting[0].replica)
+            return .order(order)
+        }
     }
 
     private func read(_ group: GroupID, at node: Node, then next: PlacementProcess.Read) {

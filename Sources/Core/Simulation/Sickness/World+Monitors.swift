@@ -121,7 +121,7 @@ extension World {
         var health = ClusterHealth()
         for id in fresh.keys {
             health.nodes[id] = watch.health(
-                of: id, reported: ReplicaHealth(node.monitor.sick[id]), infersHang: false)
+                of: id, reported: ReplicaHealth(node.monitor.sick[id]))
         }
         health.adopt(fresh.mapValues(\.voters))
         node.monitor.health = health

@@ -44,7 +44,7 @@ extension ReconcileService {
     /// `Backup/Reinstate`: the revert of one resource, for earlier releases and below cluster level 4.
     var reinstate: RPCMethod {
         method(
-            Spine_V1_ReinstateRequest.self, needsKeys: false, needsLevelFour: false,
+            Spine_V1_ReinstateRequest.self, needsKeys: false,
             base: { $0 == .default ? .fhir : $0.whole }
         ) { request, context in
             var (version, step) = try reversion(

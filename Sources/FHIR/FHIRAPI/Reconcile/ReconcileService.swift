@@ -61,7 +61,7 @@ package struct ReconcileService: StoreService {
     }
 
     func method<Request: Message, Response: Message>(
-        _ type: Request.Type, needsKeys: Bool = true, needsLevelFour: Bool = true,
+        _ type: Request.Type, needsKeys: Bool = true,
         base: @escaping @Sendable (KeyspaceID) -> KeyspaceID = { $0 },
         _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Response
     ) -> RPCMethod {
@@ -72,7 +72,7 @@ package struct ReconcileService: StoreService {
                 do {
                     var context = given
                     context.actor = try await access.admitReconciling(
-                        needsKeys: needsKeys, needsLevelFour: needsLevelFour, given)?
+                        needsKeys: needsKeys, given)?
                         .name
                     call.succeed(try await handle(request, context))
                 } catch {

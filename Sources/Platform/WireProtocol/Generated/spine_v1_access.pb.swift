@@ -122,7 +122,7 @@ package nonisolated struct Spine_V1_SetAuditingRequest: Sendable {
   /// 0 leaves the size unchanged.
   package var keepBytes: UInt64 = 0
 
-  /// How many groups take the entries of reads and writes; 0 for keyspace `system`. It needs cluster level 3.
+  /// How many groups take the entries of reads and writes; 0 for keyspace `system`.
   package var groups: UInt32 {
     get {_groups ?? 0}
     set {_groups = newValue}
@@ -132,7 +132,7 @@ package nonisolated struct Spine_V1_SetAuditingRequest: Sendable {
   /// Clears the value of `groups`. Subsequent reads from it will return its default value.
   package mutating func clearGroups() {self._groups = nil}
 
-  /// Whether an audited read or write responds only once its entry is durable. It needs cluster level 3.
+  /// Whether an audited read or write responds only once its entry is durable.
   package var durable: Bool {
     get {_durable ?? false}
     set {_durable = newValue}
@@ -455,7 +455,7 @@ package nonisolated struct Spine_V1_FindPatientsResponse: Sendable {
   /// Each base that could not be searched, with the cause.
   package var failures: [String] = []
 
-  /// False from a release that ignores `id` and `with_records`, and sets no field below.
+  /// Always true.
   package var followsMerges: Bool = false
 
   /// The person's current and former numbers.

@@ -58,7 +58,7 @@ package nonisolated struct Spine_V1_BackupSettings: Sendable {
   /// "compliance", "governance" or "none".
   package var objectLock: String = String()
 
-  /// The time between differential points; 0 for none. They begin at cluster level 3.
+  /// The time between differential points; 0 for none.
   package var differentialEverySeconds: Int64 = 0
 
   /// How long segments are kept, up to keep_seconds; 0 for keep_seconds.

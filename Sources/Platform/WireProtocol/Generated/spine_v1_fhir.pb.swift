@@ -142,7 +142,6 @@ package nonisolated struct Spine_V1_ForwardedResponsePart: Sendable {
   }
 
   /// In place of `body_bytes_max`: send the next so many bytes of the body. End the stream if there are fewer.
-  /// Cluster level 5.
   package var bodyPieceBytes: UInt32 {
     get {
       if case .bodyPieceBytes(let v)? = part {return v}
@@ -161,7 +160,6 @@ package nonisolated struct Spine_V1_ForwardedResponsePart: Sendable {
     case head(Spine_V1_ForwardedResponsePart.Head)
     case body(Data)
     /// In place of `body_bytes_max`: send the next so many bytes of the body. End the stream if there are fewer.
-    /// Cluster level 5.
     case bodyPieceBytes(UInt32)
 
   }

@@ -71,7 +71,7 @@ package nonisolated struct Spine_V1_CreateKeyspaceRequest: Sendable {
   package var shardMap: Data = Data()
 
   /// For a restore into a running cluster: the keyspace's name in the backup. The new keyspace gets that name's audit
-  /// settings, and serves nothing until ActivateRestore. Needs cluster level 3.
+  /// settings, and serves nothing until ActivateRestore.
   package var restoredFrom: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -216,7 +216,7 @@ package nonisolated struct Spine_V1_ReshardRequest: Sendable {
     set {change = .splitBytes(newValue)}
   }
 
-  /// Sets `KeyspaceState.moved_from` of a partitioned base, once. Needs cluster level 4.
+  /// Sets `KeyspaceState.moved_from` of a partitioned base, once.
   package var movedFrom: String {
     get {
       if case .movedFrom(let v)? = change {return v}
@@ -237,7 +237,7 @@ package nonisolated struct Spine_V1_ReshardRequest: Sendable {
     /// Gives up the split or merge in progress.
     case abort(Bool)
     case splitBytes(UInt64)
-    /// Sets `KeyspaceState.moved_from` of a partitioned base, once. Needs cluster level 4.
+    /// Sets `KeyspaceState.moved_from` of a partitioned base, once.
     case movedFrom(String)
 
   }
@@ -553,7 +553,7 @@ package nonisolated struct Spine_V1_KeyspaceReplica: Sendable {
   /// Of a serving replica of a created keyspace.
   package var rebuild: Spine_V1_KeyspaceReplica.Rebuild = .unspecified
 
-  /// As in GroupSafety.Voter. Empty up to release 0.3.0.
+  /// As in GroupSafety.Voter.
   package var health: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -680,7 +680,7 @@ package nonisolated struct Spine_V1_KeyspaceState: Sendable {
   /// Of a sharded keyspace, which has no replicas of its own: each shard, named KEYSPACE.NUMBER.
   package var shards: [Spine_V1_KeyspaceState] = []
 
-  /// Tells a created keyspace from others that have had its name in this cluster. 0 from release 0.2.0.
+  /// Tells a created keyspace from others that have had its name in this cluster.
   package var incarnation: UInt64 = 0
 
   /// It was created with `restored_from`, and is neither open nor backed up yet.

@@ -226,7 +226,7 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
   /// Of a drained member: the replicas of created keyspaces and shards that it still serves.
   package var remaining: [Spine_V1_RemainingReplica] = []
 
-  /// healthy, behind, full, hung, looping, slow or unreachable (docs/operations/health.md). Empty up to release 0.3.0.
+  /// healthy, behind, full, hung, looping, slow or unreachable (docs/operations/health.md).
   package var health: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -316,7 +316,7 @@ package nonisolated struct Spine_V1_MembersResponse: Sendable {
   /// The member that the change has added, if any.
   package var addedID: UInt64 = 0
 
-  /// The built-in keyspaces, then the other groups by name. Empty up to release 0.3.0.
+  /// The built-in keyspaces, then the other groups by name.
   package var groups: [Spine_V1_GroupSafety] = []
 
   package var healing: Spine_V1_HealingProgress {

@@ -940,10 +940,10 @@ package nonisolated struct Spine_V1_WriteRequest: Sendable {
   /// Clears the value of `token`. Subsequent reads from it will return its default value.
   package mutating func clearToken() {self._token = nil}
 
-  /// Up to 1000, with 10,000 expected versions in all. They need cluster level 4; older servers refuse the request.
+  /// Up to 1000, with 10,000 expected versions in all.
   package var checks: [Spine_V1_Check] = []
 
-  /// Allows writes to several shards, from cluster level 4. The client must take each record's revision from its result.
+  /// Allows writes to several shards. The client must take each record's revision from its result.
   package var acrossShards: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1009,7 +1009,7 @@ package nonisolated struct Spine_V1_WriteResult: Sendable {
 
   package var version: Int64 = 0
 
-  /// Of this put or deletion, in its shard. 0 if a deletion found no record, from servers up to 0.3.0, and if a write
+  /// Of this put or deletion, in its shard. 0 if a deletion found no record, and if a write
   /// across shards is repeated after its version has left the history or has been replaced 10,000 times.
   package var modRevision: Int64 = 0
 

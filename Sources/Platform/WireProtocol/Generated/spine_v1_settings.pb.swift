@@ -115,7 +115,7 @@ package nonisolated struct Spine_V1_SettingsResponse: Sendable {
   /// The keyspaces and shards that a restore has left out.
   package var notRestored: [String] = []
 
-  /// False below cluster level 4, where Restore stores nothing.
+  /// Always true.
   package var supported: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -147,17 +147,17 @@ package struct AuditRecords: Sendable {
     /// - Parameter conditions: further ones.
     /// - Returns: nil if the chain has the block; otherwise its records, which may need repairs.
     static func append(
-        _ block: AuditBlock, to chain: AuditChain, after previous: Bytes, isIndexed: Bool,
+        _ block: AuditBlock, to chain: AuditChain, after previous: Bytes,
         if conditions: [Compare] = [], in store: any Store
     ) async throws -> AuditRecords? {
         let (key, value) = (chain.key(ofBlock: block.checkpoint.sequence), block.encoded)
         let terms: [IndexTerm] =
-            isIndexed ? try AuditIndex(of: try block.entries(withUses: false)).terms : []
+            try AuditIndex(of: try block.entries(withUses: false)).terms
         var writes: [Operation] = [
             .put(PutRequest(key: key, value: value, terms: terms)),
             .put(PutRequest(key: chain.key("head"), value: block.checkpoint.encoded)),
         ]
-        if isIndexed, chain == .system {
+        if chain == .system {
             var sequence = ByteWriter()
             sequence.write(block.checkpoint.sequence)
             let first = PutRequest(key: chain.key("indexed-from"), value: sequence.bytes)

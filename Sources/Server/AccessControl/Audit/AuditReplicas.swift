@@ -137,7 +137,7 @@ package final class AuditReplicas: StoreService {
         }
         guard
             let records = try await AuditRecords.append(
-                block, to: chain, after: Bytes(request.previous), isIndexed: true, in: store)
+                block, to: chain, after: Bytes(request.previous), in: store)
         else { return .with { $0.stored = true } }
         try await repair(records)
         return .with { $0.head = Data(records.head?.encoded ?? []) }
@@ -174,7 +174,7 @@ package final class AuditReplicas: StoreService {
             key: key)
         // If the member was first, the next call looks at its block.
         _ = try await AuditRecords.append(
-            block, to: records.chain, after: head.encoded, isIndexed: true, in: store)
+            block, to: records.chain, after: head.encoded, in: store)
         return true
     }
 

@@ -212,10 +212,8 @@ package final class AuditWriter: Sendable {
         while !Task.isCancelled {
             do {
                 if let (block, base, keyIsCurrent) = attempt {
-                    // This member may learn of level 3 after another has begun to index.
-                    let isIndexed: Bool = base.indexedFrom > 0 || store.clusterLevel >= .three
                     let other = try await AuditRecords.append(
-                        block, to: .system, after: base.head?.encoded ?? [], isIndexed: isIndexed,
+                        block, to: .system, after: base.head?.encoded ?? [],
                         if: [keyIsCurrent], in: store)
                     if other == nil { return true }
                     attempt = nil

@@ -79,12 +79,6 @@ struct PatientLookup {
         one.base = base.name
         do {
             let found = try await ask(base, one)
-            if !found.followsMerges {
-                warnings.insert(
-                    "\(base): its member runs an earlier release, which follows no merges and lists no records"
-                )
-                guard request.id.isEmpty else { return nil }
-            }
             restored = max(restored, found.restoredMicroseconds)
             patients.formUnion(found.patients)
             records.formUnion(found.records)

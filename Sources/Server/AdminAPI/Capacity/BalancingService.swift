@@ -64,7 +64,6 @@ package struct BalancingService: StoreService {
         let loop = LeaderLoop(every: Self.checkInterval) { store.status(of: .system)?.ledTerm }
         var (polledAt, changedAt) = (ContinuousClock.now, ContinuousClock.now)
         await loop.run(remembering: (polled: [MemberUsage](), reachable: Set<NodeID>())) { known in
-            guard store.clusterLevel >= .two else { return }
             let (now, found) = (ContinuousClock.now, usage.reachable)
             if found != known.reachable { (known.reachable, changedAt) = (found, now) }
             let awaitsMember =

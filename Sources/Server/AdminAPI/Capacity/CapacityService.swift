@@ -41,9 +41,6 @@ package struct CapacityService: StoreService {
     package func capacity(
         targetPercent: Int = CapacityEstimate.targetPercentDefault, _ context: RequestContext
     ) async throws(EtcdError) -> Spine_V1_CapacityResponse {
-        guard await store.awaitLevel(.two, context) else {
-            throw .precondition("capacity needs cluster level 2; see spinectl upgrade status")
-        }
         let report = try await store.keyspaces(linearizable: false, context)
             .mapError { EtcdError($0) }.get()
         _ = await balancing.poll(sharing: [])

@@ -84,20 +84,20 @@ package final class SettingsFollower: Sendable {
     /// - Parameter confirmed: called once, when `changed` has received what a quorum had stored at the start.
     package func run(changed: (ClusterSettings) -> Void, confirmed: () -> Void) async {
         var isConfirmed: Bool = false
-        var seen: (revision: Revision?, level: ClusterLevel?)
+        var seen: Revision?
         var changes = ChangeFollower(store.changes, atMostEvery: Self.interval)
         var isPending: Bool
         repeat {
             do {
-                let (revision, level) = (store.revision(of: .system), store.clusterLevel)
-                if revision != seen.revision || level != seen.level {
+                let revision = store.revision(of: .system)
+                if revision != seen {
                     let (cluster, before) = (try await read(linearizable: !isConfirmed).state, used)
                     follow(cluster)
                     if used != before { changed(used) }
                     if !exchange(&isConfirmed, with: true) { confirmed() }
-                    if level >= .four { try await publish(to: cluster) }
+                    try await publish(to: cluster)
                     try await followMoves(in: cluster)
-                    seen = (revision, level)
+                    seen = revision
                 }
                 try await forgetOpened()
                 isPending = false

@@ -33,14 +33,15 @@ package struct SettingsService: StoreService {
     package var methods: [String: RPCMethod] {
         [
             MethodPath.Settings.get: method(Spine_V1_GetSettingsRequest.self) { _, _ in
-                try await describe(isSupported: store.clusterLevel >= .four)
+                try await describe()
             },
             MethodPath.Settings.set: method(Spine_V1_SetSettingRequest.self) {
                 try await set($0, $1)
-                return try await describe(isSupported: true)
+                return try await describe()
             },
             MethodPath.Settings.restore: method(Spine_V1_RestoreSettingsRequest.self) {
-                try await describe(isSupported: restore($0, $1))
+                try await restore($0, $1)
+                return try await describe()
             },
             MethodPath.Settings.getLoadRules: method(Spine_V1_GetLoadRulesRequest.self) {
                 try await loadRules($1)
@@ -65,16 +66,15 @@ package struct SettingsService: StoreService {
         }
     }
 
-    private func describe(isSupported: Bool) async throws -> Spine_V1_SettingsResponse {
+    private func describe() async throws -> Spine_V1_SettingsResponse {
         let (state, members) = try await follower.read(linearizable: true)
         var response = Spine_V1_SettingsResponse()
-        (response.supported, response.notRestored) = (
-            isSupported, state.stored.notRestored.map(\.name).sorted()
-        )
+        response.supported = true
+        response.notRestored = state.stored.notRestored.map(\.name).sorted()
         for name in ClusterSettings.Name.allCases {
             var setting = Spine_V1_SettingsResponse.Setting()
             (setting.name, setting.stored) = (name.rawValue, state.stored.values[name] != nil)
-            let isSettled: Bool = isSupported && (setting.stored || name != .timeZone)
+            let isSettled: Bool = setting.stored || name != .timeZone
             setting.value = isSettled ? state.stored[name] : follower.used[name]
             for member in members {
                 guard let flags = state.flags[member.id],
@@ -89,7 +89,6 @@ package struct SettingsService: StoreService {
     }
 
     private func loadRules(_ context: RequestContext) async throws -> Spine_V1_LoadRules {
-        try await access.requireLevelFour(for: "a first load", context)
         let caller = try await access.admitReconciling(needsKeys: false, context)
         var rules = Spine_V1_LoadRules()
         (rules.validation, rules.referentialIntegrity) = (checks.validation, checks.references)
@@ -110,17 +109,6 @@ package struct SettingsService: StoreService {
         }
     }
 
-    private func requireLevel(
-        for name: ClusterSettings.Name, _ value: String, _ context: RequestContext
-    )
-        async throws(EtcdError)
-    {
-        guard let subject = name.partNeedingLevelFive(in: value),
-            await !store.awaitLevel(.five, context)
-        else { return }
-        throw .precondition("\(subject) needs cluster level 5 (spinectl upgrade status)")
-    }
-
     private func set(_ request: Spine_V1_SetSettingRequest, _ context: RequestContext) async throws
     {
         guard let name = ClusterSettings.Name(rawValue: request.name) else {
@@ -136,8 +124,6 @@ package struct SettingsService: StoreService {
         guard !request.force || name == .documentBucket && !value.isEmpty else {
             throw EtcdError.malformed("--force applies only to a new value of document-bucket")
         }
-        try await access.requireLevelFour(for: "changing a setting", context)
-        try await requireLevel(for: name, value, context)
         let before: SettingsState = try await follower.read(linearizable: true).state
         let isBase: Bool = ClusterSettings.Name.bases.contains(name)
         if isBase { try await follower.admit(base: value, as: name, in: before) }
@@ -172,7 +158,7 @@ package struct SettingsService: StoreService {
     }
 
     private func restore(_ request: Spine_V1_RestoreSettingsRequest, _ context: RequestContext)
-        async throws -> Bool
+        async throws
     {
         guard
             var settings = ClusterSettings(
@@ -187,8 +173,6 @@ package struct SettingsService: StoreService {
             throw EtcdError.precondition(
                 "settings are restored only while no keyspace serves; see spinectl settings set")
         }
-        guard try await access.reachesLevelFour(context) else { return false }
-        for (name, value) in settings.values { try await requireLevel(for: name, value, context) }
         let before = try await follower.read(linearizable: true).state.stored
         let outdated: [Operation] = before.notRestored.subtracting(settings.notRestored).map {
             .deleteRange(DeleteRangeRequest(range: .key(ClusterSettings.key(notRestored: $0))))
@@ -199,7 +183,6 @@ package struct SettingsService: StoreService {
         {
             try await awaitMembers()
         }
-        return true
     }
 
     /// Every member that keeps up with group 0 has seen a change by then.

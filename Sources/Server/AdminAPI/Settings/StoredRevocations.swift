@@ -85,8 +85,6 @@ package struct StoredRevocations: Sendable {
         }
     }
 
-    /// Below cluster level 5, it only takes a backup's revocations into use.
-    ///
     /// - Parameter base: the one that has the prescriptions.
     package mutating func save(withCopyIn base: KeyspaceID) async throws {
         // A copy that fails must not keep revocations from the other members, nor the reverse.
@@ -99,7 +97,7 @@ package struct StoredRevocations: Sendable {
 
     private mutating func saveNews() async throws {
         // After a restore, the backup's copy has most of what seems new.
-        guard isComplete, !unsaved.isEmpty, store.clusterLevel >= .five else { return }
+        guard isComplete, !unsaved.isEmpty else { return }
         var free = Self.bytesMax - system.sound.values.reduce(0, +)
         let full = Failure(description: "the stored revocations have reached their limit of 64 MiB")
         guard free > 0 else { throw full }
@@ -117,7 +115,7 @@ package struct StoredRevocations: Sendable {
     private mutating func exchange(with group: KeyspaceID) async throws {
         let isLeader = store.status(of: group)?.ledTerm != nil
         if !isLeader || copied?.keyspace != group { copied = nil }
-        // The leader may be of release 0.4.0, so any replica ends the wait after a restore.
+        // Any replica ends the wait after a restore.
         guard isLeader || !isComplete && store.location(of: group) == .here else { return }
         let revision = store.revision(of: group)
         // A restore or a first load needs a keyspace that has never been written, and that has no prescriptions.
@@ -142,7 +140,7 @@ package struct StoredRevocations: Sendable {
             _ = try await store.write(TxnRequest(success: [.deleteRange(awaited)]), .system)
         }
         let missing = system.sound.keys.filter { copy.sound[$0] == nil }
-        guard isLeader, missing.isEmpty || store.clusterLevel >= .five else { return }
+        guard isLeader else { return }
         for key in missing { try await transfer(key, from: system, to: copy) }
         let foreign = copy.unsound.first { system.sound[$0] == nil }
         copied = (group, system.sound.count, .now, store.revision(of: group))

@@ -16,8 +16,6 @@ package struct ClusterTraffic: Sendable {
         case silent
         /// Its version lacks the call, or counts in other buckets.
         case otherVersion
-        /// It was not asked, because the cluster is below level 3.
-        case belowLevel
     }
 
     package struct Member: Sendable {
@@ -155,7 +153,6 @@ package final class TrafficService: StoreService {
         ClusterTraffic.Status, Spine_V1_MemberTraffic?
     ) {
         guard node != store.member else { return (.responded, recorder.report(from: first)) }
-        guard store.clusterLevel >= .three else { return (.belowLevel, nil) }
         guard let client = connections(node) else { return (.silent, nil) }
         var request = Spine_V1_TrafficRequest()
         request.firstInterval = first

@@ -192,11 +192,6 @@ package struct ShardsService: StoreService {
     }
 }
 
-extension EtcdError {
-    static let movedBaseNeedsLevel = precondition(
-        "a base that keeps another's URLs needs cluster level 4; see spinectl upgrade status")
-}
-
 extension ShardMap {
     /// nil for a keyspace without shards.
     init?(_ request: Spine_V1_CreateKeyspaceRequest, _ keyspace: KeyspaceID) throws(EtcdError) {

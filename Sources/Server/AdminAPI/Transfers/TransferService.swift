@@ -53,15 +53,12 @@ package struct TransferService: StoreService {
                             ? .release(name: name)
                             : .hold(name: name, revision: revision, seconds: seconds)),
                     context, call)
-            case .apply(let command):
-                Task { [context] in
-                    var command: TransferCommand = command
-                    // Release 0.5.0 cannot apply `discard`, and opens the emptied target instead.
-                    if command.step == .abandon || command.step == .discard {
-                        command.step = store.clusterLevel >= .six ? .discard : .abandon
-                    }
-                    submit(.transfer(command), context, call)
+            case .apply(var command):
+                // Release 0.5.0 cannot apply `discard`, and opens the emptied target instead.
+                if command.step == .abandon || command.step == .discard {
+                    command.step = store.clusterLevel >= .six ? .discard : .abandon
                 }
+                submit(.transfer(command), context, call)
             }
         }
     }

@@ -130,16 +130,16 @@ struct SpaceMonitor: NodeComponent {
             let freed = reclaimer.freed
             let verdict = watch.verdict(
                 disks: disks, used: UInt64(storage.stateBytes), alarm: own, hasErased: freed != nil,
-                awaitsSpace: sickness.isEnabled && !context.conditions.awaitingSpace.isEmpty)
+                awaitsSpace: !context.conditions.awaitingSpace.isEmpty)
             sickness.measured(disks, verdict)
             switch verdict {
-            case .fine where own?.cause == .disk && sickness.isEnabled:
-                // It was raised below cluster level 4.
+            case .fine where own?.cause == .disk:
+                // A stored alarm with this cause stops the writes of every group.
                 await raise(.fullMember)
             case .fine: if let freed { reclaimer.acknowledge(freed) }
             case .raise(.snapshot): await raise(.snapshot)
             case .raise(let found):
-                let cause = found == .disk && sickness.isEnabled ? .fullMember : found
+                let cause = found == .disk ? .fullMember : found
                 let left = disks.map { $0.map { "\($0.free)+\($0.held)" } ?? "unknown" }
                 logger.warning(
                     cause == .fullMember

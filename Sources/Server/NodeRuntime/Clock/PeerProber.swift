@@ -38,9 +38,8 @@ struct PeerProber: NodeComponent {
             monitor.received(positions, from: id)
             for member in membership.members where member.node != id {
                 var request = probe()
-                if level.clusterLevel >= .two { request.positions = positions }
-                if level.clusterLevel >= .three { request.quarantined = board.quarantined }
-                if level.clusterLevel >= .four { request.voters = voters }
+                (request.positions, request.voters) = (positions, voters)
+                request.quarantined = board.quarantined
                 transport.send(request, to: member.node)
             }
             links.sample(transport: transport, health: monitor)

@@ -29,7 +29,6 @@ final class DigestExchange {
         var stores: KeyspaceRegistry
         var mailbox: Mailbox<Event>
         var roster: PeerRoster
-        var levels: LevelTracker
         var stateGuard: StateGuard
         var metrics: NodeMetrics
         /// Whether there is a connection to a member.
@@ -150,7 +149,7 @@ final class DigestExchange {
     }
 
     private func tellVoters(of groups: [GroupID], to node: NodeID) {
-        guard !groups.isEmpty, environment.levels.durable >= .three else { return }
+        guard !groups.isEmpty else { return }
         let placed = environment.roster.placedVoters(of: groups)
         if !placed.byGroup.isEmpty { send(.voters(placed), node) }
     }

@@ -24,11 +24,11 @@ final class IntegrityChecker: NodeComponent {
     }
 
     func start(
-        transport: PeerTransport, roster: PeerRoster, levels: LevelTracker, firstToken: UInt64,
+        transport: PeerTransport, roster: PeerRoster, firstToken: UInt64,
         in threads: ThreadGroup
     ) {
         let exchange = DigestExchange.Environment(
-            own: id, stores: stores, mailbox: mailboxes.digests, roster: roster, levels: levels,
+            own: id, stores: stores, mailbox: mailboxes.digests, roster: roster,
             stateGuard: stateGuard, metrics: metrics, reaches: { transport.reaches($0) },
             send: { transport.send(integrity: $0, to: $1) })
         threads.start("spine-digests") {

@@ -59,7 +59,7 @@ final class HealthMonitor: NodeComponent {
             .max { $0.index < $1.index }
     }
 
-    /// It has an open connection to this member and, unless it runs release 0.1.0, has probed it lately.
+    /// It has an open connection to this member, and has probed it lately.
     func isReachable(_ node: NodeID) -> Bool { node == id || levels.offer(of: node) != nil }
 
     func quarantined(on node: NodeID) -> [GroupID] {
@@ -71,8 +71,7 @@ final class HealthMonitor: NodeComponent {
         var health = ClusterHealth()
         for node in roster.current.membership.members.map(\.node) where isReachable(node) {
             health.nodes[node] = watch.health(
-                of: node, reported: ReplicaHealth(sick[node]), quarantined: quarantined(on: node),
-                infersHang: levels.committed < .four)
+                of: node, reported: ReplicaHealth(sick[node]), quarantined: quarantined(on: node))
         }
         for (node, owed) in unconfirmed.withLock({ $0 })
         where health[node].overall == .healthy && .now < owed.until
@@ -115,12 +114,10 @@ final class HealthMonitor: NodeComponent {
     func observation(
         of membership: Membership, _ placements: [Placement], _ zones: [NodeID: ZoneID]
     ) -> ClusterObservation {
-        var seen = ClusterObservation(
+        ClusterObservation(
             membership: membership, placements: placements, zones: zones,
             isOverridden: isOverridden.load(ordering: .relaxed), health: health,
             usage: usage.current)
-        seen.mayRebuild = levels.durable >= .three
-        return seen
     }
 
     var safety: ClusterSafety { observation.safety }

@@ -16,9 +16,7 @@ extension MembershipManager {
     ///
     /// - Returns: whether the request needed it, and must be judged again.
     func confirmProgress(before request: MembershipRequest) async -> Result<Bool, NodeError> {
-        // Probes have no log positions at level 1.
-        guard levels.committed >= .two,
-            let lost = roster.current.membership.membersLost(by: request)
+        guard let lost = roster.current.membership.membersLost(by: request)
         else { return .success(false) }
         switch await proposer.submit(.operation(.txn(TxnRequest())), to: .system) {
         case .success: break

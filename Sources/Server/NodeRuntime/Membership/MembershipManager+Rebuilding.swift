@@ -12,7 +12,7 @@ extension MembershipManager {
 
     /// Whether the cluster could replace this member.
     var mayRebuild: Bool {
-        configuration.rebuildsItself && levels.committed >= .two
+        configuration.rebuildsItself
             && roster.current.membership.canRebuild(id)
     }
 
@@ -26,7 +26,7 @@ extension MembershipManager {
             for found in await askForRosters() { learn(found.membership, at: found.revision) }
             let membership = roster.current.membership
             if membership.removed.contains(id) { return leave() }
-            guard membership.member(id)?.role != .leaving, levels.durable >= .two else { continue }
+            guard membership.member(id)?.role != .leaving else { continue }
             for voter in membership.voters where voter.node != id {
                 transport.send(.rebuildWanted, to: voter.node)
             }

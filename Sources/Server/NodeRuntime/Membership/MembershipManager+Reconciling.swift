@@ -93,7 +93,7 @@ extension MembershipManager {
         // Looked at after the read: whatever made another group follow group 0's word is known here then.
         let steps = membership.nextSteps(
             seeing: views, zones: records.zones, isOverridden: await zoneRuleIsOverridden(),
-            placements: all.placements, reachable: reachable, exchanges: levels.durable >= .three)
+            placements: all.placements, reachable: reachable)
         let led = await mailboxes.withGroups { multi in
             steps.map { step in (step, multi.leaderNode(for: step)) }
         }

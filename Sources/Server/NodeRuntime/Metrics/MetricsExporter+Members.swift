@@ -9,7 +9,7 @@ extension MetricsExporter {
     /// The members and zones, as this member sees them.
     var memberLines: [MetricLine] {
         let membership = prober.roster.current.membership
-        let reachable = reachableMembers(of: membership)
+        let reachable = Set(prober.clock.reports.map(\.member))
         return [
             MetricLine(
                 name: "etcd_server_id", help: "This member's ID, in hexadecimal.", type: "gauge",
@@ -75,10 +75,4 @@ extension MetricsExporter {
         ]
     }
 
-    private func reachableMembers(of membership: Membership) -> Set<NodeID> {
-        let probed = Set(prober.clock.reports.map(\.member))
-        // Release 0.1.0 ignores probes, so at its level an open connection has to do.
-        guard prober.level.clusterLevel == .one else { return probed }
-        return probed.union(membership.members.map(\.node).filter(prober.transport.reaches))
-    }
 }

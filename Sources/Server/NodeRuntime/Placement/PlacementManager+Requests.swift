@@ -96,17 +96,13 @@ extension PlacementManager {
         }
         let read = await membership.reads.read(.system, linearizable: false, isProbe: true) {
             reader throws(RecordReadFailure) in
-            (
-                level: try LevelRecord.read(reader),
-                isUsed: try PlacementRecords.mayHaveExisted(name, in: reader)
-            )
+            try PlacementRecords.mayHaveExisted(name, in: reader)
         }
-        let found = try read.mapError { EtcdError($0) }.get()
-        let level = try found.level.mapError { EtcdError($0) }.get().level
+        let isUsed = try read.mapError { EtcdError($0) }.get()
         // A restored cluster does not know the names that its source has used.
         let isRestored =
             stores[KeyspaceID.default.group].map { $0.restoreProgress.phase != .none } ?? false
-        guard level >= .three, found.isUsed || isRestored else { return 1 }
+        guard isUsed || isRestored else { return 1 }
         return UInt64(
             RevisionJump.target(from: .initial, atMicroseconds: membership.clock.now()).rawValue)
     }
@@ -286,9 +282,7 @@ extension PlacementManager {
     )
         throws(EtcdError) -> Placement
     {
-        let limit =
-            membership.levels.durable >= .three
-            ? Placement.keyspacesMax : Placement.earlierKeyspacesMax
+        let limit = Placement.keyspacesMax
         guard records.placements.count < limit else {
             throw .precondition(
                 "a cluster can have at most \(limit) created keyspaces, shards and partitions")

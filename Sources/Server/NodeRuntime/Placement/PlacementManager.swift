@@ -249,8 +249,7 @@ final class PlacementManager: NodeComponent {
         var revision: UInt64
         var views: [GroupView]
         var isOverridden: Bool
-        var level: ClusterLevel
-        var health: ClusterHealth?
+        var health: ClusterHealth
     }
 
     private func reconcileLedGroups(_ known: PlacementRecords) async -> Bool {
@@ -259,7 +258,7 @@ final class PlacementManager: NodeComponent {
         let found = await mailboxes.withGroups { multi in led.compactMap { multi.view(of: $0) } }
         guard let views = found else { return false }
         let isOverridden = await membership.zoneRuleIsOverridden()
-        let health = membership.levels.durable >= .four ? membership.monitor.health : nil
+        let health = membership.monitor.health
         func steps(_ records: PlacementRecords) -> [PlacementStep] {
             let placements = Dictionary(records.placements.map { ($0.group, $0) }) { first, _ in
                 first
@@ -268,14 +267,14 @@ final class PlacementManager: NodeComponent {
                 placements[$0.group]?.nextSteps(
                     seeing: $0, in: records.cluster.membership ?? membership.founding,
                     zones: records.cluster.zones,
-                    isOverridden: isOverridden, exchanges: membership.levels.durable >= .three,
+                    isOverridden: isOverridden,
                     health: health)
                     ?? []
             }
         }
         let inputs = StepInputs(
             revision: known.revision, views: views, isOverridden: isOverridden,
-            level: membership.levels.durable, health: health)
+            health: health)
         if settled.withLock({ $0 == inputs }) || steps(known).isEmpty {
             settled.withLock { $0 = inputs }
             return !views.allSatisfy(\.isSettled)

@@ -51,23 +51,6 @@ package final class NodeStore: Store {
     package func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
     ) {
-        guard let level = body.levelNeeded, clusterLevel < level else {
-            return propose(body, context, completion)
-        }
-        // The member that sent it may have learned of the level first.
-        Task {
-            if case .failure = await node.level.upgradeState(linearizable: true) {
-                return completion(.failure(.noLeader))
-            }
-            _ = await awaitLevel(level, context)
-            propose(body, context, completion)
-        }
-    }
-
-    private func propose(
-        _ body: Command.Body, _ context: RequestContext, _ completion: @escaping ProposalCompletion
-    ) {
-        if let refusal = refusal(of: body) { return completion(.failure(.refused(refusal))) }
         let keyspace = context.located
         node.proposer.submit(
             body, to: keyspace, by: actor(of: context),
@@ -86,10 +69,6 @@ package final class NodeStore: Store {
         together commands: [(body: Command.Body, completion: ProposalCompletion)],
         _ context: RequestContext
     ) {
-        guard commands.allSatisfy({ refusal(of: $0.body) == nil }) else {
-            for (body, completion) in commands { submit(body, context, completion: completion) }
-            return
-        }
         let keyspace = context.located
         let timed = commands.map {
             (body: $0.body, completion: completing($0.body, in: keyspace, context, $0.completion))
@@ -97,33 +76,12 @@ package final class NodeStore: Store {
         node.proposer.submit(together: timed, to: keyspace, by: actor(of: context))
     }
 
-    /// nil below cluster level 2: a member of release 0.1.0 stops at an entry with an actor.
     func actor(of context: RequestContext) -> String? {
-        if context.isRevert, context.keyspace != .system, clusterLevel >= .four {
+        if context.isRevert, context.keyspace != .system {
             return Authorship(author: context.actor, .revert).stored
         }
-        guard let actor = context.actor, !actor.isEmpty, clusterLevel >= .two else { return nil }
+        guard let actor = context.actor, !actor.isEmpty else { return nil }
         return actor
-    }
-
-    private func refusal(of body: Command.Body) -> CommandRefusal? {
-        if clusterLevel < .four, body.copiesTransactions {
-            return .malformed(
-                "the source has used transactions across groups, which need cluster level 4; "
-                    + "see `spinectl upgrade status`")
-        }
-        if let level = body.levelNeeded, clusterLevel < level {
-            return .malformed(
-                "a write with checks or across groups needs cluster level \(level); nothing was written. See `spinectl upgrade status`"
-            )
-        }
-        if case .transfer = body, clusterLevel < .two {
-            return .transferMismatch(
-                "a mirror needs cluster level 2; see `spinectl upgrade status`")
-        }
-        guard case .expunge = body, clusterLevel < .two else { return nil }
-        return .malformed(
-            "an expunge needs cluster level 2; nothing was erased. See `spinectl upgrade status`")
     }
 
     package func whenRemoved(
@@ -295,17 +253,6 @@ package final class NodeStore: Store {
     ) {
         AuditLog(logger: node.context.logger).refused(
             operation, in: context.keyspace, because: reason)
-    }
-}
-
-extension Command.Body {
-    fileprivate var levelNeeded: ClusterLevel? {
-        switch self {
-        case .transaction(.lock), .transaction(.unlock), .transaction(.dismiss): .five
-        case .transaction: .four
-        case .write(let batch, _): batch.checks.isEmpty ? nil : .four
-        default: nil
-        }
     }
 }
 

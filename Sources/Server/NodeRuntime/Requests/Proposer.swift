@@ -31,7 +31,7 @@ final class Proposer: NodeComponent {
 
     /// Proposes a command; `completion` is called once, from any thread, and must not block.
     ///
-    /// - Parameter actor: the author of the command's versions; only at cluster level 2 and above.
+    /// - Parameter actor: the author of the command's versions.
     func submit(
         _ body: Command.Body, to keyspace: KeyspaceID, by actor: String? = nil,
         completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void

@@ -21,7 +21,7 @@ final class ConditionBoard: Sendable {
     var isolation: Isolation { state.withLock { $0.isolation } }
     /// The groups whose snapshot does not fit on this member's disk. `SnapshotFetcher` posts them.
     var awaitingSpace: Set<GroupID> { state.withLock { $0.awaitingSpace } }
-    /// `SlowDiskDetector.latency`; nil below cluster level 5.
+    /// `SlowDiskDetector.latency`.
     var syncMilliseconds: Int? { state.withLock { $0.syncMilliseconds } }
 
     func isPaused(_ group: GroupID) -> Bool {

@@ -46,9 +46,6 @@ final class SicknessMonitor: NodeComponent {
         meter = SyncMeter(directory: logDirectory, metrics: context.metrics, logger: context.logger)
     }
 
-    /// Below level 4 members cannot tell each other, so all of them might isolate themselves at once.
-    var isEnabled: Bool { membership.levels.durable >= .four }
-
     private var uptime: Duration { .now - findings.withLock { $0.startedAt } }
 
     /// Call it before peers can connect, or a full member would begin to catch up.
@@ -93,7 +90,6 @@ final class SicknessMonitor: NodeComponent {
     }
 
     private func compareDisks(_ sample: SlowDiskDetector.Sample) {
-        guard membership.levels.durable >= .five else { return }
         let all = membership.roster.current.membership.members
         let peers = all.filter { $0.node != id }.map { member in
             SlowDiskDetector.Peer(
@@ -124,7 +120,6 @@ final class SicknessMonitor: NodeComponent {
 
     /// `full` overrides the others, because it alone limits what a member stores.
     private var reported: [NodeID: Sickness] {
-        guard isEnabled else { return [:] }
         var sick: [NodeID: Sickness] = [:]
         for node in members where node != id { sick[node] = health.sickness(of: node) }
         let own = findings.withLock { $0 }
@@ -148,10 +143,8 @@ final class SicknessMonitor: NodeComponent {
         let down = uptime < Self.startPatience ? [] : Set(members).subtracting(membership.reachable)
         var isolation = multi.isolate(
             sick: sick, down: down, reserveBytes: findings.withLock { $0.reserveBytes })
-        if isEnabled {
-            isolation.paused.formUnion(
-                context.conditions.awaitingSpace.filter { board.status(of: $0)?.role != .leader })
-        }
+        isolation.paused.formUnion(
+            context.conditions.awaitingSpace.filter { board.status(of: $0)?.role != .leader })
         post(sick: sick, own: reported[id], isolation)
     }
 

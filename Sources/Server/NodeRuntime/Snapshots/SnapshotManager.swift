@@ -32,7 +32,7 @@ final class SnapshotManager: NodeComponent {
     func start(
         transport: PeerTransport, watchFeed: WatchFeed, remover: Remover, purger: Purger,
         roster: PeerRoster,
-        levels: LevelTracker, firstToken: UInt64, in threads: ThreadGroup
+        firstToken: UInt64, in threads: ThreadGroup
     ) {
         let source = SnapshotSource(
             stores: stores, mailbox: mailboxes.snapshotSource, consensus: mailboxes.consensus,
@@ -54,7 +54,6 @@ final class SnapshotManager: NodeComponent {
         let requester = RetentionRequester(
             mailbox: logNeeds, appliedIndex: { [stores] in stores[$0]?.appliedIndex },
             send: { [id] group, index in
-                guard levels.durable >= .four else { return }
                 for node in roster.replicas(of: group) where node != id {
                     transport.send(SnapshotMessage.retain(group, after: index), to: node)
                 }

@@ -20,9 +20,8 @@ struct QueuedReplica: LockingReplica {
             for: id, in: group.group, until: .now + time, isCounted: false)
     }
 
-    /// Below cluster level 5 each member orders only its own commands.
     func sendToLeader(_ request: TransactionRequest) async -> TransactionResponse? {
-        guard store.clusterLevel >= .five, let leader = store.status(of: group)?.leaderNode,
+        guard let leader = store.status(of: group)?.leaderNode,
             leader != store.member
         else { return nil }
         return await store.node.locks.sender.withLock(\.self)?(request, group, leader)

@@ -16,13 +16,11 @@ final class LinkMonitor: NodeComponent {
     let context: NodeContext
     let relay: TunnelRelay
     private let roster: PeerRoster
-    private let levels: LevelTracker
     private let state: Mutex<State>
 
-    init(_ context: NodeContext, roster: PeerRoster, levels: LevelTracker) {
+    init(_ context: NodeContext, roster: PeerRoster) {
         self.context = context
         self.roster = roster
-        self.levels = levels
         state = Mutex(State(map: LinkMap(own: context.id)))
         relay = TunnelRelay(
             own: context.id, roster: roster, silence: context.configuration.electionTimeout * 3,
@@ -52,8 +50,7 @@ final class LinkMonitor: NodeComponent {
             return (report, state.map, before)
         }
         let cuts = map.cuts
-        // Older releases close a connection on the frames of a tunnel or a report.
-        if let report, levels.durable >= .five {
+        if let report {
             transport.route(through: map.relays)
             for member in members where member.node != id {
                 transport.send(report, to: member.node)
@@ -76,8 +73,7 @@ final class LinkMonitor: NodeComponent {
 
     /// In Prometheus's text format.
     var metricsText: String {
-        // Release 0.1.0 sends no probes.
-        let states = levels.committed >= .two ? state.withLock { $0.map.states } : []
+        let states = state.withLock { $0.map.states }
         var samples: [(labels: String, value: String)] = []
         for (node, current) in states {
             for state in LinkMap.State.allCases {

@@ -25,7 +25,7 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     private let receiveIntegrity: @Sendable (Bytes, NodeID) -> Void
     private var buffer = ByteBuffer()
     private var peer: NodeID?
-    /// From the peer's probe; nil: it has sent none, as release 0.1.0 does.
+    /// From the peer's probe, which follows its hello.
     private var supported: ClusterLevel?
     /// The peer's votes keep this member's leader leases.
     private var keepsLeases = false
@@ -86,7 +86,6 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
         if isForwarding { return handOver(context) }
         // The TLS handler reuses its buffer, and copies all 16 KiB of it while this one shares the storage.
         if buffer.readableBytes == 0 { buffer = ByteBuffer() } else { buffer.discardReadBytes() }
-        if let peer, supported == nil { own.levels.offered(.one, by: peer) }
     }
 
     /// Leaves the connection to the forwarding server or the relay, once the hello has been accepted.
@@ -180,7 +179,7 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
         }
         guard let peer else { return refuse(context, "it sent a frame before its hello") }
         if case .probe(let probe) = frame { supported = probe.supported }
-        let level = supported ?? .one
+        guard let level = supported, level >= .oldest else { return refuseOutdated(peer, context) }
         guard level >= .latest || level >= own.levels.committed else {
             return refuse(
                 context,
@@ -246,6 +245,8 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
                     + "this is member \(own.id) of cluster \(cluster)")
             return
         }
+        // No probe follows these hellos.
+        if isForwarding, hello.level < .oldest { return refuseOutdated(hello.from, context) }
         authenticate(hello, context)
     }
 
@@ -340,6 +341,13 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
             promise.completeWith(
                 Result { try directories.remember(hello.fromDirectory, of: hello.from) })
         }
+    }
+
+    private func refuseOutdated(_ member: NodeID, _ context: ChannelHandlerContext) {
+        refuse(
+            context,
+            "member \(member) runs a release before 0.5.0, which cannot run beside this one; "
+                + "stop all members, then start this release on each")
     }
 
     private func refuseForgetful(_ member: NodeID, _ context: ChannelHandlerContext) {

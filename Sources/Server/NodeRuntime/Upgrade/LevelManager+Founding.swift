@@ -5,8 +5,8 @@ import StoreAPI
 
 /// The first level of a new or restored cluster (docs/decisions/0017-cluster-level.md).
 ///
-/// Members register in group 0 only once it has a level, and earlier releases register as soon as they have a leader.
-/// A group 0 with neither record therefore belongs to a cluster that has never served, and that nobody can want to roll back.
+/// Members register in group 0 only once it has a level. A group 0 with neither a level nor a member
+/// therefore belongs to a cluster that has never served, and that nobody can want to roll back.
 extension LevelManager {
     /// How long the first leader waits for absent founders, which may offer a lower level than the others.
     private static let absentFounderWait: Duration = .seconds(5)
@@ -16,6 +16,8 @@ extension LevelManager {
     private static let retryInterval: Duration = .milliseconds(100)
     /// Nothing announces that a peer's offer has expired.
     private static let offerCheckInterval: Duration = .seconds(1)
+
+    private var isRestored: Bool { (try? RestoredDirectory.restoreID(in: directory.path)) != nil }
 
     /// Stores the highest level that the connected founders offer. Called on the leader of group 0 until it succeeds.
     func storeFirstLevel() async {
@@ -30,12 +32,9 @@ extension LevelManager {
                 offers.count > absent.count
             else { return }
         }
-        // The directories of an offline restore start at level 2 or 4.
-        let level = max(offers.min() ?? .one, levels.durable)
-        // Below level 4, a release without stored settings may take over.
-        let isNew: Bool = levels.durable == .one && level >= .four
+        let level = max(offers.min() ?? .oldest, levels.durable)
         let marks: [Operation] =
-            isNew ? [.put(PutRequest(key: ClusterSettings.newKey, value: []))] : []
+            isRestored ? [] : [.put(PutRequest(key: ClusterSettings.newKey, value: []))]
         guard
             case .success(true) = await write(level: level, isHeld: false, over: state, with: marks),
             !absent.isEmpty
@@ -60,8 +59,8 @@ extension LevelManager {
 
     /// Returns once a member that has not served before uses the cluster's level, or `mayWait` returns false, or
     /// `leaderWait` has passed without a leader. Any other member needs no quorum for this.
-    func awaitFirstLevel(isRestored: Bool, mayWait: () -> Bool) async {
-        guard directory.identity.level == .one || isRestored else { return }
+    func awaitFirstLevel(mayWait: () -> Bool) async {
+        guard directory.identity.level < .latest || isRestored else { return }
         let isFirstStart = await isNew() || directory.identity.incarnation == 1
         let notice = Task { [logger] in
             try await Task.sleep(for: .seconds(2))
@@ -75,7 +74,7 @@ extension LevelManager {
         }
         if mayWait(), await isNew() {
             logger.warning(
-                "opening the client ports before the cluster exists; features above level 1 are refused until it has stored its level"
+                "opening the client ports before the cluster exists; features above level \(ClusterLevel.oldest) are refused until it has stored its level"
             )
             return
         }
@@ -84,7 +83,8 @@ extension LevelManager {
             // A late founder's replica may be behind the level.
             if case .success(let state) = await upgradeState(linearizable: isFirstStart) {
                 adopt(state.record.level)
-                let isDue = !isFirstStart || isSettled(state) || ContinuousClock.now >= deadline
+                let hasRegistered = state.members.contains { $0.id == id && !$0.name.isEmpty }
+                let isDue = !isFirstStart || hasRegistered || ContinuousClock.now >= deadline
                 if isDue, clusterLevel >= state.record.level { return }
                 await board.changes.wait(after: seen, orAbout: Self.offerCheckInterval)
             } else if isFirstStart {
@@ -94,13 +94,6 @@ extension LevelManager {
                 return
             }
         }
-    }
-
-    /// Whether this member has registered, and the level is not about to rise. It still rises if a founder of an earlier
-    /// release registered before the first level was stored.
-    private func isSettled(_ state: UpgradeState) -> Bool {
-        let isRising = !state.record.isHeld && state.attainable > state.record.level
-        return !isRising && state.members.contains { $0.id == id && !$0.name.isEmpty }
     }
 
     /// By this member's replica of group 0. A replica that cannot be read has been in use.

@@ -18,7 +18,7 @@ struct UpgradeState: Sendable {
 
     /// The highest level that every member offers, and at least the current one.
     var attainable: ClusterLevel {
-        max(record.level, members.map { $0.offered ?? .one }.min() ?? .one)
+        max(record.level, members.map { $0.offered ?? .oldest }.min() ?? .oldest)
     }
 }
 
@@ -87,12 +87,13 @@ struct LevelManager: NodeComponent {
             return true
         }
         adopt(state.record.level)
-        // The directories of an offline restore start at level 2 or 4, ahead of group 0.
-        let attainable = max(state.attainable, levels.durable)
-        guard board.status(of: .system)?.role == .leader, !state.record.isHeld,
-            attainable > state.record.level
-        else { return false }
-        _ = await write(level: attainable, isHeld: false, over: state)
+        // A stored level below the oldest rises despite a hold or an absent member: no member can run at it.
+        let (record, attainable) = (state.record, max(state.attainable, levels.durable))
+        let level = record.isHeld ? record.level : attainable
+        guard board.status(of: .system)?.role == .leader, level != record.stored else {
+            return false
+        }
+        _ = await write(level: level, isHeld: record.isHeld, over: state)
         return true
     }
 
@@ -105,7 +106,7 @@ struct LevelManager: NodeComponent {
     func finalizeLevel() async -> Result<Void, UpgradeFailure> {
         await changeLevel { state in
             guard state.attainable >= .latest else {
-                let behind = state.members.filter { $0.offered ?? .one < .latest }
+                let behind = state.members.filter { $0.offered ?? .oldest < .latest }
                 return .failure(.notOffered(.latest, by: behind))
             }
             return .success((state.attainable, isHeld: false))

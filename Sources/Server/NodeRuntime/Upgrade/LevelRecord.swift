@@ -9,11 +9,14 @@ struct LevelRecord: Hashable, Sendable {
     static let key = Bytes("level".utf8)
     private static let version: UInt8 = 1
 
-    var level = ClusterLevel.one
+    /// nil while the record does not exist.
+    var stored: ClusterLevel?
     /// An operator keeps the level from rising.
     var isHeld = false
     /// The record's modRevision; `Revision.none` while it does not exist.
     var revision = Revision.none
+
+    var level: ClusterLevel { max(stored ?? .oldest, .oldest) }
 
     static func read(
         _ reader: RecordReader
@@ -24,7 +27,7 @@ struct LevelRecord: Hashable, Sendable {
             let version = try bytes.read(UInt8.self, "version")
             guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
             let record = LevelRecord(
-                level: ClusterLevel(try bytes.read("level")), isHeld: try bytes.readBool("held"),
+                stored: ClusterLevel(try bytes.read("level")), isHeld: try bytes.readBool("held"),
                 revision: stored.modRevision)
             try bytes.expectEnd()
             return .success(record)

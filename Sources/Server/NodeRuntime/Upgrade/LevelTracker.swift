@@ -65,8 +65,6 @@ final class LevelTracker: Sendable {
     /// nil: the peer is not connected.
     func offer(of peer: NodeID) -> ClusterLevel? {
         guard let offer = state.withLock({ $0.offers[peer] }) else { return nil }
-        // Release 0.1.0 sends no probes, and an offer of level 1 permits nothing.
-        if offer.level == .one { return .one }
         let age = monotonicNanoseconds() - offer.receivedAt
         return age <= Self.offerLifetimeNanoseconds ? offer.level : nil
     }

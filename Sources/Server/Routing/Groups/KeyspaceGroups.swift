@@ -72,7 +72,7 @@ package struct KeyspaceGroups: GroupTransport {
         -> TransactionResponse
     {
         let request = GroupRequest(
-            call.request.compatible(with: store.clusterLevel), incarnation: incarnation,
+            call.request, incarnation: incarnation,
             actor: actor)
         let message = ByteBuffer(bytes: request.encoded)
         guard message.readableBytes <= RequestLimits.commandBytes else {

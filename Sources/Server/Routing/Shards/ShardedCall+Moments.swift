@@ -21,7 +21,7 @@ extension ShardedCall {
         for shard in shards { try checkMajority(of: shard) }
         do {
             return try await groups(map).atOneMoment(
-                of: shards.map(\.number), reading: store.clusterLevel >= .five ? footprint : nil,
+                of: shards.map(\.number), reading: footprint,
                 read)
         } catch let error as GroupUnavailable {
             if let shard = shards.first(where: { $0.number == error.group }) {

@@ -7,7 +7,7 @@ import StoreAPI
 import SwiftProtobuf
 import WireProtocol
 
-/// Ranges and queries, which read one shard after another. From cluster level 4 a linearizable one reads them all at one
+/// Ranges and queries, which read one shard after another. A linearizable one reads them all at one
 /// moment. The response's revision is 0.
 extension ShardedCall {
     func range(_ request: Etcdserverpb_RangeRequest, _ message: ByteBuffer) async throws
@@ -29,7 +29,7 @@ extension ShardedCall {
                 throw EtcdError.acrossShards(
                     "a range over several shards with a revision, or not sorted by key,")
             }
-            guard !request.serializable, store.clusterLevel >= .four else {
+            guard !request.serializable else {
                 return try await range(request, over: shards, at: nil).buffer()
             }
             let read = KeyRange(key: Bytes(request.key), rangeEnd: Bytes(request.rangeEnd))
@@ -74,17 +74,10 @@ extension ShardedCall {
         let clauses =
             try Spine_V1_QueryRequest.with { $0.clauses = request.clauses }.serializedBytes()
             as Bytes
-        // Members of release 0.2.0 accept only tokens without the incarnation.
-        let earlier = Bytes("\(store.cluster)/\(keyspace)/".utf8) + clauses
-        let current = Bytes("\(store.cluster)/\(keyspace)@\(incarnation)/".utf8) + clauses
-        let scope = store.clusterLevel >= .three ? current : earlier
+        let scope = Bytes("\(store.cluster)/\(keyspace)@\(incarnation)/".utf8) + clauses
         var cursor = ShardCursor(.init(.everything))
         if !request.continuation.isEmpty {
-            let token = Bytes(request.continuation)
-            guard
-                let given = ShardCursor(token: token, scope: current)
-                    ?? ShardCursor(token: token, scope: earlier)
-            else {
+            guard let given = ShardCursor(token: Bytes(request.continuation), scope: scope) else {
                 throw EtcdError.malformed(
                     """
                     the continuation does not belong to this query, or its keyspace was \
@@ -97,7 +90,7 @@ extension ShardedCall {
         }
         let isLinearizable = !request.serializable && request.maxStalenessMilliseconds == 0
         var response: Spine_V1_QueryResponse
-        if request.continuation.isEmpty, isLinearizable, store.clusterLevel >= .four {
+        if request.continuation.isEmpty, isLinearizable {
             response = try await firstPage(of: request, &cursor)
         } else {
             response = try await page(of: request, &cursor) { part, cursor in

@@ -55,7 +55,7 @@ extension ShardedCall {
         do {
             return try await groups(map).atOneMoment(
                 of: map.shards.map(\.number),
-                reading: store.clusterLevel >= .five ? .everything : nil
+                reading: .everything
             ) { moment in
                 let found = try await revisions(of: map.shards, in: map, at: moment)
                 var cursor = ShardCursor(.init(.everything))

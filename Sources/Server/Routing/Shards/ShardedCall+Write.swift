@@ -22,9 +22,7 @@ extension ShardedCall {
                 return try await send(path, message, to: shard)
             }
             // A client that has not opted in takes one revision for all its records.
-            if store.clusterLevel >= .four,
-                request.acrossShards || map.shards(of: writes).count == 1
-            {
+            if request.acrossShards || map.shards(of: writes).count == 1 {
                 try checkMajority(of: shard)
                 return try await send(path, message, to: shard, with: (.coordinate, "1"))
             }
@@ -48,11 +46,6 @@ extension ShardedCall {
             case .modRevision, .version, nil: continue
             }
         }
-        guard scopes.isEmpty || store.clusterLevel >= .four else {
-            throw .acrossShards(
-                request.checks.isEmpty ? "a condition on a term" : "a check",
-                advice: "it needs cluster level 4 (see spinectl upgrade status)")
-        }
         guard scopes.count <= RecordCheck.countMax, bytes <= Self.scopeBytesMax else {
             throw .malformed(
                 "the request has \(scopes.count) checks and conditions on terms, whose keys and terms take \(bytes) bytes; "
@@ -67,7 +60,7 @@ extension EtcdError {
     package static let writeAcrossShards = acrossShards(
         "a write of keys in several shards",
         advice:
-            "from cluster level 4, set across_shards or upgrade SpineClient, and each record gets its own revision"
+            "set across_shards, and each record gets its own revision"
     )
 
     static func acrossShards(_ what: String, advice: String) -> EtcdError {
