@@ -113,7 +113,7 @@ def imports(path):
                 parts = f"{getattr(node, 'module', None) or ''}.{alias.name}".lstrip(".").split(".")
                 if parts[0] in sys.stdlib_module_names and not getattr(node, "level", 0):
                     continue
-                found = {file for base in (path.parent, ROOT / "Cluster", ROOT / "Tests", ROOT / "Benchmarks")
+                found = {file for base in (path.parent, ROOT / "Cluster", ROOT / "Tests/Process", ROOT / "Benchmarks")
                          for name in ("/".join(parts), "/".join(parts[:-1])) if name
                          for file in (base / f"{name}.py", base / name / "__init__.py") if file.exists()}
                 files |= found
