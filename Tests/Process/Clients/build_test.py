@@ -165,7 +165,7 @@ def test_levels_name_real_modules(binaries):
     """A misspelt name would leave its module unoptimised in silence."""
     rows = [line.split() for line in (CLUSTER / "compilers/levels.txt").read_text().splitlines() if line and line[0] != "#"]
     assert [module for row in rows for module in row[2:]
-            if not (binaries / f"{module}.build").is_dir() and not (ROOT / "Tests" / module).is_dir()] == []
+            if not (binaries / f"{module}.build").is_dir() and not (ROOT / "Tests/Unit" / module).is_dir()] == []
 
 
 def test_the_progress_line_estimates_the_time_left(folder):

@@ -76,7 +76,7 @@ def is_a_test(name):
     """Whether `Folder/file.py::function` or `SwiftSuite/function` exists."""
     if "::" in name:
         file, function = name.split("::")
-        paths, pattern = (ROOT / "Tests").glob(file), rf"(?m)^def (?=test_){re.escape(function)}\("
+        paths, pattern = (ROOT / "Tests/Process").glob(file), rf"(?m)^def (?=test_){re.escape(function)}\("
     else:
         suite, _, function = name.partition("/")
         paths, pattern = (ROOT / "Tests").rglob(f"{suite}.swift"), rf"(?s)@Test\b(?:(?!\bfunc ).)*func {re.escape(function)}\("
