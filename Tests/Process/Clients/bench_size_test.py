@@ -110,8 +110,8 @@ def test_a_tiny_run_measures_every_figure(binaries, folder):
 
 
 @pytest.mark.full
-def test_a_tiny_online_restore_measures_the_first_read(binaries, folder):
-    result = run_suite("size", binaries, folder, "--patients", "500", "--only", "point,point-pipeline,point-online")
+def test_a_tiny_online_restore_is_compared_with_an_offline_one(binaries, folder):
+    result = run_suite("size", binaries, folder, "--patients", "500", "--only", "point-offline,point-online")
     assert result.returncode == 0, result.stdout[-4000:] + result.stderr[-2000:]
     online = json.loads((folder / "lines").read_text().splitlines()[-1])
-    assert online["first_read_seconds"] > 0 and re.search(r"until the first PDS read ÷ the same: [\d.]+ ÷ [\d.]+ s", result.stdout), result.stdout
+    assert online["first_read_seconds"] > 0 and re.search(r"until searches work ÷ the offline one: [\d.]+ ÷ [\d.]+ s", result.stdout), result.stdout

@@ -197,8 +197,7 @@ def test_the_manuals_recipe_for_pds_goes_into_a_first_load(clusters, tmp_path):
 
 
 @pytest.mark.full
-def test_an_online_restore_indexes_in_the_zone_of_the_members_flags(clusters, monkeypatch):
-    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+def test_an_online_restore_indexes_in_the_zone_of_the_members_flags(clusters):
     site = Site(clusters)
     source, point = site.cluster(flags=["--fhir-time-zone", "Asia/Tokyo"]), site.path("point")
     eventually("the stored zone", lambda: "Asia/Tokyo" in source.ok("settings", "list"))

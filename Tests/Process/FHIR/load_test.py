@@ -92,12 +92,9 @@ def demographics(cluster, base):
             sorted(pds.search("family=O'Briena&gender=female&birthdate=eq1953-01-02").ids))
 
 
-@pytest.mark.parametrize(("nodes", "partitions", "ingests"), [
-    (1, 3, True), pytest.param(1, None, False, marks=pytest.mark.full), pytest.param(3, None, True, marks=pytest.mark.full),
-    pytest.param(3, 4, False, marks=pytest.mark.full)])
-def test_a_loaded_base_equals_an_imported_one(clusters, seed, monkeypatch, nodes, partitions, ingests):
-    if ingests:
-        monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
+@pytest.mark.parametrize(("nodes", "partitions"), [
+    (1, 3), *(pytest.param(*shape, marks=pytest.mark.full) for shape in ((1, None), (3, None), (3, 4)))])
+def test_a_loaded_base_equals_an_imported_one(clusters, seed, nodes, partitions):
     site, receiver = Site(clusters), Receiver()
     cluster, repository = site.cluster(nodes, flags=["--fhir-subscription-hosts", receiver.address]), site.path("repository")
     shape, url = ["--partitions", partitions] if partitions else [], cluster.nodes[0].fhir
@@ -216,7 +213,6 @@ def test_an_interrupted_load_continues_or_is_replaced(clusters):
             cluster.refuses(*load, other, saying="with other files, partitions or another user")
         cluster.ok(*load, *([other, "--discard-interrupted"] if n == 1 else [path]))
         assert len(found(base, "Patient?_count=1000")) == (1 if n == 1 else len(NUMBERS))
-    site.cluster(flags=["--max-cluster-level", "3"]).refuses(*load, path, saying="level 4")
 
 
 @pytest.mark.full

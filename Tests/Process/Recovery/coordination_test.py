@@ -3,7 +3,6 @@
 import json
 import os
 import re
-from contextlib import closing
 
 import pytest
 from Harness.calls import PATIENCE, eventually, http
@@ -11,7 +10,7 @@ from Harness.checks import check
 from lib import processes
 from lib.backups import now, wait_archived
 from lib.cluster import http_get
-from Recovery.support import client, complete, content, covered_by_group, manifests, moment, values
+from Recovery.support import client, complete, covered_by_group, manifests, moment, values
 
 
 def uploaded(node):
@@ -165,30 +164,3 @@ def test_six_members_share_the_uploads(site):
     enable(site, cluster)
     shares = [uploaded(node) for node in cluster.nodes]
     assert sum(shares) > 12_000_000 and max(shares) < 0.4 * sum(shares), shares
-
-
-@pytest.mark.full
-def test_an_upgraded_cluster_continues_its_chain(site):
-    cluster = site.clusters.new(nodes=3)
-    cluster.extra["n2"] = ["--max-cluster-level", "2"]
-    cluster.serve()
-    cluster.ok("keyspace", "create", "people", "--sharded")
-    repository = enable(site, cluster)
-
-    def split(key):
-        cluster.ok("put", "--keyspace", "people", key, "before")
-        cluster.ok("shard", "split", "people", "--at", key)
-        cluster.ok("put", "--keyspace", "people", key + "2", "after")
-        wait_archived(site.ctl, cluster, PATIENCE)
-        return len(site.ctl.json("backup", "list", "--repository", repository)["points"])
-
-    with check("at level 2, a split takes a new point, and 0.2.0 can read every manifest"):
-        assert split("m") == 2
-        assert {content(path)["formatVersion"] for path in manifests(repository)} == {2}
-    with check("at level 3, the archive follows a split from that point"):
-        del cluster.extra["n2"]
-        cluster.restart(cluster.nodes[1])
-        processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3, PATIENCE, 0.3)
-        assert split("t") == 2
-        with site.restored(repository, "--latest") as restored, closing(client(restored, "people")) as people:
-            assert [people.get(key, 30)["kvs"][0]["value"] for key in (b"m", b"m2", b"t", b"t2")] == [b"before", b"after"] * 2

@@ -16,7 +16,6 @@ from lib import fhir, prescriptions, processes, reindexing
 from lib.backups import wait_archived
 from lib.demographics import security
 from NHS import eps_client, retention_test
-from Recovery.relay import paused_at
 from Recovery.support import content, manifests, moment
 from suites.slow_disk import SlowDisk
 
@@ -87,10 +86,10 @@ def forge(site, point, count=-1):
         "signature": key.sign(json.dumps(manifest, separators=(",", ":")).encode()).hex()}))
 
 
-def repaired(cluster, is_outdated=False):
-    """Waits for the verification of a restored index. The pass that follows for an outdated one keeps only a count above zero."""
+def repaired(cluster):
+    """Waits for the verification of a restored index."""
     def progress():
-        return ({"verified": True, "repaired": 0} if is_outdated else {}) | {one.pop("name"): next(iter(one.values())) for one in send(cluster, "GET", "/$reindex")["parameter"]}
+        return {one.pop("name"): next(iter(one.values())) for one in send(cluster, "GET", "/$reindex")["parameter"]}
 
     processes.wait_until("the verification", lambda: progress()["verified"], PATIENCE)
     return progress()["repaired"]
@@ -151,7 +150,6 @@ def test_a_forged_index_is_found_without_a_drill(site, monkeypatch, online):
     def is_reported():
         return "differed from their resources" in cluster.run("doctor", "--output", "json").stdout
 
-    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     source, point = filled(site)
     source.ok("backup", "create", point, "--recipient", site.recipient)
     expected = searches(source)
@@ -172,26 +170,6 @@ def test_a_forged_index_is_found_without_a_drill(site, monkeypatch, online):
     with check("a new pass clears the finding"):
         assert http("POST", f"{cluster.nodes[0].fhir}/$reindex")[0] == 202
         processes.wait_until("the end of the finding", lambda: not is_reported(), PATIENCE, 0.2)
-
-
-@pytest.mark.parametrize("cause", ["parameter", pytest.param("request", marks=pytest.mark.full)])
-def test_an_early_pass_does_not_hide_a_forgery(site, monkeypatch, cause):
-    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
-    monkeypatch.setenv("SPINE_INDEX_SAMPLE", "0")
-    source, point = filled(site)
-    source.ok("backup", "create", point, "--recipient", site.recipient)
-    expected = searches(source)
-    source.kill()
-    forge(site, point)
-    cluster = site.cluster(flags=LONDON)
-    with paused_at(site, cluster, ("ApplyRestoreRows", 1, True, b"okafos"), ["backup", "restore", point, *site.identity]) as resume:
-        send(cluster, "PUT", "/SearchParameter/rank", RANK)
-        if cause == "request":
-            assert http("POST", f"{cluster.nodes[0].fhir}/$reindex")[0] == 202
-        resume()
-    wait_indexed(cluster)
-    assert repaired(cluster) == 12 and "was forged or damaged" in log(cluster.nodes[0])
-    assert searches(cluster, [*QUERIES, "family=okafos", "rank=3"]) == [*expected, [], ["p11", "p3", "p7"]]
 
 
 @pytest.mark.full
@@ -249,22 +227,6 @@ def test_a_clear_text_point_has_the_index(site):
 
 
 @pytest.mark.full
-def test_a_cluster_below_level_5_gets_the_earlier_formats(site, monkeypatch):
-    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
-    source, point = filled(site)
-    source.ok("backup", "create", point, "--recipient", site.recipient)
-    held = site.cluster(flags=[*LONDON, "--max-cluster-level", 4])
-    said = held.ctl().ok("backup", "restore", point, *site.identity).stderr
-    assert "below level 5 cannot verify it" in said and searches(held) == searches(source)
-    held.ok("backup", "create", clear := site.path("point"))
-    assert "indexPacks" not in (clear / "manifest.json").read_text()
-    with check("its sealed point has entries without blocks, which a restore uses"):
-        held.ok("backup", "create", sealed := site.path("point"), "--recipient", site.recipient)
-        restored, said = restore(site, sealed)
-        assert "covers 12 of 12" in said and searches(restored) == searches(source) and repaired(restored, is_outdated=True) == 0
-
-
-@pytest.mark.full
 def test_partitions_have_the_parameters_of_their_base(site):
     source, point = site.cluster(), site.path("point")
     source.ok("keyspace", "create", "fhir-parts", "--partitions", 4, "--replicas", 1)
@@ -279,7 +241,7 @@ def test_partitions_have_the_parameters_of_their_base(site):
 
 
 @pytest.mark.full
-def test_a_drill_finds_a_wrong_entry(site, monkeypatch):
+def test_a_drill_finds_a_wrong_entry(site):
     def drill(*words):
         result = site.ctl.run("backup", "drill", "run", "--repository", point, *site.identity, "--report-dir", site.path("report"), "-o", "json", *words)
         assert ("covers 12 of 12" in result.stderr) == (result.returncode == 0), result
@@ -287,7 +249,6 @@ def test_a_drill_finds_a_wrong_entry(site, monkeypatch):
 
     source, point = filled(site)
     source.ok("backup", "create", point, "--recipient", site.recipient)
-    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     assert drill() == drill("--first", "default") == ("pass", 0)
     forge(site, point, 1)
     assert drill() == ("fail", 1)
@@ -335,7 +296,7 @@ def test_pruning_deletes_the_terms_of_an_erased_patient_and_keeps_the_rest(site)
 
 @pytest.mark.full
 @pytest.mark.parametrize("online", [False, True], ids=["offline", "online"])
-def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
+def test_an_erasure_after_the_point_is_kept_or_held(site, online):
     def restored_to(*target):
         if not online:
             return restore(site, repository, *target)
@@ -346,7 +307,6 @@ def test_an_erasure_after_the_point_is_kept_or_held(site, monkeypatch, online):
         """Reads only the index, so it would show a posting without a record."""
         return send(cluster, "GET", f"/Patient?family={family}&_summary=count")["total"]
 
-    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
     source, repository = filled(site)
     write(source, [20, 21], "Erased")
     write(source, [22], "Hidden")

@@ -1,4 +1,4 @@
-"""Online restores whose rows each replica ingests, against those that go through the log."""
+"""Online restores whose rows each replica ingests."""
 
 import base64
 import json
@@ -27,11 +27,6 @@ INGESTED = "restored rows ingested"
 CALL = "IngestRestoreRows"
 PATIENTS = int(os.environ.get("SPINE_INGESTED_PATIENTS", "120"))
 disk = space_test.disk
-
-
-@pytest.fixture(autouse=True)
-def ingesting(monkeypatch):
-    monkeypatch.setenv("SPINE_INGEST_VERSIONS_MIN", "1")
 
 
 def send(node, path, body=None):
@@ -102,14 +97,13 @@ def staged_files(cluster):
     return [path for node in cluster.nodes for path in node.data.rglob("*-*.sst")]
 
 
-def test_each_replica_ingests_what_the_log_would_have_brought(site, backup):
+def test_each_replica_ingests_the_rows(site, backup):
     target = new_cluster(site)
     target.ok(*backup.restore)
     backup.assert_in(target)
-    with check("into the running cluster, by both paths"):
+    with check("into the running cluster"):
         target.ok(*backup.restore, "--keyspace", "fhir", "--as", "fhir-ingested")
-        target.ctl(environment={"SPINE_INGEST_VERSIONS_MIN": "999999"}).ok(*backup.restore, "--keyspace", "fhir", "--as", "fhir-logged")
-        assert searches(target.nodes[1], "-ingested") == searches(target.nodes[1], "-logged") == backup.searches
+        assert searches(target.nodes[1], "-ingested") == backup.searches
         assert [log(node).count(INGESTED) for node in target.nodes] == [3, 3, 3]
     with check("keys are counted, and end with their lease"):
         assert json.loads(target.etcdctl("get", "", "--prefix", "--keys-only", "--limit=1", "-w", "json"))["count"] == 10
@@ -119,8 +113,8 @@ def test_each_replica_ingests_what_the_log_would_have_brought(site, backup):
 
 @pytest.mark.full
 @pytest.mark.parametrize("call", [1, 3])
-@pytest.mark.parametrize("follow", ["again", "abort", "through the log"])
-def test_a_killed_spinectl(site, backup, monkeypatch, call, follow):
+@pytest.mark.parametrize("follow", ["again", "abort"])
+def test_a_killed_spinectl(site, backup, call, follow):
     target = new_cluster(site, 1)
     kill_at(site, target, (CALL, call), backup.restore)
     target.refuses("get", "1", saying="being restored")
@@ -128,8 +122,6 @@ def test_a_killed_spinectl(site, backup, monkeypatch, call, follow):
     if follow == "abort":
         target.ok("backup", "abort-restore")
         assert not records(target)
-    elif follow == "through the log":
-        monkeypatch.delenv("SPINE_INGEST_VERSIONS_MIN")
     target.ok(*backup.restore)
     backup.assert_in(target)
     eventually("the removal of the staged files", lambda: not staged_files(target))
@@ -278,13 +270,6 @@ def test_members_load_their_shares(site, backup):
             coordinator.kill()
     backup.assert_in(target)
     assert [log(node).count(INGESTED) for node in target.nodes] == [2, 2, 2]
-
-
-@pytest.mark.full
-def test_below_level_4_it_uses_the_log(site, backup):
-    target = site.cluster(flags=["--max-cluster-level", "3"])
-    assert "through the log" in target.ctl().ok(*backup.restore).stderr
-    backup.assert_in(target)
 
 
 @pytest.mark.full

@@ -16,7 +16,7 @@ from Recovery.support import content, manifests
 KEYS = [b"a/1", b"m/1", b"t/1"]
 # The restore is killed when the cluster has executed this call for the nth time. It fills `default`, `fhir`, `later`
 # and the three shards of `people`, in that order.
-STAGES = [("BeginRestore", 1), ("Create", 1), ("Create", 2), ("BeginRestore", 4), ("BeginRestore", 6), ("ApplyRestoreRows", 3),
+STAGES = [("BeginRestore", 1), ("Create", 1), ("Create", 2), ("BeginRestore", 4), ("BeginRestore", 6), ("IngestRestoreRows", 3),
           ("FinishRestore", 4), ("FinishRestore", 6), ("ActivateRestore", 1), ("ActivateRestore", 5)]
 
 
@@ -101,7 +101,7 @@ def discard(site, backup, target, stage):
     site.ctl.ok("backup", "create", site.path("point"), *endpoints(target))
 
 
-SHORT = [(("ApplyRestoreRows", 3), repeat)]
+SHORT = [(("IngestRestoreRows", 3), repeat)]
 
 
 @pytest.mark.parametrize(("stage", "follow"), [
@@ -122,7 +122,7 @@ def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, bac
     def statuses(path):
         return {http("GET", f"{node.client}/{path}")[0] for node in target.nodes}
 
-    kill_at(site, target, ("ApplyRestoreRows", 1), words)
+    kill_at(site, target, ("IngestRestoreRows", 1), words)
     assert statuses("readyz") == {503}
     # The three shards of `people` are open.
     kill_at(site, target, ("ActivateRestore", 3), words)
@@ -146,7 +146,7 @@ def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, bac
 
 @pytest.mark.full
 @pytest.mark.parametrize("stage", [
-    ("Create", 1), ("BeginRestore", 2), ("ApplyRestoreRows", 2), ("FinishRestore", 3), ("ActivateRestore", 1)], ids=str)
+    ("Create", 1), ("BeginRestore", 2), ("IngestRestoreRows", 2), ("FinishRestore", 3), ("ActivateRestore", 1)], ids=str)
 def test_a_killed_restore_into_a_running_cluster(site, backup, stage):
     target, repository, renaming = site.cluster(), site.path("repository"), ["--keyspace", "people", "--as", "past"]
     write(target, "default", b"live")
@@ -227,7 +227,7 @@ def test_only_the_chosen_keyspaces_are_restored(module_site, backup):
     point = site.path("point")
     target.ok("backup", "create", point)
     with check("an aborted later restore leaves them closed, and a whole one fills only them"):
-        kill_at(site, target, ("ApplyRestoreRows", 1), backup.to_latest)
+        kill_at(site, target, ("IngestRestoreRows", 1), backup.to_latest)
         target.ok("backup", "abort-restore")
         target.refuses("get", "a/1", saying="was not restored")
         target.ok(*backup.to_latest)

@@ -105,7 +105,7 @@ def test_a_restored_base_is_indexed_before_it_opens(site):
 
 
 @pytest.mark.full
-def test_it_needs_level_3_and_free_space(site):
+def test_it_needs_free_space(site):
     source, point = site.cluster(), site.path("point")
     with closing(client(source)) as connection:
         for number in range(250):
@@ -113,7 +113,6 @@ def test_it_needs_level_3_and_free_space(site):
     source.ok("backup", "create", point, "--recipient", site.recipient)
     source.kill()
     restore = ["backup", "restore", point, *site.identity, "--keyspace", "default", "--as", "copy"]
-    site.cluster(flags=["--max-cluster-level", "2"]).refuses(*restore, saying="cluster level 3")
     small = site.cluster(flags=["--quota-backend-bytes", str(100 << 20)])
     small.refuses(*restore, saying="short of space")
     processes.wait_until("the deletion", lambda: "copy" not in small.ok("keyspace", "list"), PATIENCE, 0.3)

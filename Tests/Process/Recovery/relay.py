@@ -11,26 +11,21 @@ from lib import processes
 
 
 class Relay(grpc.GenericRpcHandler):
-    """Passes unary calls to a member, and withholds the response to one of them. With `holds_later`, later calls of that method wait too.
-    Only requests that have the bytes `containing` are counted."""
+    """Passes unary calls to a member, and withholds the response to one of them."""
 
-    def __init__(self, endpoint, method, count, holds_later=False, containing=b""):
+    def __init__(self, endpoint, method, count):
         self.channel = grpc.insecure_channel(endpoint, options=[("grpc.enable_http_proxy", 0)])
-        self.method, self.left, self.holds_later, self.containing = method, count, holds_later, containing
+        self.method, self.left = method, count
         self.reached, self.released = threading.Event(), threading.Event()
 
     def service(self, details):
         def relay(request, context):
-            if self.holds_later and self.reached.is_set() and details.method.endswith(f"/{self.method}"):
-                self.released.wait()
-                if not context.is_active():
-                    return b""
             try:
                 metadata = [pair for pair in details.invocation_metadata if pair[0] != "user-agent"]
                 response = self.channel.unary_unary(details.method)(request, timeout=PATIENCE, metadata=metadata, wait_for_ready=True)
             except grpc.RpcError as error:
                 context.abort(error.code(), error.details())
-            if details.method.endswith(f"/{self.method}") and self.containing in request:
+            if details.method.endswith(f"/{self.method}"):
                 self.left -= 1
                 if self.left == 0:
                     self.reached.set()

@@ -38,7 +38,7 @@ GROUPS = [
     (MONITORS, "Backup/Status Recovery/Status Capacity/Get Access/GetSigners Settings/Get"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
-                   "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
+                   "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/FinishRestore "
                    "Recovery/IngestRestoreRows Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy Settings/Restore")),
     ({"recovery"}, "Settings/GetLoadRules Access/LockUser Keyspaces/ListDoubts Keyspaces/SettleDoubt"),
     ({"recovery"}, "Backup/CheckDocuments Backup/GetDocumentReport Backup/AdoptDocuments"),

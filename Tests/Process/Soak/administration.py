@@ -165,7 +165,7 @@ def restore_beside(world: World, chance: Random) -> None:
     def attempt() -> None:
         try:
             world.ctl("backup", "restore", *world.trust[1:], "--identity", world.identity, "--to-time", format_time(moment),
-                      "--keyspace", name, "--as", copy, environment=environment)
+                      "--keyspace", name, "--as", copy)
         except Unavailable as error:
             # An earlier attempt may have opened it.
             if "give --as another name" not in str(error):
@@ -173,9 +173,7 @@ def restore_beside(world: World, chance: Random) -> None:
 
     name = chance.choice(sorted(world.workloads))
     copy = f"{name if is_fhir(name) else 'copy'}-past{len(world.copies)}"
-    # The keyspace is too small to be ingested otherwise.
-    environment = {"SPINE_INGEST_VERSIONS_MIN": "1"} if chance.random() < 0.75 else None
-    world.log(f"  restoring {name} as {copy}{', by ingestion' if environment else ''}")
+    world.log(f"  restoring {name} as {copy}")
     workload, moment = world.workloads[name], now()
     world.await_archive(moment)
     eventually(f"the restore of {name}", attempt, pause=POLL_SECONDS)

@@ -84,10 +84,10 @@ class World:
         self.log(f"problem: {problem}", is_detail=True)
         self.problems.append(problem)
 
-    def ctl(self, *words: object, environment: dict[str, str] | None = None) -> Any:
+    def ctl(self, *words: object) -> Any:
         """Runs `spinectl` as root and returns its JSON output. Raises `Unavailable` if the command fails."""
         command = " ".join(map(str, words))
-        result = self.deployment.ctl("root", environment).run(*words, *self.deployment.connection, "--output", "json", "--timeout", COMMAND_SECONDS)
+        result = self.deployment.ctl("root").run(*words, *self.deployment.connection, "--output", "json", "--timeout", COMMAND_SECONDS)
         self.log(f"spinectl {command}: {result.returncode} {result.stderr.strip()}", is_detail=True)
         if result.returncode not in (0, 1, 2, 3):  # 2: `doctor` could not check; 3: the outcome is unknown
             raise Failure(f"spinectl {command} exited with {result.returncode}: {result.stderr[-2000:]}")
