@@ -27,7 +27,7 @@ package enum Migration {
                 try VolumeLayout.nestState(of: directory, logger: logger)
                 guard !isMigrated else { return }
                 try partitionTables(of: directory, logger: logger)
-                try directory.markMigrated(to: .five)
+                try directory.markMigrated()
                 guard let level = directory.level else { return }
                 logger.notice("migrated the data directory", metadata: ["level": "\(level)"])
             }

@@ -56,7 +56,7 @@ package struct UpgradeCheck {
         throw ConfigurationError(
             "\(refusal) With this release, the member would stop serving:\n"
                 + steps.map { "- \($0).\n" }.joined()
-                + (level < .five
+                + (level < .oldest
                     ? "Take the steps on every member, because an older cluster is upgraded with all of them stopped"
                     : "In a rolling upgrade, you can instead start release 0.5.0 here again, run the "
                         + "spinectl commands, and repeat the upgrade. A stopped member does not learn of them")

@@ -262,13 +262,13 @@ struct Spined: AsyncParsableCommand {
             configuration.joinsExisting || RejoinMark.exists(in: configuration.dataDirectory)
         let manager = ServiceManager(logger: logger)
         manager.starting("Opening the data directory")
+        try safety.requireEncryption(of: configuration.clientListeners, "--listen-client-urls")
+        try safety.requireEncryption(of: fhirURLs, "--listen-fhir-urls")
         let upgrade = UpgradeCheck(
             isInsecure: safety.insecure, isSandbox: safety.sandbox, fhirListeners: fhirURLs,
             verifiesClients: !clientSecurity.trustedCaFile.isEmpty,
             hasIssuer: verifier != nil, epsBase: fhirOptions.epsBase)
         try Migration.run(configuration, check: upgrade, logger: logger)
-        try safety.requireEncryption(of: configuration.clientListeners, "--listen-client-urls")
-        try safety.requireEncryption(of: fhirURLs, "--listen-fhir-urls")
         let joining = try await ClusterJoining.run(
             configuration, eventLoops: eventLoops, logger: logger)
         let (raise, format, directory) = (signals.raise, log.format, configuration.dataDirectory)

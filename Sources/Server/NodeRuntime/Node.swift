@@ -119,10 +119,9 @@ package final class Node: Sendable {
         alarms = AlarmManager(context, proposer: proposer, reads: reads, roster: roster) {
             later.node?.sickness.enforce()
         }
-        if directory.identity.level < .oldest { try directory.persist(.oldest) }
         level = LevelManager(
             context: context, proposer: proposer, reads: reads, directory: directory,
-            levels: LevelTracker(max(directory.identity.level, .oldest)))
+            levels: LevelTracker(directory.identity.level))
 
         let groups = try GroupSetup.openGroups(
             configuration, context.origin, replicas: recovered.replicas,

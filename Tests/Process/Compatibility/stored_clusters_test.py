@@ -179,10 +179,11 @@ class Stored:
 def test_a_stopped_cluster_opens_although_members_are_killed_while_they_migrate(clusters, version):
     stored = Stored(clusters, version)
     _, second, third = stored.cluster.nodes
-    with check("one member dies just before its mark, and one while it writes a table or its version"):
-        assert stored.is_killed_migrating(second, "upgraded.new")
-        assert stored.is_killed_migrating(third, ".sst" if stored.release.level <= 3 else "identity.new")
-        assert not (second.data / "upgraded").exists() and not (third.data / "upgraded").exists()
+    with check("one member dies while it writes its mark, and one while it writes a table or its version"):
+        assert stored.is_killed_migrating(second, "upgraded.new") and not (second.data / "upgraded").exists()
+        if stored.release.level < 5:
+            assert stored.is_killed_migrating(third, ".sst" if stored.release.level <= 3 else "identity.new")
+            assert (third.data / "identity").read_text().startswith(f"version {stored.release.level}\n")
     stored.expect_opens()
 
 
@@ -190,7 +191,7 @@ def test_a_stopped_cluster_opens_although_members_are_killed_while_they_migrate(
 def test_a_stopped_secured_cluster_opens(clusters, version):
     stored = Stored(clusters, version, is_secured=True)
     third = stored.cluster.nodes[2]
-    assert stored.is_killed_migrating(third, "upgraded.new")
+    assert stored.is_killed_migrating(third, "identity.new" if stored.release.level < 5 else "upgraded.new")
     stored.expect_opens()
     stored.expect_messages(third)
 

@@ -40,7 +40,7 @@ final class DataDirectory: Sendable {
         /// Log and state have been made: from then on a missing one is a loss, not a beginning.
         var isInitialized: Bool
         /// The format version of the directory: a release that does not support the level refuses it.
-        var level = ClusterLevel.one
+        var level: ClusterLevel = .oldest
         var isEncrypted = false
     }
 
@@ -189,7 +189,7 @@ final class DataDirectory: Sendable {
                 identity = Identity(
                     cluster: cluster, node: node, directory: .random(in: 1 ... .max),
                     incarnation: 1, isInitialized: false,
-                    level: isRestored ? try RestoredDirectory.level(in: path) : .one)
+                    level: isRestored ? try RestoredDirectory.level(in: path) : .oldest)
             }
             // Before the first write: a wrong key changes nothing.
             let keys = try DataKeys.prepare(

@@ -38,17 +38,20 @@ package struct StoppedDirectory {
     // MARK: The mark
 
     package func isMigrated() throws(ConfigurationError) -> Bool {
-        guard let identity, identity.level < .six else { return identity != nil }
+        guard let identity, identity.level >= .oldest else { return false }
+        if identity.level >= .six { return true }
         return try DataDirectory.readFile("\(path)/\(Self.markName)")
             == DataDirectory.sealed(Self.mark(identity))
     }
 
-    /// Raises the directory's version to `level`, so that releases below it refuse the directory, and stores the mark.
-    package func markMigrated(to level: ClusterLevel) throws(ConfigurationError) {
+    /// Stores the mark, and raises the directory's version so that older releases refuse it.
+    package func markMigrated() throws(ConfigurationError) {
         guard var identity else { return }
-        identity.level = max(identity.level, level)
-        try DataDirectory.writeIdentity(identity, path: path)
+        // The version comes last. Without the mark, it would pass the directory off as one of release 0.5.0.
         try Self.renewMark(for: identity, in: path)
+        guard identity.level < .oldest else { return }
+        identity.level = .oldest
+        try DataDirectory.writeIdentity(identity, path: path)
     }
 
     static func renewMark(for identity: DataDirectory.Identity, in path: String)
