@@ -187,7 +187,8 @@ let package = Package(
         .target(
             name: "BearerTokens",
             dependencies: [
-                "AccessModel", "Cryptography", "JSON", "Primitives", "TransportSecurity",
+                "TextFiles", "AccessModel", "Cryptography", "JSON", "Primitives",
+                "TransportSecurity",
                 "OutgoingHTTP", "YAMLReading", "FHIRCore", "FHIRValidation", "RecordModel", log,
                 nioCore,
             ],
@@ -329,7 +330,7 @@ let package = Package(
         .target(
             name: "FHIRTools",
             dependencies: [
-                "TextFiles", "Primitives", "FHIRCore", "FHIRProfiles", "FHIRSchema",
+                "SpineFHIR", "TextFiles", "Primitives", "FHIRCore", "FHIRProfiles", "FHIRSchema",
                 "FHIRTerminology", "FHIRValidation",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "NHSRecords", "RocksDBEngine", "StorageEngine", nioCore, nioHTTP1,
@@ -440,7 +441,8 @@ let package = Package(
         .target(
             name: "RecoveryDrill",
             dependencies: [
-                "AccessModel", "BackupRepository", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
+                "SpineFHIR", "AccessModel", "BackupRepository", "Cryptography", "FHIRCore",
+                "FHIRSearch", "JSON",
                 "NodeRuntime", "ObjectStorage", "OutgoingHTTP", "Primitives", "RecordModel",
                 "RecordStore", "RecoveryAnalysis", "RecoveryRepository", "RecoveryRestore",
                 "SpineClient", "StoreAPI", protobuf, "WireProtocol",
@@ -451,7 +453,8 @@ let package = Package(
         .target(
             name: "OperatorTools",
             dependencies: [
-                "Cryptography", "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity",
+                "TextFiles", "Cryptography", "Diagnosis", "Gzip", "RPC", "SpineClient",
+                "TransportSecurity",
                 "WireProtocol", "MultiRaft", "Surveys",
                 "Primitives", "RecordModel", "Threading", "Transfers",
                 "YAMLReading", "OutgoingHTTP", log, nioCore, nioPosix, protobuf,
@@ -495,7 +498,7 @@ let package = Package(
         .executableTarget(
             name: "spinectl",
             dependencies: [
-                "TextFiles", "StoreAPI", "MultiRaft",
+                "SpineFHIR", "TextFiles", "StoreAPI", "MultiRaft",
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryAnalysis", "RecoveryDrill", "RecoveryReconciliation", "RecoveryRepository",

@@ -50,7 +50,7 @@ public final class FHIRClient: Sendable {
     ///   Requests go nowhere else, whatever links or redirects a response has.
     /// - Throws: `invalidArgument`.
     public init(endpoints: [String], settings: Settings = Settings()) throws(FHIRError) {
-        let bases = try endpoints.map(BaseURL.init)
+        let bases = try endpoints.map { text throws(FHIRError) in try BaseURL(text) }
         guard !bases.isEmpty else { throw .invalid("no endpoints were given") }
         guard settings.timeout > .zero else { throw .invalid("the timeout must be positive") }
         if settings.security != nil, let plain = bases.first(where: { !$0.isSecure }) {

@@ -1,8 +1,8 @@
+import SpineFHIR
 import BackupRepository
 import FHIRCore
 import Foundation
 import JSON
-import OutgoingHTTP
 import Primitives
 import RecordModel
 import RecoveryRepository
@@ -10,8 +10,7 @@ import RecoveryRepository
 /// Checks a restored FHIR keyspace: that resources parse, that local references resolve, and that the server finds
 /// samples of them.
 final class FHIRInspection {
-    private static let client = OutgoingClient.toCluster(
-        security: nil, connectTimeout: .seconds(30))
+
     private static let typesSampled = 20
 
     private struct Sample {
@@ -104,6 +103,11 @@ final class FHIRInspection {
     func search(at base: String, token: String, deadline: ContinuousClock.Instant) async throws -> (
         requests: Int, failures: [String]
     ) {
+        var settings = FHIRClient.Settings()
+        // The client waits while the server rebuilds its search index.
+        settings.timeout = max(.seconds(120), deadline - .now)
+        settings.authentication = .token(token)
+        let client = try FHIRClient(endpoints: [base], settings: settings)
         var (requests, failures) = (0, [String]())
         for (type, count) in counts.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }).prefix(
             Self.typesSampled)
@@ -127,8 +131,11 @@ final class FHIRInspection {
                     ))
             }
             for probe in probes {
-                let (status, body) = try await Self.get(
-                    "\(base)/\(probe.path)", token: token, deadline: deadline)
+                var (status, body): (Int, JSONValue?) = (200, nil)
+                do { body = try await client.json(at: probe.path) } catch {
+                    guard let refusal = error.status else { throw error }
+                    status = refusal
+                }
                 // The type lacks the parameter, or the server finds the search too costly at this size.
                 if status == 400, probe.name != "read" { continue }
                 requests += 1
@@ -140,23 +147,4 @@ final class FHIRInspection {
         return (requests, failures)
     }
 
-    /// Waits while the server rebuilds its search index.
-    private static func get(_ url: String, token: String, deadline: ContinuousClock.Instant)
-        async throws -> (
-            Int, JSONValue?
-        )
-    {
-        let headers = [
-            ("accept", "application/fhir+json"), ("prefer", "handling=strict"),
-            ("authorization", "Bearer \(token)"),
-        ]
-        while true {
-            let (status, body) = try await client.getDirectly(
-                url, headers: headers, timeout: .seconds(120), responseBytesMax: 64 << 20)
-            guard status == 503, .now < deadline else {
-                return (status, try? JSONParser.parse(body))
-            }
-            try await Task.sleep(for: .milliseconds(250))
-        }
-    }
 }

@@ -1,3 +1,4 @@
+import SpineFHIR
 import Primitives
 import Foundation
 import JSON
@@ -6,7 +7,7 @@ import NIOHTTP1
 import OutgoingHTTP
 import TransportSecurity
 
-/// Blocking requests with fail-over, for one dedicated thread.
+/// Drives `SpineFHIR`'s attempts from one dedicated thread, so that bodies of any size stream to and from files.
 final class FHIRClient {
     struct Response {
         var status: Int
@@ -23,12 +24,7 @@ final class FHIRClient {
             (json?["issue"]?.array ?? []).filter { ["error", "fatal"].contains($0["severity"]) }
         }
         var cause: String {
-            let texts = issues.prefix(5).map { issue in
-                let text = issue.diagnostics ?? ""
-                guard let path = issue["expression"]?.array?.first?.string, !text.hasPrefix(path)
-                else { return text }
-                return "\(path): \(text)"
-            }
+            let texts = issues.prefix(5).map { $0.located($0.diagnostics ?? "") }
             let advice =
                 status == 401 ? " (set the token with \(side.tokenOrigin))" : ""
             guard texts.isEmpty else {
@@ -43,6 +39,12 @@ final class FHIRClient {
                 isMessage
                 ? RemoteText.quote(String(decoding: body, as: UTF8.self), hiding: secrets) : ""
             return "HTTP \(status)" + (text.isEmpty ? "" : ": \(text)")
+        }
+        /// A detail that the server gives programs (docs/reference/fhir-http.md).
+        func detail(_ name: String) -> JSONValue? {
+            issues.first?["extension"]?.array?.first {
+                $0["url"] == .string("urn:spine:issue:" + name)
+            }
         }
         /// The failure is due to the resource that was sent, so other requests may succeed.
         var isRejection: Bool { [400, 409, 410, 412, 413, 422].contains(status) }
@@ -62,7 +64,7 @@ final class FHIRClient {
 
     init(_ servers: Servers) { self.servers = servers }
 
-    /// Repeats the request on the next URL after 429, 502, 503, 504 or a lost connection, until the
+    /// Repeats the request on the next URL after 408, 429, 502, 503, 504 or a lost connection, until the
     /// timeout has passed since the first failure and every URL has been tried.
     ///
     /// - Parameter path: relative to the base, and already percent-encoded. It is evaluated for each attempt.
@@ -74,19 +76,18 @@ final class FHIRClient {
         sink: Sink? = nil, chunks: (() throws -> BlockingResponse.Chunks)? = nil
     ) throws -> Response {
         var failingSince: ContinuousClock.Instant?
-        var (attempts, handshakeFailures, mayBeApplied) = (0, 0, false)
+        // The tools make only writes that can be repeated.
+        var attempts = Attempts(
+            method == .GET || isRead ? .read : .guarded, from: current, of: servers.bases.count,
+            backoff: Self.backoff)
         var headers = headers
-        // By base, from its `Retry-After`.
-        var notBefore: [Int: ContinuousClock.Instant] = [:]
         while true {
             if let token = servers.token {
                 headers.replaceOrAdd(name: "Authorization", value: try token.header())
             }
             let (base, target) = (servers.bases[current], path())
             let stream = try chunks?()
-            var cause: String
-            var pause =
-                Self.backoff.pause(afterFailures: attempts / servers.bases.count + 1) / .seconds(1)
+            var failure: Attempts.Failure
             do {
                 var response = try receive(
                     start(method, target, base, headers, body, stream), from: base, sink)
@@ -94,44 +95,42 @@ final class FHIRClient {
                 response.secrets = headers["Authorization"].map {
                     String($0.trimmingPrefix("Bearer "))
                 }
-                guard [429, 502, 503, 504].contains(response.status) else { return response }
-                // The NHS's APIs, which take a request ID, send 503 for an unknown outcome too.
-                let inDoubt =
-                    headers.contains(name: "X-Request-ID") ? [502, 503, 504] : [502, 504]
-                mayBeApplied = mayBeApplied || inDoubt.contains(response.status)
-                cause = response.cause
-                notBefore[current] = response.retryAfter.map { .now + .seconds($0) }
+                failure = Attempts.Failure(
+                    status: response.status, headers: response.headers,
+                    isFacade: headers.contains(name: "X-Request-ID"))
+                guard failure.kind == .transient else { return response }
+                failure.error.message = response.cause
+                failure.retryAfter = .seconds(response.retryAfter ?? 0)
             } catch let failure as SinkFailure {
                 http = nil
                 throw failure.cause
             } catch {
-                let failure = OutgoingClient.DirectFailure(error)
-                if HandshakeFailure.describe(error) != nil { handshakeFailures += 1 }
-                if failure.mayBeSent { servers.outage.connected() }
-                mayBeApplied = mayBeApplied || failure.mayBeSent
-                cause = failure.cause
+                let direct = OutgoingClient.DirectFailure(error)
+                if direct.mayBeSent { servers.outage.connected() }
+                failure = Attempts.Failure(direct)
+                // A command outlasts a restart, but waiting does not fix a wrong certificate.
+                failure.kind = HandshakeFailure.describe(error) == nil ? .transient : .broken
             }
             http = nil
-            current = (current + 1) % servers.bases.count
-            if let due = notBefore[current] { pause = max(pause, (due - .now) / .seconds(1)) }
-            if path() != target { (failingSince, attempts, handshakeFailures) = (nil, 0, 0) }
-            attempts += 1
+            failure.error.endpoint = base.url
+            if path() != target {
+                failingSince = nil
+                attempts.progressed()
+            }
+            let step: Attempts.Step = attempts.failed(failure)
             let since = failingSince ?? .now
-            failingSince = since
+            (failingSince, current) = (since, attempts.endpoint)
+            if case .sendAtOnce = step { continue }
             let left =
                 servers.outage.retrySeconds(timeout: servers.timeout) - (.now - since) / .seconds(1)
-            // Waiting does not fix a wrong certificate.
-            let isOver = left <= 0 || handshakeFailures == attempts
-            if isOver, attempts >= servers.bases.count {
-                var failure = ToolError("no server is available; \(base.url): \(cause)")
-                failure.isOutcomeUnknown = mayBeApplied && method != .GET && !isRead
-                throw failure
+            let cause: String = "\(attempts.last.endpoint ?? base.url): \(attempts.last.message)"
+            guard case .pause(let pause) = step, left > 0 else {
+                var error = ToolError("no server is available; \(cause)")
+                error.isOutcomeUnknown = attempts.isInDoubt
+                throw error
             }
-            if attempts >= servers.bases.count {
-                servers.outage.report(
-                    "\(base.url): \(cause); retrying for up to \(Int(left.rounded(.up))) s")
-            }
-            Thread.sleep(forTimeInterval: max(0, min(pause, left)))
+            servers.outage.report("\(cause); retrying for up to \(Int(left.rounded(.up))) s")
+            Thread.sleep(forTimeInterval: min(pause / .seconds(1), left))
         }
     }
 
@@ -225,4 +224,12 @@ extension FHIRClient.Response {
 extension JSONValue {
     /// The text of an `OperationOutcome.issue`.
     var diagnostics: String? { self["diagnostics"]?.string ?? self["details"]?["text"]?.string }
+
+    /// The text after this issue's element, unless it starts with that.
+    func located(_ text: String) -> String {
+        guard let path = self["expression"]?.array?.first?.string, !text.hasPrefix(path) else {
+            return text
+        }
+        return "\(path): \(text)"
+    }
 }

@@ -13,10 +13,7 @@ extension JSONValue {
     var entryWarnings: [String] {
         let issues: [JSONValue] = self["response"]?["outcome"]?["issue"]?.array ?? []
         return issues.filter { $0["severity"] != "information" }.map { issue in
-            let text: String = issue.diagnostics ?? "the server gave a warning without a text"
-            guard let path = issue["expression"]?.array?.first?.string, !text.hasPrefix(path)
-            else { return text }
-            return "\(path): \(text)"
+            issue.located(issue.diagnostics ?? "the server gave a warning without a text")
         }
     }
 }

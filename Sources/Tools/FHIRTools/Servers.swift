@@ -1,3 +1,4 @@
+import SpineFHIR
 import Foundation
 import Logging
 import SpineClient
@@ -5,25 +6,7 @@ import TransportSecurity
 
 /// The base URLs of one cluster, and how to connect to them.
 package struct Servers: Sendable {
-    package struct Base: Sendable {
-        /// Without a final slash.
-        let url: String
-        package let isSecure: Bool
-        let host: String
-        let path: String
-
-        init(_ text: String) throws {
-            guard let parts = URLComponents(string: text), let scheme = parts.scheme?.lowercased(),
-                scheme == "http" || scheme == "https", let name = parts.percentEncodedHost,
-                !name.isEmpty, parts.user == nil, parts.query == nil, parts.fragment == nil,
-                1...65535 ~= parts.port ?? 1
-            else { throw ToolError("--url takes base URLs such as http://localhost:8080/fhir") }
-            (host, isSecure) = (name, scheme == "https")
-            let authority = name + (parts.port.map { ":\($0)" } ?? "")
-            path = parts.percentEncodedPath.split(separator: "/").map { "/\($0)" }.joined()
-            url = "\(scheme)://\(authority)\(path)"
-        }
-    }
+    package typealias Base = BaseURL
 
     /// Decides which options an error names.
     package enum Side: Sendable {
@@ -48,7 +31,11 @@ package struct Servers: Sendable {
     /// Parses a comma-separated list.
     package static func bases(_ list: String) throws -> [Base] {
         try list.split(separator: ",", omittingEmptySubsequences: false).map {
-            try Base($0.trimmingCharacters(in: .whitespacesAndNewlines))
+            let text: String = $0.trimmingCharacters(in: .whitespacesAndNewlines)
+            guard let base = try? Base(text, mayBeOrigin: true) else {
+                throw ToolError("--url takes base URLs such as http://localhost:8080/fhir")
+            }
+            return base
         }
     }
 
@@ -83,14 +70,10 @@ package struct Servers: Sendable {
             logger: Logger(label: "spinectl") { _ in SwiftLogNoOpLogHandler() })
     }
 
-    /// The same servers with another API's base. It is mounted beside `/fhir` or `/fhir-NAME`, or else at the origin.
+    /// The same servers with another API's base.
     package func beside(_ mount: String) throws -> Servers {
         var other = self
-        other.bases = try bases.map {
-            let last = $0.path.split(separator: "/").last ?? ""
-            let isMounted = last == "fhir" || last.hasPrefix("fhir-")
-            return try Base($0.url.dropLast(isMounted ? last.count + 1 : $0.path.count) + mount)
-        }
+        other.bases = try bases.map { try Base($0.root + mount) }
         return other
     }
 
@@ -104,10 +87,4 @@ package struct Servers: Sendable {
 }
 
 /// Percent-encodes a path segment or query value.
-func escaped(_ text: String) -> String {
-    text.utf8.map { byte in
-        let character = Character(Unicode.Scalar(byte))
-        return character.isASCII && (character.isLetter || character.isNumber)
-            || "-._~".contains(character) ? String(character) : String(format: "%%%02X", byte)
-    }.joined()
-}
+func escaped(_ text: String) -> String { URLText.escaped(text) }

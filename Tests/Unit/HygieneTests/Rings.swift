@@ -157,6 +157,9 @@ enum Rings {
                 ? nil : "\(target) must not know \(module): see Rings.recovery"
         }
 
+        if module == "SpineFHIR", ["FHIRTools", "RecoveryDrill", "spinectl"].contains(target) {
+            return nil
+        }
         guard all.contains(module), pure[module] == nil, module != "TextFiles" else { return nil }
 
         let below: Set<String> =

@@ -120,7 +120,9 @@ extension FHIRClient {
                 warnings: FHIRIssue.warnings(in: outcome))
         }
         let error = FHIRError(status: status, response: outcome)
-        guard method != "GET", isRepeated || request.mayBeApplied(despite: status) else {
+        guard method != "GET",
+            isRepeated || Attempts.Failure.mayBeApplied(despite: status, isFacade: false)
+        else {
             throw error
         }
         let writes = [entry].compactMap(CheckedWrite.init(entry:))

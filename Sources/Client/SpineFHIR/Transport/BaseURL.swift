@@ -1,19 +1,21 @@
 import Foundation
 
 /// The URL of a FHIR base at one member.
-struct BaseURL: Sendable {
+package struct BaseURL: Sendable {
     /// Without a final slash.
-    let url: String
+    package let url: String
     /// What precedes the paths of PDS and EPS. They are mounted beside `/fhir` or `/fhir-NAME`, or else at the origin.
-    let root: String
-    let host: String
-    let isSecure: Bool
+    package let root: String
+    package let host: String
+    package let isSecure: Bool
 
-    init(_ text: String) throws(FHIRError) {
+    /// - Parameter mayBeOrigin: whether it may lack a path, as behind a proxy, or at another product.
+    package init(_ text: String, mayBeOrigin: Bool = false) throws(FHIRError) {
         guard let parts = URLComponents(string: text), let scheme = parts.scheme?.lowercased(),
             scheme == "http" || scheme == "https", let host = parts.encodedHost, !host.isEmpty,
             parts.user == nil, parts.query == nil, parts.fragment == nil,
-            1...65_535 ~= parts.port ?? 1, !parts.percentEncodedPath.allSatisfy({ $0 == "/" })
+            1...65_535 ~= parts.port ?? 1,
+            mayBeOrigin || !parts.percentEncodedPath.allSatisfy({ $0 == "/" })
         else {
             // The text may hold a password.
             throw .invalid(
@@ -30,9 +32,9 @@ struct BaseURL: Sendable {
 }
 
 /// Keeps a caller's text from changing the meaning of a URL or a header.
-enum URLText {
+package enum URLText {
     /// Percent-encodes all but RFC 3986's unreserved characters.
-    static func escaped(_ text: String) -> String {
+    package static func escaped(_ text: String) -> String {
         text.utf8.map { byte in
             isAlphanumeric(byte) || "-._~".utf8.contains(byte)
                 ? String(Unicode.Scalar(byte))

@@ -1,29 +1,15 @@
+import JSON
 import SpineClient
 import Primitives
 import AsyncHTTPClient
 import NIOCore
 import NIOHTTP1
 import OutgoingHTTP
-import RPC
 import Synchronization
 import Tracing
 
 extension FHIRClient {
-    private struct AttemptFailure: Error {
-        enum Kind {
-            /// Every endpoint would respond in the same way.
-            case final
-            /// Another endpoint may serve it, but waiting will not help this one.
-            case broken
-            /// Such as an election or overload.
-            case transient
-        }
-
-        var error: FHIRError
-        var kind: Kind
-        var mayBeApplied = false
-        var retryAfter = Duration.zero
-    }
+    private typealias AttemptFailure = Attempts.Failure
 
     /// Tries the endpoints in turn, and all of them again while a failure may pass, until the timeout.
     ///
@@ -34,48 +20,34 @@ extension FHIRClient {
         let body = request.body.map { ByteBuffer(bytes: $0.bytes) }
         // A write that starts just before the deadline would only turn a clear failure into an unknown outcome.
         let reserve = request.repetition == .read ? Duration.zero : timeout / 10
-        var (isInDoubt, rounds): (Bool, Int) = (false, 0)
-        var last = FHIRError(.unavailable, "no endpoint responded in time")
-        while true {
-            let first = preferred.load(ordering: .relaxed)
-            let outcome = await Failover.run(over: bases.indices) {
-                offset throws(AttemptFailure) -> Response in
-                let (index, left) = ((first + offset) % bases.count, deadline - .now)
-                guard left > reserve else { throw AttemptFailure(error: last, kind: .final) }
-                // A request that can be repeated leaves the other endpoints their share of the time.
-                let patience = request.repetition == .never ? left : left / (bases.count - offset)
-                return try await attempt(request, body, at: index, until: .now + patience)
-            } decide: { failure in
-                last = failure.error
-                if failure.mayBeApplied, request.repetition != .read { isInDoubt = true }
-                let isUnsafe = isInDoubt && request.repetition == .never
-                return failure.kind == .final || isUnsafe ? .giveUp : .nextMember
-            }
-            switch outcome {
-            case .served(var response):
-                response.followsLostResponse = isInDoubt
+        var attempts = Attempts(
+            request.repetition, from: preferred.load(ordering: .relaxed), of: bases.count,
+            backoff: SpineClient.backoff)
+        var cancelled: FHIRError?
+        while case let left = deadline - .now, left > reserve {
+            // A request that can be repeated leaves the other endpoints their share of the time.
+            let patience = request.repetition == .never ? left : left / attempts.endpointsLeft
+            let step: Attempts.Step
+            do {
+                var response = try await attempt(
+                    request, body, at: attempts.endpoint, until: .now + patience)
+                response.followsLostResponse = attempts.isInDoubt
                 return response
-            case .failed: break
-            case .unserved(let failures):
-                rounds += 1
-                let pause: Duration = SpineClient.backoff.pause(afterFailures: rounds)
-                let wait = failures.map(\.retryAfter).reduce(pause * .random(in: 0.5...1), max)
-                // Report why a member refused, rather than that another is down.
-                last = (failures.last { $0.error.status != nil })?.error ?? last
-                // Only a member that comes back can settle a doubt.
-                let awaitsRestart = isInDoubt && !failures.contains(where: \.mayBeApplied)
-                guard awaitsRestart || failures.contains(where: { $0.kind == .transient }),
-                    deadline - .now > wait + reserve
-                else { break }
-                do {
-                    try await Task.sleep(for: wait)
-                    continue
-                } catch {
-                    last = FHIRError(.cancelled, "the task was cancelled")
-                }
+            } catch { step = attempts.failed(error) }
+            if case .sendAtOnce = step { continue }
+            guard case .pause(let wait) = step, deadline - .now > wait + reserve else { break }
+            do { try await Task.sleep(for: wait) } catch {
+                cancelled = FHIRError(.cancelled, "the task was cancelled")
+                break
             }
-            throw isInDoubt && !request.isSettled(by: last) ? last.leavingOutcomeUnknown : last
         }
+        let last: FHIRError = cancelled ?? attempts.last
+        throw attempts.isInDoubt && !request.isSettled(by: last) ? last.leavingOutcomeUnknown : last
+    }
+
+    /// - Parameter target: relative to the base, and percent-encoded.
+    package func json(at target: String) async throws(FHIRError) -> JSONValue {
+        try await send(.get(target)).body.value
     }
 
     /// One endpoint, and once more with a new token if it refuses the old one.
@@ -149,11 +121,9 @@ extension FHIRClient {
             return try await http.exchangeDirectly(
                 sent, timeout: deadline - .now, responseBytesMax: Self.responseBytesMax)
         } catch {
-            let cancellation = cancellation
-            throw AttemptFailure(
-                error: cancellation ?? FHIRError(.unavailable, error.cause),
-                kind: cancellation != nil ? .final : error.mayBeSent ? .transient : .broken,
-                mayBeApplied: error.mayBeSent)
+            var failure = AttemptFailure(error)
+            if let cancellation { (failure.error, failure.kind) = (cancellation, .final) }
+            throw failure
         }
     }
 
@@ -177,13 +147,8 @@ extension FHIRClient {
         default:
             // A proxy's error page is not JSON, and the status says enough.
             let json = if case .success(let json) = body { json } else { FHIRJSON.null }
-            let error = FHIRError(status: status, response: json)
-            let wait = status == 429 ? RetryAfter.wait(in: received.headers) : nil
             throw AttemptFailure(
-                error: error,
-                kind: error.code == .unavailable ? .transient : status == 500 ? .broken : .final,
-                mayBeApplied: request.mayBeApplied(despite: status),
-                retryAfter: wait ?? .zero)
+                status: status, headers: received.headers, body: json, isFacade: request.isFacade)
         }
     }
 }

@@ -3,21 +3,11 @@ import NIOHTTP1
 
 /// One request, for any endpoint.
 struct Request: Sendable {
-    /// What may follow an attempt whose outcome is unknown.
-    enum Repetition: Sendable {
-        /// It changes nothing.
-        case read
-        case never
-        /// A version check or a condition keeps a second attempt from being applied too.
-        case guarded
-        /// The facade returns the first response again for the same `X-Request-ID`.
-        case identified
-    }
 
     var method: HTTPMethod
     /// Percent-encoded, with its query. It follows the base, or for a facade the root.
     var target: String
-    var repetition: Repetition
+    var repetition: Attempts.Repetition
     var isFacade = false
     var headers: HTTPHeaders = [:]
     var body: FHIRJSON?
@@ -48,11 +38,6 @@ struct Request: Sendable {
 
     func url(at base: BaseURL) -> String {
         (isFacade ? base.root : base.url) + (target.isEmpty ? "" : "/" + target)
-    }
-
-    /// Whether a write may have been applied despite this status (docs/fhir.md, "Writes"). A facade sends 503 for 504.
-    func mayBeApplied(despite status: Int) -> Bool {
-        status == 503 ? isFacade : status >= 500 && status != 501 && status != 507
     }
 
     /// Whether this refusal of a repeated request shows that no earlier attempt was applied. A facade looks for its

@@ -1,3 +1,4 @@
+import SpineFHIR
 import ArgumentParser
 import FHIRTools
 import Foundation

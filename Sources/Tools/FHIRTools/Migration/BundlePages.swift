@@ -1,3 +1,4 @@
+import SpineFHIR
 import JSON
 import NIOHTTP1
 

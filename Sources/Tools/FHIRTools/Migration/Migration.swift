@@ -1,3 +1,4 @@
+import SpineFHIR
 import TextFiles
 import Foundation
 import JSON

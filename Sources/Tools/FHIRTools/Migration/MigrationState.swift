@@ -1,3 +1,4 @@
+import SpineFHIR
 import Glibc
 import JSON
 import StorageEngine

@@ -1,3 +1,4 @@
+import SpineFHIR
 import FHIRCore
 import JSON
 import NIOHTTP1
