@@ -44,7 +44,7 @@ package struct FHIRBase: Sendable {
         } catch {
             // The target of a move has served nobody yet.
             if db.router.refusesClosedReads,
-                error.diagnostics == FHIRFailure(.refused(.closed)).diagnostics
+                error.cause == .closed
             {
                 return AuditedPerson()
             }

@@ -24,6 +24,17 @@ package struct FHIRFailure: Error, Sendable {
         case businessRule = "business-rule"
     }
 
+    /// What callers compare, in place of `diagnostics`.
+    package enum Cause: Equatable, Sendable {
+        /// The keyspace is one end of a mirror or of a move.
+        case closed
+        /// A deletion is refused because of this `Type/id`.
+        case referredTo(by: String)
+        /// A SearchParameter has a fault that published packages have too.
+        case onlyAsDraft
+    }
+
+    package var cause: Cause?
     package var status: Int
     package var code: IssueCode
     package var diagnostics: String
@@ -98,6 +109,7 @@ package struct FHIRFailure: Error, Sendable {
                 503, .transient,
                 "This base is closed, because it is the source or target of a mirror or of a move into partitions. Use the active copy, or try again after the move",
                 retryAfterSeconds: 1)
+            cause = .closed
         case .refused(.locked):
             self.init(
                 .unavailable(
@@ -194,6 +206,15 @@ package struct FHIRFailure: Error, Sendable {
             "diagnostics": .string(diagnostics),
         ])
         if let expression { issue["expression"] = [.string(expression)] }
+        switch cause {
+        case .referredTo(let name):
+            issue["extension"] = [
+                ["url": "urn:spine:issue:referrer", "valueString": .string(name)]
+            ]
+        case .onlyAsDraft:
+            issue["extension"] = [["url": "urn:spine:issue:only-as-draft", "valueBoolean": true]]
+        case .closed, nil: break
+        }
         return ["resourceType": "OperationOutcome", "issue": [.object(issue)]]
     }
 }

@@ -9,19 +9,27 @@ extension Parameter {
     /// Pairs of a type and a custom parameter that are indexed. Further ones work without the index.
     static let customIndexedMax = 1_000
 
+    package struct DefinitionProblem: Error, CustomStringConvertible {
+        package let description: String
+        /// A path selects nothing, or R4 defines the code. Published packages have both faults.
+        package var isCommon: Bool = false
+    }
+
     /// Why an active SearchParameter cannot be used; nil if it can, or if it is not active.
-    package static func problem(withDefinition resource: JSONValue) -> String? {
+    package static func problem(withDefinition resource: JSONValue) -> DefinitionProblem? {
         do {
             let specs = try specs(of: resource)
             if let problem = UniqueParameter.problem(withDefinition: resource, specs) {
-                return problem
+                return DefinitionProblem(description: problem)
             }
             if let fault = specs.first?.pathFault { return fault }
             for spec in specs { _ = try Parameter(custom: spec) }
             return nil
         } catch {
-            return (error as? SearchError)?.message
-                ?? "its expression is not valid FHIRPath: \(error)"
+            return error as? DefinitionProblem
+                ?? DefinitionProblem(
+                    description: (error as? SearchError)?.message
+                        ?? "its expression is not valid FHIRPath: \(error)")
         }
     }
 
@@ -32,7 +40,7 @@ extension Parameter {
 
     /// One for each base type. R4's own definitions yield none, since they are built in, and neither
     /// does a resource that switches one of them off.
-    static func specs(of resource: JSONValue) throws(SearchError) -> [ParameterSpec] {
+    static func specs(of resource: JSONValue) throws -> [ParameterSpec] {
         guard try UnindexedParameters.names(in: resource) == nil else { return [] }
         let url = resource["url"]?.string ?? ""
         guard resource["status"]?.string == "active", Schema.r4.searchParameter(url: url) == nil
@@ -63,8 +71,9 @@ extension Parameter {
             bases.contains { type.isSubtype(of: $0) }
         }
         if let taken = types.first(where: { standard(code, of: $0.name) != nil }) {
-            throw SearchError(
-                .invalid, "R4 defines '\(code)' for \(taken.name) already; choose another code")
+            throw DefinitionProblem(
+                description: "R4 defines '\(code)' for \(taken.name) already; choose another code",
+                isCommon: true)
         }
         return types.map { type in
             spec.type = type.name

@@ -8,8 +8,8 @@ import FHIRSchema
 extension ParameterSpec {
     private typealias Types = [TypeDefinition]?
 
-    /// Of the whole definition, for all its base types. `spinectl` recognises the first words.
-    var pathFault: String? {
+    /// Of the whole definition, for all its base types.
+    var pathFault: Parameter.DefinitionProblem? {
         do throws(FHIRPathError) {
             var inputs: [(base: TypeDefinition, types: Types)] = []
             for name in Set(bases).sorted() {
@@ -26,9 +26,11 @@ extension ParameterSpec {
             }
             return nil
         } catch {
-            return error.kind == .semantic
-                ? "a path selects nothing: \(error)"
-                : "its expression is not valid FHIRPath: \(error)"
+            let isSemantic: Bool = error.kind == .semantic
+            let fault: String =
+                isSemantic ? "a path selects nothing" : "its expression is not valid FHIRPath"
+            return Parameter.DefinitionProblem(
+                description: "\(fault): \(error)", isCommon: isSemantic)
         }
     }
 

@@ -26,7 +26,10 @@ package struct PackageInstaller {
         }
     }
 
-    private struct Rejection: Error { var cause: String }
+    private struct Rejection: Error {
+        var cause: String
+        var isOnlyDraft: Bool = false
+    }
 
     private let client: FHIRClient
     private let notify: NoticeHandler
@@ -68,8 +71,7 @@ package struct PackageInstaller {
                             notify(Notice(.warning, document.origin, text))
                         }
                     } catch let error as Rejection
-                        where error.cause.contains("cannot be active: a path selects nothing")
-                        || error.cause.contains("cannot be active: R4 defines")
+                        where error.isOnlyDraft
                     {
                         // Published packages have such faults and copies of R4's parameters, which only their publishers can change.
                         try store(value.setting("status", to: "draft"), type, key, name, &summary)
@@ -115,7 +117,10 @@ package struct PackageInstaller {
                 .PUT, "\(type)/\(escaped(id))", headers: headers,
                 body: value.withID(id).serialized())
             if response.status == 412 { continue }
-            if response.isRejection { throw Rejection(cause: response.cause) }
+            if response.isRejection {
+                throw Rejection(
+                    cause: response.cause, isOnlyDraft: response.detail("only-as-draft") != nil)
+            }
             guard response.isSuccess else {
                 throw ToolError("the server refused to store a \(type): \(response.cause)")
             }

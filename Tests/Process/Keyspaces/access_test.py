@@ -92,6 +92,7 @@ def test_forwarded_requests_are_authorized_and_audited(site, logins, user):
         assert failure(client.put, b"other/" + key, b"")[0] == failure(client.get, b"other")[0] == DENIED
         denied = client.begin("DeleteRange", {"key": b"other"}, 30).exception()
         assert denied.details() == "etcdserver: permission denied"
+        assert dict(denied.trailing_metadata())["spine-error-cause"] == "permission-denied"
         assert dict(denied.trailing_metadata())["spine-error-detail"].endswith(f"write permission on the requested keys in keyspace {RX}")
     with check(f"{user}: the permission holds in no other keyspace"):
         for keyspace, node in ((OTHER, split(site, OTHER)[1][0]), ("default", site.nodes[3])):

@@ -44,11 +44,13 @@ struct ReferentialIntegrity: Sendable {
                 if let other = try view.confined(
                     to: nil, { try Self.referrer(of: key, except: changed, &pastTargets, in: view) }
                 ) {
-                    let name = try view.resource(other.key) == nil ? "another resource" : other.name
-                    throw FHIRFailure(
+                    let name: String? = try view.resource(other.key) == nil ? nil : other.name
+                    var failure = FHIRFailure(
                         409, .businessRule,
-                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name) refers to it"
+                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name ?? "another resource") refers to it"
                     )
+                    failure.cause = name.map { .referredTo(by: $0) }
+                    throw failure
                 }
             }
             var guards: [WriteGuard] = []

@@ -177,8 +177,10 @@ package struct Validation: Sendable {
             try db.access.require(.all(.update, of: type))
         }
         if let problem = Parameter.problem(withDefinition: .object(resource.tree)) {
-            throw resource.located(
-                FHIRFailure(422, .invalid, "The SearchParameter cannot be active: \(problem)"))
+            var failure = FHIRFailure(
+                422, .invalid, "The SearchParameter cannot be active: \(problem)")
+            failure.cause = problem.isCommon ? .onlyAsDraft : nil
+            throw resource.located(failure)
         }
     }
 

@@ -117,7 +117,7 @@ package struct ResourceChange: Sendable {
                 merged[other] = try view.patientRecords.patient(other)?.tree
             }
         } catch let error as SearchError
-            where error.message == PatientIdentity.tooManyRecords.message
+            where error == PatientIdentity.tooManyRecords
         {
             // One person must not stop everybody's events. Any of their records may be restricted.
             var unknown = PatientIdentity(ids: [key.id])

@@ -1,3 +1,4 @@
+import SpineFHIR
 import Glibc
 import JSON
 
@@ -88,9 +89,8 @@ final class MigrationWriter {
         // Resources that refer to each other can only be deleted together.
         var joined = group
         while isStalled, joined.count < Self.momentVersionsMax,
-            refused.response.cause.hasSuffix(" refers to it"),
-            let name = refused.response.cause.split(separator: " ").dropLast(3).last,
-            let referrer = try state.next(of: String(name)),
+            let name = refused.response.detail("referrer")?["valueString"]?.string,
+            let referrer = try state.next(of: name),
             !joined.contains(where: { $0.key == referrer.key })
         {
             joined.append(referrer)
