@@ -1,3 +1,4 @@
+import TextFiles
 import Cryptography
 import JSON
 import Primitives
@@ -34,11 +35,11 @@ package struct LocalIssuer {
 
     /// Blocks: reads a PEM file.
     package init(keyFile path: String) throws(BearerError) {
-        let bytes: [UInt8]
-        do { bytes = try KeySetSource.readFile(path) } catch {
-            throw BearerError("cannot read \(path): \(error)")
+        let text: String
+        do { text = try TextFile.read(path, bytesMax: KeyText.fileBytesMax) } catch {
+            throw BearerError("\(error)")
         }
-        try self.init(PrivateKey(pem: bytes), from: path)
+        try self.init(PrivateKey(pem: Array(text.utf8)), from: path)
     }
 
     private init(_ key: PrivateKey?, from source: String) throws(BearerError) {

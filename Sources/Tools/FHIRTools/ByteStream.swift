@@ -92,7 +92,8 @@ final class ByteStream {
     func text(as encoding: TextFile.Encoding, bytesMax: Int) throws -> String {
         let bytes: [UInt8] = try read(bytesMax + 1)
         guard bytes.count <= bytesMax else {
-            throw ToolError("a file in \(encoding.rawValue) is limited to \(bytesMax) bytes")
+            throw ToolError(
+                "the file exceeds \(bytesMax >> 20) MiB, the limit in \(encoding.rawValue)")
         }
         do { return try TextFile.decode(bytes, as: encoding) } catch {
             throw ToolError("the file \(error)\(encoding == .utf8 ? ", or give --encoding" : "")")

@@ -45,8 +45,8 @@ package struct DirectoryFile: Sendable {
             throw ToolError(
                 "this is a ZIP archive or a workbook; extract the CSV file, or save it as CSV")
         }
-        // UTF-16 takes twice the bytes. The parser checks the length of the text.
-        return try stream.text(as: encoding, bytesMax: 2 * OrganisationFile.bytesMax + 2)
+
+        return try stream.text(as: encoding, bytesMax: OrganisationFile.bytesMax)
     }
 }
 

@@ -191,9 +191,10 @@ def test_signatures(clusters, connect, folder):
         assert len(client.release(id=made.id, by="FA001")) == 1
         client.fails("invalidArgument", "sign", message=made.cancel(), **signer)
     with check("files as Windows saves them"):
-        for encoding in ("utf-8-sig", "utf-16"):
-            files.write_text(text, encoding=encoding, newline="\r\n")
-            assert order()[1] == []
+        files.write_text(text, encoding="utf-16", newline="\r\n")
+        client.fails("invalidArgument", "sign", message=made.order(), **signer)
+        files.write_text(text, encoding="utf-8-sig", newline="\r\n")
+        assert order()[1] == []
     with check("SHA-1, if the server asks for it"):
         cluster.ok("settings", "set", "eps-signature-algorithm", "RS1")
         eventually("the setting", lambda: b"rsa-sha1" in base64.b64decode(

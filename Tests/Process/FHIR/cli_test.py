@@ -240,7 +240,7 @@ def test_import_of_a_directory_is_repeatable(tool, server):
     tool.write("d/b.JSON", "\ufeff" + json.dumps(bundle(
         "collection", {"fullUrl": urn + "2", "resource": patient("kept")},
         {"resource": observation("c", urn + "2")}), indent=1).replace("\n", "\r\n"))
-    tool.write("d/c.xml", XML.encode("utf-16"))
+    tool.write("d/c.xml", XML.encode())
     tool.write("d/e.NDJSON.GZ", b"".join(
         gzip.compress(ndjson([observation("g", f"Patient/{i}")]).encode()) for i in range(2)))
     tool.write("d/z/z.json", bundle("batch", post(doctor, ifNoneExist="identifier=gp")))
@@ -256,6 +256,17 @@ def test_import_of_a_directory_is_repeatable(tool, server):
         assert len(search(server, "Observation?code=c&subject=Patient/kept")) == 1
         assert len(search(server, "Observation?code=t,c,g")) == 5
     assert read(server, "Patient/xml")["name"] == [{"family": "Zoë"}]
+
+
+def test_import_takes_another_encoding_only_from_the_option(tool, server):
+    """a file that is not UTF-8 is named, and --encoding reads it"""
+    for encoding, option in (("cp1252", "windows-1252"), ("utf-16", "utf-16"), ("utf-16-le", "utf-16le")):
+        person = {"resourceType": "Patient", "id": option, "name": [{"family": "Zoë O\u2019Neill"}]}
+        name = tool.write("saved.ndjson", json.dumps(person, ensure_ascii=False).encode(encoding))
+        got = tool("import", name, code=1)
+        assert got["imported"] == 0 and name in str(got) and "--encoding" in str(got), got
+        assert tool("import", name, "--encoding", option)["imported"] == 1
+        assert read(server, f"Patient/{option}")["name"] == person["name"]
 
 
 def test_import_reports_unusable_input(tool):

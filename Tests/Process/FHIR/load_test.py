@@ -105,7 +105,7 @@ def test_a_loaded_base_equals_an_imported_one(clusters, seed, nodes, partitions)
         cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
     resources = population(seed, url + "-loaded")
     packed = site.path("input").with_suffix(".ndjson.gz")
-    packed.write_bytes(gzip.compress(write(site, resources[20:]).read_text().replace("\n", "\r\n").encode("utf-16")))
+    packed.write_bytes(gzip.compress(write(site, resources[20:]).read_text().replace("\n", "\r\n").encode("utf-8-sig")))
     load, before = ["fhir", "load", write(site, resources[:20]), packed, "--base", "fhir-loaded", *shape], moment()
     assert cluster.json(*load) == {"loaded": len(resources), "rejected": 0, "skipped": 0, "notices": []}
     with check("reads, searches and history"):

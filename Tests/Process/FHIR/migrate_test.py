@@ -137,7 +137,7 @@ def test_export_files_move_in_any_order(target, seed):
     random.Random(seed).shuffle(lines)
     wrapped = {"resourceType": "Binary", "contentType": "application/fhir+ndjson",
                "data": base64.b64encode(target.file("inner", lines[2::3]).read_bytes()).decode()}
-    files = [target.file("a.ndjson", lines[::3], lambda text: text.encode("utf-16")), target.file("c.json", [wrapped]),
+    files = [target.file("a.ndjson", lines[::3], lambda text: text.replace("\n", "\r\n").encode()), target.file("c.json", [wrapped]),
              target.file("b.ndjson.gz", lines[1::3] + lines[:2], lambda text: gzip.compress(text.encode("utf-8-sig")))]
     for bad, cause in (({"resourceType": "Patient", "id": "x"}, "neither a version"), (source.export()[0] | {"active": True}, "twice"),
                        (source.reply("_history", {"_count": 1}) | {"total": 99}, "missing pages")):

@@ -72,9 +72,13 @@ def test_files_as_people_save_them(spinectl, node, directory, folder):
         return spinectl.run("ods", "import", folder / "list.csv", *flags, "--url", node.fhir, "--output", "json", code=code)
 
     plain = text(PRACTICES, csv.QUOTE_MINIMAL)
-    for content in (plain.replace("5E1", "5.00E+01").replace(",0113", ",113").encode("cp1252"),
+    for encoding, cause in (("windows-1252", "is in another encoding"), ("utf-16", "as UTF-16")):
+        assert json.loads(run(plain.encode(encoding), "--encoding", encoding).stdout)[0]["counts"]["unchanged"] == len(PRACTICES)
+        said = run(plain.encode(encoding), code=1).stderr
+        assert "list.csv" in said and cause in said and "--encoding" in said, said
+    for content in (plain.replace("5E1", "5.00E+01").replace(",0113", ",113"),
                     gzip.compress(plain.replace(PAST, "2.0200331E+07").encode("utf-8-sig")),
-                    text([["Practices"], [], HEADER, *PRACTICES, [""] * 27], delimiter="\t").encode("utf-16"),
+                    text([["Practices"], [], HEADER, *PRACTICES, [""] * 27], delimiter="\t"),
                     "sep=;\r" + text(PRACTICES, delimiter=";", lineterminator="\r").replace("20100401", "2010-04-01"),
                     text([each[::-1] for each in (HEADER, *PRACTICES)])):
         assert json.loads(run(content).stdout)[0]["counts"]["unchanged"] == len(PRACTICES), content

@@ -247,7 +247,7 @@ def test_settings_are_checked(service):
             ("eps-revocation-lists", service.folder / "absent", "not a readable file")]:
         service.cluster.refuses("settings", "set", name, value, saying=saying)
     before = service.cluster.json("settings")
-    for content in (service.authority.public.public_bytes(Encoding.DER), (service.signer.key.read_text() + pem).replace("\n", "\r\n").encode("utf-16")):
+    for content in (service.authority.public.public_bytes(Encoding.DER), (service.signer.key.read_text() + pem).replace("\n", "\r\n").encode("utf-8-sig")):
         file.write_bytes(content)
         assert service.cluster.json("settings", "set", "eps-authorities", file) == before
     assert "applied again" in service.cluster.run("settings", "set", "receipt-retention", "23h").stderr

@@ -132,7 +132,7 @@ def test_files_saved_by_windows_work(site, one):
     pretty = json.dumps(json.loads(manifest.read_text()), indent=2).replace("\n", "\r\n")
     manifest.write_bytes(b"\xef\xbb\xbf" + pretty.encode())
     (copy / "manifests" / ".DS_Store").write_text("x")
-    (copy / "id").write_bytes(site.identity_file.read_text().replace("\n", "\r\n").encode("utf-16"))
+    (copy / "id").write_bytes(site.identity_file.read_text().replace("\n", "\r\n").encode("utf-8-sig"))
     report = site.ctl.json("backup", "verify", copy, "--identity", copy / "id")
     assert report["manifest_sha256"] == one.first["manifest_sha256"], report
 

@@ -240,14 +240,18 @@ def test_limits_and_failed_logins_throttle_one_user(clusters):
         assert_no_secrets(users, "guess-", token)
 
 
-def test_a_credentials_file_may_have_any_usual_encoding(spinectl, folder, cluster, users):
-    """a credentials file may be saved in any usual way"""
+def test_a_credentials_file_is_read_as_utf8(spinectl, folder, cluster, users):
+    """a credentials file may have a mark and CRLF, and another encoding is named"""
     line = f"root:{users.passwords['root']}"
-    for number, content in enumerate((line.encode(), f"{line} \r\n\r\n".encode("utf-8-sig"), f"{line}\r\n".encode("utf-16"))):
+    for number, content in enumerate((line.encode(), f"{line} \r\n\r\n".encode("utf-8-sig"))):
         (folder / f"login-{number}").write_bytes(content)
         assert "w" in spinectl.ok("--credentials", folder / f"login-{number}", "get", *endpoints(cluster), "a/k").stdout
     piped = spinectl.ok("get", *endpoints(cluster), "--credentials", "/dev/stdin", "a/k", stdin=line)
     assert "w" in piped.stdout, piped.stderr
+    for encoding, cause in (("utf-16", "as UTF-16"), ("utf-16-le", "as UTF-16"), ("cp1252", "such as Windows-1252")):
+        (folder / "login").write_bytes(f"{line}£".encode(encoding))
+        done = spinectl.run("get", *endpoints(cluster), "--credentials", folder / "login", "a/k")
+        assert done.returncode != 0 and f"{folder / 'login'} is not UTF-8" in done.stderr and cause in done.stderr, done
 
 
 def test_bad_credentials_are_never_printed(spinectl, folder, cluster, users):

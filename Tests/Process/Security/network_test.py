@@ -392,7 +392,8 @@ def test_a_joining_member_does_not_set_the_password(clusters):
 def test_the_password_file_must_hold_a_password(clusters):
     cluster = clusters.new(nodes=1, sandbox=False)
     for content, saying in ((b"", "exactly one line"), (b"\xef\xbb\xbf\r\n", "exactly one line"), (b"a\nb\n", "exactly one line"),
-                            (b"root:secret\n", "only the password"), (b"x" * 1025, "1024 bytes")):
+                            (b"root:secret\n", "only the password"), (b"x" * 1025, "1024 bytes"),
+                            ("secret".encode("utf-16-le"), "as UTF-16"), (b"secret\xa3", "line 1 is in another encoding")):
         error = refusal(with_password(cluster, content))
         assert "--initial-root-password-file" in error and saying in error and "secret" not in error, error
     (cluster.folder / "password").unlink()

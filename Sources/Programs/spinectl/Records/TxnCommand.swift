@@ -1,3 +1,4 @@
+import TextFiles
 import ArgumentParser
 import Foundation
 import SpineClient
@@ -39,8 +40,12 @@ struct TxnCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let text = String(
-            decoding: FileHandle.standardInput.readDataToEndOfFile(), as: UTF8.self)
+        let text: String
+        do {
+            text = try TextFile.decode(Array(FileHandle.standardInput.readDataToEndOfFile()))
+        } catch {
+            throw refusal("the transaction on standard input \(error)")
+        }
         let transaction: Transaction
         do {
             transaction = try TransactionScript(text).transaction

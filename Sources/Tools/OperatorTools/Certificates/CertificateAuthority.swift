@@ -1,3 +1,4 @@
+import TextFiles
 import Cryptography
 import Foundation
 
@@ -73,10 +74,11 @@ struct CertificateAuthority {
     private static func read<Value>(
         _ path: String, _ content: String, parse: ([UInt8]) -> Value?
     ) throws(CertificateToolsError) -> Value {
-        guard access(path, R_OK) == 0 else {
-            throw CertificateToolsError("cannot read \(path): \(String(cString: strerror(errno)))")
+        let text: String
+        do { text = try TextFile.read(path, bytesMax: 16 << 20) } catch {
+            throw CertificateToolsError("\(error)")
         }
-        guard let value = parse(Array(FileManager.default.contents(atPath: path) ?? Data())) else {
+        guard let value = parse(Array(text.utf8)) else {
             throw CertificateToolsError("\(path) does not hold \(content) in PEM")
         }
         return value
