@@ -8,6 +8,7 @@ import RecordModel
 import RecordStore
 import StorageEngine
 import Testing
+import Threading
 import WireProtocol
 
 @testable import NodeRuntime
@@ -98,6 +99,18 @@ import WireProtocol
             SnapshotFetcher(environment: environment, firstQuestion: found.id).run()
             return try #require(sent.takeAll().last)
         }
+    }
+
+    @Test func anIdleMemberDoesNotRest() {
+        let reads = Counter()
+        var pace = SnapshotPace { reads.value }
+        let rests: [Bool] = [1, 0, 0, 2, 0].map { count in
+            let step = PatientStep()
+            reads.add(count)
+            usleep(2_000)
+            return pace.rest(after: step) > 0
+        }
+        #expect(rests == [true, false, false, true, false])
     }
 
     @Test(arguments: [(0, false), (2 * logBytesKept - 1, false), (2 * logBytesKept, true)])

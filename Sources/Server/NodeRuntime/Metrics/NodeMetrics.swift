@@ -71,6 +71,7 @@ final class NodeMetrics: Sendable {
     let readIndexesServed = Counter()
     let readsOnLoop = Counter()
     let readsMovedToPool = Counter()
+    let readsBegun = Counter()
     let logSync = Histogram()
     let engineCommit = Histogram()
     let rowsRemoved = Counter()

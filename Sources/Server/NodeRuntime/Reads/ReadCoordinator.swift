@@ -69,6 +69,7 @@ final class ReadCoordinator: NodeComponent {
         on loop: (any EventLoop)?,
         _ run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
     ) -> ReadWaiter {
+        metrics.readsBegun.add()
         let asked = enduringNanoseconds()
         return ReadWaiter(deadline: asked + context.requestNanoseconds, asked: asked, loop: loop) {
             [self] result in

@@ -44,6 +44,7 @@ final class SnapshotFetcher {
         /// Takes all the groups that cannot catch up for lack of disk space.
         var lacksSpace: @Sendable (Set<GroupID>) -> Void = { _ in }
         var purger: Purger?
+        var pace = SnapshotPace()
         /// The node cannot go on.
         var fatal: @Sendable (String) -> Void
     }
@@ -75,6 +76,7 @@ final class SnapshotFetcher {
     }
 
     private let environment: Environment
+    private var pace: SnapshotPace
     private var fetches: [GroupID: Fetch] = [:]
     /// Nanoseconds of CLOCK_MONOTONIC.
     private var urgentUntil: [GroupID: UInt64] = [:]
@@ -85,6 +87,7 @@ final class SnapshotFetcher {
     /// - Parameter firstQuestion: differs between starts, so that a late part fits no other question.
     init(environment: Environment, firstQuestion: UInt64) {
         self.environment = environment
+        pace = environment.pace
         nextQuestion = firstQuestion
     }
 
@@ -237,7 +240,7 @@ final class SnapshotFetcher {
         if part.isLast {
             install(group)
         } else if !found.isUrgent {
-            environment.metrics.snapshotRestNanoseconds.add(Int(step.rest()))
+            environment.metrics.snapshotRestNanoseconds.add(pace.rest(after: step))
         }
     }
 

@@ -34,11 +34,14 @@ final class SnapshotManager: NodeComponent {
         roster: PeerRoster,
         firstToken: UInt64, in threads: ThreadGroup
     ) {
+        let pace = SnapshotPace { [log = storage.log, metrics] in
+            log.writtenBytes &+ metrics.readsBegun.value
+        }
         let source = SnapshotSource(
             stores: stores, mailbox: mailboxes.snapshotSource, consensus: mailboxes.consensus,
             metrics: metrics, send: { transport.send($0, to: $1) }, stateGuard: stateGuard,
             logBytesKept: configuration.logBytesKept,
-            logWritten: { [log = storage.log] in log.writtenBytes })
+            logWritten: { [log = storage.log] in log.writtenBytes }, pace: pace)
         let fetcher = SnapshotFetcher.Environment(
             stores: stores, mailbox: mailboxes.snapshotFetcher, apply: mailboxes.apply,
             consensus: mailboxes.consensus, leases: mailboxes.leases, watchFeed: watchFeed,
@@ -49,7 +52,7 @@ final class SnapshotManager: NodeComponent {
             admitsSnapshot: { [gauge] in gauge.admitsSnapshot(of: $0, bytes: $1) },
             needsLog: { [logNeeds] in logNeeds.postRegardless(($0, $1)) },
             lacksSpace: { [conditions = context.conditions] in conditions.post(awaitingSpace: $0) },
-            purger: purger,
+            purger: purger, pace: pace,
             fatal: context.fatal)
         let requester = RetentionRequester(
             mailbox: logNeeds, appliedIndex: { [stores] in stores[$0]?.appliedIndex },

@@ -54,13 +54,16 @@ final class SnapshotSource: Sendable {
     private let stateGuard: StateGuard
     private let logBytesKept: Int
     private let logWritten: @Sendable () -> Int
+    private let pace: SnapshotPace
 
     /// - Parameter logWritten: `ReplicatedLog.writtenBytes`. All members' logs grow alike.
     init(
         stores: KeyspaceRegistry, mailbox: Mailbox<Event>, consensus: Mailbox<NodeEvent>,
         metrics: NodeMetrics, send: @escaping @Sendable (SnapshotMessage, NodeID) -> Void,
-        stateGuard: StateGuard, logBytesKept: Int, logWritten: @escaping @Sendable () -> Int
+        stateGuard: StateGuard, logBytesKept: Int, logWritten: @escaping @Sendable () -> Int,
+        pace: SnapshotPace = SnapshotPace()
     ) {
+        self.pace = pace
         self.stores = stores
         self.mailbox = mailbox
         self.consensus = consensus
@@ -75,13 +78,14 @@ final class SnapshotSource: Sendable {
     func run() {
         var kept: [Name: Kept] = [:]
         var events: [Event] = []
+        var pace: SnapshotPace = pace
         while mailbox.take(
             into: &events, until: kept.values.map { $0.askedAt + Self.patience }.min())
         {
             for event in events {
                 let generation = stores[event.group]?.generation
                 do throws(RecordStoreError) {
-                    try handle(event, &kept)
+                    try handle(event, &kept, &pace)
                 } catch {
                     let what = "failed to read the state for another member's group snapshot"
                     guard stateGuard.failed(error, in: event.group, of: generation, what) else {
@@ -101,7 +105,7 @@ final class SnapshotSource: Sendable {
     }
 
     private func handle(
-        _ event: Event, _ kept: inout [Name: Kept]
+        _ event: Event, _ kept: inout [Name: Kept], _ pace: inout SnapshotPace
     ) throws(RecordStoreError) {
         switch event {
         case .make(let group, let id):
@@ -135,7 +139,7 @@ final class SnapshotSource: Sendable {
                 if part.isLast { metrics.snapshotsSent.add(1) }
             }
             send(.part(found), node)
-            if !found.isUrgent { metrics.snapshotRestNanoseconds.add(Int(step.rest())) }
+            if !found.isUrgent { metrics.snapshotRestNanoseconds.add(pace.rest(after: step)) }
         }
     }
 
