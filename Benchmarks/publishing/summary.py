@@ -35,13 +35,11 @@ def latency(run: Run) -> list[Row]:
 
 def recovery(run: Run) -> list[Row]:
     lost, offline = run.of("national", " patients")[-1]["zone_loss"], run.one("size", "offline")
-    online, early = run.one("size", "online"), ""
-    if first_read := online.get("first_read_seconds"):
-        early = f". An online restore serves reads after {estimates.duration(first_read)}, and searches after {estimates.duration(online['seconds'])}"
+    online = run.one("size", "online")
     return [("national", "Time to recover from a lost zone", "the-national-workload",
              f"The slowest request takes **{number(lost['slowest_ms'] / 1000)} s**"),
             ("size", "Time to restore a backup", "ten-million-patients",
-             f"**{estimates.duration(offline['seconds'])}** for {offline['patients']:,} patients, until searches work{early}")]
+             f"**{estimates.duration(offline['seconds'])}** for {offline['patients']:,} patients, until searches work. Online, it takes {estimates.duration(online['seconds'])}")]
 
 
 def national_peak(run: Run) -> list[Row]:

@@ -55,8 +55,9 @@ def comparisons(done: dict[str, Figures], patients: int) -> list[Comparison]:
         ("Rate of the mix on the slow disk ÷ with the data in memory", "a second", of("mix.rate"), of("memory.rate"), ">=", 0.5),
         *((f"CPU of an {kind} restore until searches work ÷ loading by transactions", "s", of(f"{kind}.cpu"), loading, "<=", 0.2)
           for kind in RESTORES),
-        ("Offline restore until searches work ÷ `age`, `zstd` and `tar`", "s", of("offline.seconds"), of("pipeline.pipeline_restore"), "<=", 4),
-        ("Online restore until the first PDS read ÷ `age`, `zstd` and `tar`", "s", of("online.first_read_seconds"), of("pipeline.pipeline_restore"), "<=", 3),
+        ("Offline restore until searches work ÷ `age`, `zstd` and `tar`", "s", of("offline.seconds"), of("pipeline.pipeline_restore"), "<=", 3),
+        ("Online restore until searches work ÷ the offline one", "s", of("online.seconds"), of("offline.seconds"), "<=", 1.6),
+        ("Adding a second member ÷ an offline restore", "s", of("member.seconds"), of("offline.seconds"), "<=", 1),
         ("First load's rate ÷ PostgreSQL's", "a second", of("first-load.rate"), of("postgresql.rate"), ">=", 1.5),
         *((f"CPU per result of `Patient?family=…&{name}=…` ÷ with a tenth of the patients", "µs", per_result(f"{name}_full"),
            per_result(f"{name}_tenth"), "<=", 1.2) for name in SEARCHES)]

@@ -118,7 +118,6 @@ def comparisons(done: dict[str, Figures]) -> list[Comparison]:
         (f"Rows that a restore writes for a Patient ÷ {ROWS_MAX}", "rows", of("point-rows.rows"), ROWS_MAX, "<=", 1),
         ("Offline restore of a loaded base until searches work ÷ the earlier release's", "s",
          of("point-offline.seconds"), of("released-offline.seconds"), "<=", 0.4),
-        ("The same ÷ `age`, `zstd` and `tar` of the state", "s", of("point-offline.seconds"), of("point-pipeline.pipeline_restore"), "<=", 4),
-        ("Online restore of it until the first PDS read ÷ the same", "s", of("point-online.first_read_seconds"),
-         of("point-pipeline.pipeline_restore"), "<=", 3),
+        ("The same ÷ `age`, `zstd` and `tar` of the state", "s", of("point-offline.seconds"), of("point-pipeline.pipeline_restore"), "<=", 3),
+        ("Online restore of it until searches work ÷ the offline one", "s", of("point-online.seconds"), of("point-offline.seconds"), "<=", 1.6),
     ] if done.keys() & PHASES.keys() else []

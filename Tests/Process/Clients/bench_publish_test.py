@@ -116,14 +116,14 @@ def saturated(rate, cpu):
 def test_both_pages_open_with_a_buyers_questions(lines):
     change(lines, "national", "3000 patients", saturated=saturated(600, 2500), p50_ms=3.0, p99_ms=40.0, holds=True, zone_loss={"slowest_ms": 1500})
     for phase, figures in {"mix": {"cpu_us": 2000, "cache_percent": 2}, "prescriptions": {"state_bytes": 1000}, "offline": {"seconds": 600},
-                           "online": {"first_read_seconds": 120}}.items():
+                           "online": {"seconds": 120}}.items():
         Run(lines).one("size", phase).update(figures, patients=10_000_000)
     texts = pages.render(Run(lines))
     for text in (texts["docs/benchmarks.md"], texts["README.md"].split(pages.BEGIN)[1]):
         first = re.search(r"(?m)(^\|.*\n)+", text)[0]
         assert re.findall(r"\*\*(\d.*?)\*\*", first) == [
             "400", "500", "3.00 ms", "40.0 ms", "1.50 s", "10 minutes", "14 cores, 8 GB of memory and 180 GB of disk"]
-        assert "reads after 2 minutes" in first
+        assert "Online, it takes 2 minutes" in first
 
 
 def test_the_targets_are_those_of_today(lines):
@@ -171,7 +171,7 @@ def test_a_figure_that_was_not_measured_is_left_out_and_named_once(lines):
     texts = pages.render(Run(lines))
     page = texts["docs/benchmarks.md"]
     for title in ("÷ PostgreSQL's storage work", "Highest rate with", "Export, resources", "÷ a get, 64 clients", "Watch, 100 clients",
-                  "First load's rate", "`first-load`", "÷ nginx's", "until the first PDS read", "CPU per saturated request"):
+                  "First load's rate", "`first-load`", "÷ nginx's", "CPU per saturated request"):
         assert (page.count(title), block(page, "gaps").count(title)) == (1, 1), title
     drawn = page + "".join(texts[name].split(pages.BEGIN)[1].split(pages.END)[0] for name in pages.BLOCKS)
     assert not re.findall(r"(?m)^\|.*(?:\| +\|| - |None).*", drawn)
@@ -246,14 +246,14 @@ def test_the_sizing_and_its_targets_come_from_the_size_suite(lines):
             "load": {"cpu": 900, "first_rate": 2000, "repeated_first_rate": 1250, "last_rate": 1000}, "reads": {"table_bytes": 16_384},
             "prescriptions": {"state_bytes": 1000, "cpu": 100}, "memory": {"rate": 1000}, "pipeline": {"pipeline_restore": 100},
             "mix": {"cpu_us": 1100, "cache_percent": 2, "table_reads": 3, "busiest_thread_percent": 40, "rate": 600},
-            "offline": {"seconds": 200, "cpu": 150}, "online": {"seconds": 800, "cpu": 300, "first_read_seconds": 350}, "postgresql": {"rate": 10}, "first-load": {"rate": 16},
+            "offline": {"seconds": 200, "cpu": 150}, "online": {"seconds": 800, "cpu": 300}, "member": {"seconds": 180}, "postgresql": {"rate": 10}, "first-load": {"rate": 16},
             "searches": {"address-postalcode_tenth_cpu_us": 10, "address-postalcode_full_cpu_us": 11, "given_tenth_cpu_us": 20,
                          "given_full_cpu_us": 60}}.items():
         Run(lines).one("size", phase).update(figures, patients=10_000_000)
     page = page_of(lines)
     assert [row[1] for row in rows(page, "sizing")] == ["8", "40", "8", "180", "10,500", "30 minutes", "2.0 hours"]
     assert [row[0] for row in verdicts(block(page, "size")).values()] == [
-        "0.25", "**0.50**", "0.80", "0.60", "0.15", "**0.30**", "2.00", "**3.50**", "1.60", "1.10", "**3.00**"]
+        "0.25", "**0.50**", "0.80", "0.60", "0.15", "**0.30**", "2.00", "**4.00**", "0.90", "1.60", "1.10", "**3.00**"]
 
 
 def test_the_page_says_how_its_puts_were_measured(lines):
@@ -517,14 +517,14 @@ def test_a_separate_size_names_its_commit_and_its_gaps(repository, fake_suites, 
     assert all(text in own for own in (page, front) for text in ("commit abc1234", "commit def5678", "125,000"))
     assert "`load` (disturbed by other work), `prescriptions` (run with another build), `first-load` (not finished)" in block(page, "gaps")
     assert "180 GB of disk" in front and "987,654" not in page and "/a/path" not in kept
-    assert len(verdicts(block(page, "size"))) == 5 and block(page, "gaps").count("Load rate") == 2
+    assert len(verdicts(block(page, "size"))) == 7 and block(page, "gaps").count("Load rate") == 2
     assert page_of(read_lines(repository / pages.RESULTS)) == page
 
 
-def test_the_headline_gives_both_times_of_an_online_restore(repository, lines):
-    change(lines, "size", "online", first_read_seconds=180, seconds=1440)
+def test_the_headline_gives_the_time_of_an_online_restore(repository, lines):
+    change(lines, "size", "online", seconds=1440)
     publish("--from", saved(repository, lines))
-    assert "serves reads after 3 minutes, and searches after 24 minutes" in (repository / "README.md").read_text()
+    assert "Online, it takes 24 minutes" in (repository / "README.md").read_text()
 
 
 def test_a_separate_size_needs_no_etcd(repository, fake_suites, lines, phases):
