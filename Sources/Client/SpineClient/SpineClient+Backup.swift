@@ -25,16 +25,6 @@ extension SpineClient {
             MethodPath.Backup.status, request, Spine_V1_BackupStatus.self, repetition: .harmless)
     }
 
-    /// False if the resource is not at `modRevision`, which is also the result of a repeated call.
-    package func reinstate(row: [UInt8], over modRevision: Int64) async throws(SpineError) -> Bool {
-        var request = Spine_V1_ReinstateRequest()
-        (request.row, request.expectedModRevision) = (Data(row), modRevision)
-        return try await call(
-            MethodPath.Backup.reinstate, request, Spine_V1_ReinstateResponse.self,
-            repetition: .harmless
-        ).written
-    }
-
     /// - Parameter path: one of the methods about documents.
     package func askOfDocuments<Response: SwiftProtobuf.Message>(
         _ path: String, _ request: some SwiftProtobuf.Message

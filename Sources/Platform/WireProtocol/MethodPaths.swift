@@ -202,7 +202,6 @@ package enum MethodPath {
         package static let takePoint = "/spine.v1.Backup/TakePoint"
         package static let sign = "/spine.v1.Backup/Sign"
         package static let release = "/spine.v1.Backup/Release"
-        package static let reinstate = "/spine.v1.Backup/Reinstate"
         package static let checkDocuments = "/spine.v1.Backup/CheckDocuments"
         package static let getDocumentReport = "/spine.v1.Backup/GetDocumentReport"
         package static let adoptDocuments = "/spine.v1.Backup/AdoptDocuments"

@@ -252,10 +252,6 @@ extension EntryPoint {
             EntryPoint(recover, Spine_V1_SignManifestRequest.self) { $0.manifest = Data() }
         ),
         (
-            MethodPath.Backup.reinstate,
-            EntryPoint(recover, Spine_V1_ReinstateRequest.self, .queued) { $0.row = Data() }
-        ),
-        (
             MethodPath.Maintenance.snapshot,
             EntryPoint(recover, Etcdserverpb_SnapshotRequest.self, approved: true)
         ),

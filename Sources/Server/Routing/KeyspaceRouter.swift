@@ -74,8 +74,6 @@ package struct KeyspaceRouter: Sendable {
             return .keyspace
         }
         if path.hasPrefix("/spine.v1.Reconcile/") { return .base }
-        // It writes to the FHIR base that it names.
-        if path == MethodPath.Backup.reinstate { return .keyspace }
         if path.hasPrefix("/spine.v1.Backup/") || path == MethodPath.Recovery.createSnapshot {
             return .backup
         }

@@ -37,7 +37,7 @@ GROUPS = [
     ({"operator", "recovery"}, "Keyspaces/Shards"),
     (MONITORS, "Backup/Status Recovery/Status Capacity/Get Access/GetSigners Settings/Get"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
-    ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
+    ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/FinishRestore "
                    "Recovery/IngestRestoreRows Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy Settings/Restore")),
     ({"recovery"}, "Settings/GetLoadRules Access/LockUser Keyspaces/ListDoubts Keyspaces/SettleDoubt"),

@@ -22,7 +22,7 @@ USERS = {"service": ["records"], "thief": ["records"], "team": ["recovery"], "re
 MISFILED = "misfiled-diagnosis"
 # The record policy withholds it even from root, and a drill must still count it.
 WITHHELD = "DocumentReference/scr-9990000018"
-etcd.MESSAGES["ReinstateRequest"] = {1: ("row", "bytes"), 2: ("expected", "int")}
+etcd.MESSAGES["RevertRequest"] = {1: ("row", "bytes"), 2: ("expected", "int")}
 
 
 class Site:
@@ -171,7 +171,7 @@ def test_a_revert_undoes_damage_with_the_callers_permissions(clusters):
         assert source.ctl("reverter").json(*revert)["restored"] == 22
         assert [service.get(key)["kvs"][0]["value"] for key in (b"a/1", b"a/3")] == [b"good", b"newer"]
         assert "reverter" in site.root.ok("history", "a/1", *site.at).stdout
-    with check("a revert reinstates a FHIR resource"):
+    with check("a revert restores a FHIR resource"):
         start = now()
         assert http("DELETE", f"{source.nodes[0].fhir}/Observation/kept", token=source.login("thief"))[0] in (200, 204)
         stop = now()
@@ -223,8 +223,8 @@ def revert_resources(site):
         assert read("moved") == observation("moved", "bo")
     with check("the server denies it too, for a client that does not ask first"):
         current = auth.connect(source.nodes[0].endpoint, source.login("root"), "fhir").record(b"Observation/moved")
-        request = etcd.encode("ReinstateRequest", {"row": deletion_row(current["key"]), "expected": current["mod_revision"]})
-        call = auth.connect(source.nodes[0].endpoint, source.login("viewer"), "fhir").raw("/spine.v1.Backup/Reinstate", request, 30)
+        request = etcd.encode("RevertRequest", {"row": deletion_row(current["key"]), "expected": current["mod_revision"]})
+        call = auth.connect(source.nodes[0].endpoint, source.login("viewer"), "fhir").raw("/spine.v1.Reconcile/Revert", request, 30)
         assert failure(call.result)[0] == "PERMISSION_DENIED"
         assert read("moved") == observation("moved", "bo")
     with check("a revert restores the exact content, and audits each resource under its old and new patients"):
@@ -239,13 +239,13 @@ def revert_resources(site):
         # No exclusion names the undone writes as forged, so each patient first gets a mark.
         wanted = {patient: [f"Patient/{patient}", f"Observation/{name}"] for patient, name in (("ada", "moved"), ("bo", "moved"), ("cy", "planted"))}
         processes.wait_until("the audit entries", lambda: {patient: reverted(patient) for patient in wanted} == wanted, 30, 0.3)
-    with check("the call of earlier releases reverts a resource, if it is at the expected revision"):
+    with check("the call reverts a resource, if it is at the expected revision"):
         assert fhir(source, "PUT", "Observation/direct", observation("direct", "di"))[0] == 201
         connection = auth.connect(source.nodes[0].endpoint, source.login("reverter"), "fhir")
         current = auth.connect(source.nodes[0].endpoint, source.login("root"), "fhir").record(b"Observation/direct")
         for expected, result in ((current["mod_revision"] - 1, observation("direct", "di")), (current["mod_revision"], 410)):
-            request = etcd.encode("ReinstateRequest", {"row": deletion_row(current["key"]), "expected": expected})
-            connection.raw("/spine.v1.Backup/Reinstate", request, 30).result()
+            request = etcd.encode("RevertRequest", {"row": deletion_row(current["key"]), "expected": expected})
+            connection.raw("/spine.v1.Reconcile/Revert", request, 30).result()
             assert read("direct") == result
         processes.wait_until("the audit entry", lambda: reverted("di") == ["Observation/direct"], 30, 0.3)
     site.root.ok("role", "delete", "reader", *site.at)

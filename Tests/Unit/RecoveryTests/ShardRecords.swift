@@ -136,9 +136,6 @@ struct ShardRecords: RecoveryRecords, RecoveryWrites {
     func close() {}
     func ownPolicy() -> [UInt8]? { nil }
     func keyspaceNames() -> [String]? { names }
-    func reinstate(row: [UInt8], over: Int64) throws(SpineError) -> Bool {
-        throw SpineError(code: .refused, message: "the cluster has level 4")
-    }
 }
 
 /// For a key-value keyspace.

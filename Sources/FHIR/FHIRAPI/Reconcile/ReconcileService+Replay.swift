@@ -87,7 +87,7 @@ extension ReconcileService {
             switch outcome {
             case .replayed: wire.kind = .replayed
             case .present: wire.kind = .present
-            // Release 0.4.0 would list a transaction with an unknown kind for review.
+            // The reason tells it from a transaction whose own writes are there.
             case .redundant: (wire.kind, wire.reason) = (.present, "its result was already there")
             case .setAside(let reason): wire.reason = String(reason.prefix(1_000))
             case nil: wire.reason = "no single transaction can make its changes"

@@ -41,32 +41,8 @@ extension ReconcileService {
         }
     }
 
-    /// `Backup/Reinstate`: the revert of one resource, for earlier releases and below cluster level 4.
-    var reinstate: RPCMethod {
-        method(
-            Spine_V1_ReinstateRequest.self, needsKeys: false,
-            base: { $0 == .default ? .fhir : $0.whole }
-        ) { request, context in
-            var (version, step) = try reversion(
-                request.row, request.expectedModRevision, context, acceptsAnyValue: true)
-            guard ResourceKey(version.key) != nil else {
-                throw EtcdError.malformed("the request must hold one version of a FHIR resource")
-            }
-            // Its response cannot report a duplicate.
-            step.checksUniqueness = false
-            return try await withDatabase(context, mayMark: store.clusterLevel >= .four) {
-                base -> Spine_V1_ReinstateResponse in
-                var response = Spine_V1_ReinstateResponse()
-                response.written =
-                    try await base.passingHolds.audited(as: "revert") { try await $0.revert(step) }
-                    == .written
-                return response
-            }
-        }
-    }
-
     private func reversion(
-        _ row: Data, _ expected: Int64, _ context: RequestContext, acceptsAnyValue: Bool = false
+        _ row: Data, _ expected: Int64, _ context: RequestContext
     ) throws -> (
         RecordVersion, Reversion
     ) {
@@ -80,7 +56,7 @@ extension ReconcileService {
             version,
             try Reversion(
                 version.key, to: earlier, over: expected > 0 ? Revision(expected) : nil,
-                rules: rules, acceptsAnyValue: acceptsAnyValue)
+                rules: rules)
         )
     }
 }

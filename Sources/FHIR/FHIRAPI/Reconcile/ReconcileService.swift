@@ -41,7 +41,6 @@ package struct ReconcileService: StoreService {
         var methods: [String: RPCMethod] = [:]
         methods[MethodPath.Reconcile.replay] = replay
         methods[MethodPath.Reconcile.revert] = revert
-        methods[MethodPath.Backup.reinstate] = reinstate
         methods[MethodPath.Reconcile.listHolds] = listHolds
         methods[MethodPath.Reconcile.placeHolds] = placeHolds
         methods[MethodPath.Reconcile.clearHolds] = clearHolds
@@ -62,11 +61,10 @@ package struct ReconcileService: StoreService {
 
     func method<Request: Message, Response: Message>(
         _ type: Request.Type, needsKeys: Bool = true,
-        base: @escaping @Sendable (KeyspaceID) -> KeyspaceID = { $0 },
         _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Response
     ) -> RPCMethod {
         unary(type, limits: .command()) { request, call throws(EtcdError) in
-            let given = call.context(base(try call.writableKeyspace()))
+            let given = call.context(try call.writableKeyspace())
             // The task is never cancelled: a write runs to its end, and is audited.
             Task {
                 do {
@@ -83,10 +81,8 @@ package struct ReconcileService: StoreService {
     }
 
     /// No scopes and no record policy confine the database. Its writes are audited whatever the base's settings are.
-    ///
-    /// - Parameter mayMark: false below cluster level 4, where a member would show a revert's mark as part of the author.
     func withDatabase<Value>(
-        _ context: RequestContext, mayMark: Bool = true, _ body: (Database) async throws -> Value
+        _ context: RequestContext, _ body: (Database) async throws -> Value
     )
         async throws -> Value
     {
@@ -105,7 +101,7 @@ package struct ReconcileService: StoreService {
             let audit = base.gatekeeper.map { RequestAudit($0, admission, on: db) }
             return try await db.acting(for: .unrestricted, audit: audit).writing(
                 as: Authorship(
-                    author: context.actor, context.isRevert && mayMark ? .revert : .direct), body)
+                    author: context.actor, context.isRevert ? .revert : .direct), body)
         }
     }
 

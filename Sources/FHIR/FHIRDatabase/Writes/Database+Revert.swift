@@ -19,15 +19,12 @@ package struct Reversion: Sendable {
     package var vacating: [Bytes] = []
     /// The URL at which a Subscription was written.
     package var base = ""
-    package var checksUniqueness = true
 
     /// - Parameters:
     ///   - earlier: nil deletes the record.
     ///   - expected: nil if the record must be absent.
-    ///   - acceptsAnyValue: release 0.1.0 let the key-value APIs put anything under a resource's key.
     package init(
-        _ key: Bytes, to earlier: Record?, over expected: Revision?, rules: any ServiceRules,
-        acceptsAnyValue: Bool = false
+        _ key: Bytes, to earlier: Record?, over expected: Revision?, rules: any ServiceRules
     ) throws(FHIRFailure) {
         let name = ResourceKey(key)
         guard
@@ -50,10 +47,7 @@ package struct Reversion: Sendable {
         guard let tree = (try? JSONParser.parse(earlier.value))?.object,
             tree["id"]?.string == name.id
         else {
-            guard acceptsAnyValue else {
-                throw FHIRFailure(
-                    400, .structure, "The version is not the resource that its key names")
-            }
+            // Stored data may have any value under a resource's key, and a revert returns to it.
             writes.records = [
                 PutRequest(
                     key: key, value: earlier.value, terms: earlier.terms,
@@ -90,9 +84,6 @@ extension Database {
             db: self, base: step.base, wantsWarnings: false,
             subscriptions: SubscriptionRules(countMax: .max, countPerCallerMax: .max) { _, _ in })
         return try await transact(retries: limits.rereadsMax) { () -> Reversion.Outcome? in
-            guard step.checksUniqueness else {
-                return try await apply(step.writes, commit).succeeded ? .written : .changed
-            }
             guard let uniqueness = try await uniqueness(of: step) else { return .duplicate }
             var writes = step.writes
             uniqueness.protect(&writes)

@@ -13,8 +13,6 @@ package protocol RecoveryRecords: Sendable {
     func openWrites() async throws -> any RecoveryWrites
     func revert(_ request: Spine_V1_RevertRequest) async throws(SpineError)
         -> Spine_V1_RevertResponse
-    /// The revert of one resource below cluster level 4. False if the resource is not at `modRevision`.
-    func reinstate(row: [UInt8], over modRevision: Int64) async throws(SpineError) -> Bool
     func replay(_ request: Spine_V1_ReplayRequest) async throws -> Spine_V1_ReplayResponse
     /// The caller's user and roles, encoded; nil if the cluster cannot tell.
     func ownPolicy() async throws(SpineError) -> [UInt8]?

@@ -67,6 +67,9 @@ extension RevertPlan {
         for (_, own) in Dictionary(grouping: blocked, by: \.keyspace.whole) {
             try await unblock(own).forEach(finish)
         }
+        let finished: Int = done.values.reduce(0, +)
+        precondition(
+            finished == steps.count, "the revert took \(finished) of its \(steps.count) steps")
         try await revertReceipts()
         (counts, applied, listed) = (done, results, remaining)
     }
@@ -122,7 +125,7 @@ extension RevertPlan {
             try await Self.process {
                 rest.popFirst()
             } with: { [writer] in
-                try await writer.call($0, vacating: keys, checkOnly: true)?.duplicate == true
+                try await writer.call($0, vacating: keys, checkOnly: true).duplicate
             } then: { step, isDuplicate in
                 guard isDuplicate else { return free.append(step) }
                 done.append(step)
@@ -159,7 +162,7 @@ extension RevertPlan {
             }
             return nil
         } with: { [writer] in
-            try await writer.call($0)?.written == true
+            try await writer.call($0).written
         } then: { _, isWritten in
             if isWritten { revertedReceipts += 1 }
         }
@@ -192,7 +195,7 @@ extension RevertPlan {
                         && permissions.allows(step)
                 }
             } with: { [writer] in
-                try await writer.call($0, checkOnly: true)?.referrers.map { Bytes($0) } ?? []
+                try await writer.call($0, checkOnly: true).referrers.map { Bytes($0) }
             } then: { step, referrers in
                 for key in referrers {
                     try sorted.add(key: name(step, key, rank: 1), value: step.key[...])

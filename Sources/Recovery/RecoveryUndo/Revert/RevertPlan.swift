@@ -67,7 +67,7 @@ package final class RevertPlan {
         doubts = ListedKeys(scratch: workspace.scratch)
         units = RevertUnits(selection)
         partial = PartialReverts(scratch: workspace.scratch)
-        writer = RevertWriter(clients, workspace)
+        writer = RevertWriter(clients)
         steps = ExternalSorter(scratch: workspace.scratch)
         receipts = ExternalSorter(scratch: workspace.scratch)
         undone = TransactionSorter(scratch: workspace.scratch)

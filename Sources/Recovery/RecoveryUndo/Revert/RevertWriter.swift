@@ -1,6 +1,4 @@
 import BackupRepository
-import FHIRCore
-import FHIRSearch
 import Foundation
 import Primitives
 import RecordModel
@@ -8,7 +6,6 @@ import RecoveryAnalysis
 import RecoveryRepository
 import SpineClient
 import SwiftProtobuf
-import Synchronization
 import WireProtocol
 
 /// Compares single steps of a revert with the cluster, and applies them.
@@ -19,12 +16,8 @@ final class RevertWriter: Sendable {
     private static let attemptsMax = 20
 
     let clients: [KeyspaceID: any RecoveryRecords]
-    private let workspace: Workspace
-    private let isBelowLevelFour = Atomic(false)
 
-    init(_ clients: [KeyspaceID: any RecoveryRecords], _ workspace: Workspace) {
-        (self.clients, self.workspace) = (clients, workspace)
-    }
+    init(_ clients: [KeyspaceID: any RecoveryRecords]) { self.clients = clients }
 
     private func client(_ keyspace: KeyspaceID) -> any RecoveryRecords {
         guard let client = clients[keyspace] else {
@@ -105,9 +98,8 @@ final class RevertWriter: Sendable {
         -> Step
     {
         guard step.isWrite else { return step }
-        if step.isOfResource, let done = try await writeResource(step, vacating: vacating) {
-            return done
-        }
+        step.checkInvariants()
+        if step.isOfResource { return try await writeResource(step, vacating: vacating) }
         guard let session else {
             throw BackupProblem(
                 .refused,
@@ -130,14 +122,17 @@ final class RevertWriter: Sendable {
     func write(unit steps: [Step], isKept: Bool, _ session: (any RecoveryWrites)?) async throws -> (
         steps: [Step], isWritten: Bool
     ) {
+        for step in steps {
+            step.checkInvariants()
+            precondition(
+                step.keyspace.whole == steps[0].keyspace.whole,
+                "one transaction would write to \(steps[0].keyspace) and \(step.keyspace)")
+        }
         var cause = RevertPlan.Action.keepTransaction
         if !isKept, !steps[0].isOfResource, let session {
             if try await session.apply(steps.map(\.write)) { return (steps, true) }
         } else if !isKept {
-            guard let response = try await call(steps[0], with: steps.dropFirst()) else {
-                throw BackupProblem(
-                    .refused, "reverting a FHIR transaction whole needs cluster level 4")
-            }
+            let response = try await call(steps[0], with: steps.dropFirst())
             if response.written { return (steps, true) }
             if response.duplicate { cause = .keepDuplicate }
         }
@@ -150,8 +145,7 @@ final class RevertWriter: Sendable {
         return kept.allSatisfy { $0.action == .none } ? (steps, true) : (kept, false)
     }
 
-    /// nil if the key-value API has to do it.
-    private func writeResource(_ planned: Step, vacating: [Bytes]) async throws -> Step? {
+    private func writeResource(_ planned: Step, vacating: [Bytes]) async throws -> Step {
         var start = planned
         let isAmendment = planned.action.isAmendment
         if isAmendment { start.action = .keepChangedLater }
@@ -167,7 +161,7 @@ final class RevertWriter: Sendable {
                 sent.expected = live?.modRevision.rawValue ?? 0
                 if step.action != start.action { sent.earlier = try step.amendment(of: live) }
             }
-            guard let response = try await send(sent, vacating: vacating) else { return nil }
+            let response = try await call(sent, vacating: vacating)
             if response.duplicate {
                 guard !step.isOfSubscription else {
                     start.action = .keepChangedLater
@@ -183,38 +177,11 @@ final class RevertWriter: Sendable {
         )
     }
 
-    /// nil for a deletion that a member of release 0.2.0 has rejected. The key-value API can delete the resource too,
-    /// but its audit entry names no patient.
-    private func send(_ step: Step, vacating: [Bytes]) async throws -> Spine_V1_RevertResponse? {
-        // Release 0.1.0 let the key-value APIs put anything under a resource's key.
-        let isResource = step.earlier.map { record in
-            ResourceKey(step.key).flatMap { Resource.parse(record.value, as: $0, revision: .none) }
-                != nil
-        }
-        if isResource != false || ResourceKey(step.key) == nil,
-            let response = try await call(step, vacating: vacating)
-        {
-            return response
-        }
-        var response = Spine_V1_RevertResponse()
-        do throws(SpineError) {
-            response.written = try await client(step.keyspace).reinstate(
-                row: step.row, over: step.expected)
-        } catch {
-            guard step.earlier == nil, error.code == .invalidArgument else { throw error }
-            return nil
-        }
-        return response
-    }
-
-    /// `Reconcile/Revert`; nil below cluster level 4.
+    /// Calls `Reconcile/Revert`.
     func call(
         _ step: Step, with others: ArraySlice<Step> = [], vacating: [Bytes] = [],
         checkOnly: Bool = false
-    ) async throws
-        -> Spine_V1_RevertResponse?
-    {
-        guard !isBelowLevelFour.load(ordering: .relaxed) else { return nil }
+    ) async throws -> Spine_V1_RevertResponse {
         var request = Spine_V1_RevertRequest()
         (request.row, request.expectedModRevision) = (Data(step.row), step.expected)
         (request.base, request.checkOnly) = (step.base, checkOnly)
@@ -222,22 +189,21 @@ final class RevertWriter: Sendable {
         request.others = others.map { other in
             .with { ($0.row, $0.expectedModRevision) = (Data(other.row), other.expected) }
         }
-        do throws(SpineError) {
-            return try await client(step.keyspace.whole).revert(request)
-        } catch {
-            guard error.message.contains("needs cluster level 4") else { throw error }
-        }
-        if !isBelowLevelFour.exchange(true, ordering: .relaxed) {
-            workspace.warn(
-                "below cluster level 4, a revert checks no unique parameters, names no orphans and keeps the receipts "
-                    + "of requests; write each restored Subscription again, so that its deliveries resume"
-            )
-        }
-        return nil
+        return try await client(step.keyspace.whole).revert(request)
     }
 }
 
 extension RevertPlan.Step {
+    /// `earlier` alone decides between a put and a deletion, so it must agree with the action that was shown.
+    fileprivate func checkInvariants() {
+        precondition(
+            action != .restore || earlier != nil,
+            "a revert would delete a record of \(keyspace) that it is to restore")
+        precondition(
+            action != .delete || earlier == nil,
+            "a revert would put a record of \(keyspace) that it is to delete")
+    }
+
     fileprivate var write: ConditionalWrite {
         ConditionalWrite(key: key, record: earlier, expected: expected)
     }

@@ -8,7 +8,6 @@ import WireProtocol
 extension ShardedCall {
     private static let methodsOfOnePartition: Set<String> = [
         MethodPath.KV.range, MethodPath.Records.get, MethodPath.Records.history,
-        MethodPath.Backup.reinstate,
         MethodPath.Transfer.read, MethodPath.Transfer.copy, MethodPath.Transfer.control,
     ]
 
